@@ -1,0 +1,63 @@
+"""Which of my processes are alive? Cluster membership, shared keys and leaders, without a server.
+
+    async with headcount.Node(cluster="demo", seeds=["127.0.0.1:7946"]) as node:
+        async for members in node.watch():
+            print(members.serving())
+
+Begin with `Node`, or `headcount.blocking.Node` without asyncio. All times are seconds. Logs go to the logger
+"headcount".
+"""
+
+from . import _native, blocking, events, store
+from ._base import new_ticket
+from ._members import Member, Members, Serving, Status
+from ._node import Node, Seat
+from ._records import Call, Health, Leader, Problem, Quorum
+from ._wait import Stream
+from .errors import (
+    BindError,
+    CallError,
+    ConfigError,
+    ForkedError,
+    HeadcountError,
+    LimitError,
+    NoAnswerError,
+    NotRunningError,
+    SeatLostError,
+    ServiceError,
+    UnknownMemberError,
+    UnknownServiceError,
+)
+
+__version__ = _native.VERSION
+
+__all__ = [
+    "BindError",
+    "Call",
+    "CallError",
+    "ConfigError",
+    "ForkedError",
+    "HeadcountError",
+    "Health",
+    "Leader",
+    "LimitError",
+    "Member",
+    "Members",
+    "NoAnswerError",
+    "Node",
+    "NotRunningError",
+    "Problem",
+    "Quorum",
+    "Seat",
+    "SeatLostError",
+    "ServiceError",
+    "Serving",
+    "Status",
+    "Stream",
+    "UnknownMemberError",
+    "UnknownServiceError",
+    "blocking",
+    "events",
+    "new_ticket",
+    "store",
+]

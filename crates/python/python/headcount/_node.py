@@ -1,0 +1,175 @@
+"""The node for asyncio."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager, closing
+from typing import Self, TypeAlias
+
+from . import _native
+from ._arguments import Data, to_bytes, to_list, to_name
+from ._base import BaseNode, BaseSeat, reporting_failure
+from ._members import Member, Members, Serving
+from ._process import LEAVE_TIMEOUT_S
+from ._records import Call
+from ._wait import Stream, result
+from .errors import SeatLostError
+from .store import Store
+
+Handler: TypeAlias = Callable[[Call], Awaitable[Data | None] | Data | None]
+
+
+class Seat(BaseSeat):
+    """The leadership of a `group`, from `Node.lead`."""
+
+
+class Node(BaseNode):
+    """Makes this process a member of a cluster, for asyncio. Other programs use `headcount.blocking.Node`.
+
+        async with headcount.Node(cluster="demo", seeds=["127.0.0.1:7946"]) as node:
+            async for members in node.watch():
+                print(members.serving())
+
+    The protocol runs on a thread of its own, without the GIL. Any event loop and any thread may use a node. Every
+    coroutine can be cancelled, so `asyncio.timeout` limits it.
+    """
+
+    @property
+    def store(self) -> Store:
+        """Keys, shared maps and messages."""
+        return Store(self._node.store())
+
+    async def start(self, *, serving: Serving | str | None = None) -> Self:
+        """Bind the port and start the protocol. Joining goes on in the background; `ready` waits for it.
+
+        `serving` replaces the constructor's. A closed node can be started again, and so can a parent's after a fork.
+
+        Raises:
+            ConfigError: An argument of the constructor is invalid.
+            BindError: The address is taken, or is not this host's.
+        """
+        with self._starting(serving) as started:
+            self._started = await result(started)
+        return self
+
+    async def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
+        """Say goodbye within `timeout` seconds, and stop. Without `leave`, the others see a crash.
+
+        It goes on if it is cancelled, and does nothing if the node is not running.
+        """
+        if self.is_running:
+            with self._stopping(timeout if leave else None) as stopped:
+                await result(stopped)
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    async def ready(self) -> None:
+        """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
+        await result(self._node.ready())
+
+    async def wait_for(self, count: int) -> Members:
+        """Wait until at least `count` members are live, this one included."""
+        return self._convert(await result(self._node.wait_for(count)))
+
+    async def set_tags(self, tags: Mapping[str, str]) -> None:
+        """Replace this member's tags. Raises `ConfigError` beyond 256 bytes."""
+        await result(self._node.set_tags(dict(tags)))
+
+    async def change_tags(self, /, **changes: str | None) -> None:
+        """Set some tags, remove those with None, and keep the others."""
+        await result(self._node.change_tags(changes))
+
+    async def set_serving(self, serving: Serving | str) -> None:
+        """Say whether the application takes work. The node stays a member either way."""
+        await result(self._node.set_serving(serving))
+
+    async def set_seeds(self, seeds: Iterable[str]) -> None:
+        """Replace the seeds. Those of the ticket remain."""
+        await result(self._node.set_seeds(to_list(seeds)))
+
+    async def call(self, member: Member | str, service: str, body: Data = b"", *, repeatable: bool = False) -> bytes:
+        """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
+
+        A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        """
+        return await result(self._node.call(to_name(member), service, to_bytes(body), repeatable))
+
+    def serve(self, service: str, handler: Handler) -> None:
+        """Answer the calls of a service in the running event loop, until the node stops or the name is served anew.
+
+        The handler is a coroutine function or a quick plain one. Each call runs in a task, which is cancelled when
+        its answer cannot be sent any more: after twice the detection time. An exception reaches the caller as
+        `ServiceError`.
+        """
+        loop = asyncio.get_running_loop()
+        calls = Stream(self._node.serve(service), lambda call: call)
+        # The task lives while it waits, since the loop holds its bell.
+        task = loop.create_task(_serve(service, handler, calls), name=f"headcount service {service}")
+        task.add_done_callback(lambda _: calls.close())
+
+    @asynccontextmanager
+    async def lead(self, group: str, *, lease: float = 3.0, fitness: int = 0) -> AsyncGenerator[Seat, None]:
+        """Wait until this node leads a group, and give the seat back after the block. Needs `voters=`.
+
+            async with node.lead("billing") as seat:
+                await charge(fencing_token=seat.token())
+
+        Args:
+            group: At most one block runs for each group in the cluster.
+            lease: Seconds for which a dead leader keeps its seat, 0.2 to 600.
+            fitness: The candidate with the highest asks first when the seat becomes free.
+
+        Raises:
+            SeatLostError: The block was cancelled, because the seat was lost or somebody asked for it.
+        """
+        seat = await result(self._node.campaign(group, lease, fitness))
+        try:
+            async with _until(seat.ended()) as reasons:
+                yield Seat(group, seat)
+            if reasons:
+                raise SeatLostError(f"this node does not lead {group} any more: {reasons[0]}; lead() competes again")
+        finally:
+            await result(seat.resign())
+
+
+@asynccontextmanager
+async def _until(end: _native.Source[object]) -> AsyncGenerator[list[object], None]:
+    """Cancel the block when `end` has an item. The list has that item afterwards, if the block was cut short."""
+    scope = asyncio.timeout(None)
+    reasons: list[object] = []
+
+    async def watch() -> object:
+        reason = await result(end)
+        scope.reschedule(0)
+        return reason
+
+    watcher = asyncio.create_task(watch())
+    try:
+        with closing(end):
+            async with scope:
+                yield reasons
+    except TimeoutError:
+        if not scope.expired():
+            raise
+        reasons.append(watcher.result())
+    finally:
+        watcher.cancel()
+
+
+async def _serve(service: str, handler: Handler, calls: Stream[tuple[bytes, str | None, _native.Reply]]) -> None:
+    async def answer(call: Call, reply: _native.Reply) -> None:
+        with reporting_failure(service, reply):
+            body = handler(call)
+            if not isinstance(body, Awaitable):
+                reply.send(b"" if body is None else to_bytes(body))
+                return
+            async with _until(reply.closed()):
+                body = await body
+                reply.send(b"" if body is None else to_bytes(body))
+
+    async with asyncio.TaskGroup() as tasks:
+        async for body, caller, reply in calls:
+            tasks.create_task(answer(Call(body, caller), reply))

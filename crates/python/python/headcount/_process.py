@@ -1,0 +1,95 @@
+"""What the nodes of a process share: their names, the log, and the handling of fork and exit."""
+
+import atexit
+import logging
+import os
+import socket
+import threading
+from contextlib import suppress
+from itertools import count
+
+from . import _native
+from ._wait import result_blocking, take_blocking
+
+LEAVE_TIMEOUT_S = 3.0
+
+logger = logging.getLogger("headcount")
+
+running: dict[_native.Node, str | None] = {}
+"""The nodes that have not been stopped, each with the directory of its voter."""
+
+_numbers = count(1)
+_log: "tuple[_native.Source[_native._LogRecord], threading.Thread] | None" = None
+_forking = threading.RLock()
+_pause: _native.Pause | None = None
+
+
+def new_name() -> str:
+    """Return a name that no other node on this host has."""
+    name, number = f"{socket.gethostname()}-{os.getpid()}", next(_numbers)
+    return name if number == 1 else f"{name}-{number}"
+
+
+def start_threads() -> None:
+    """Start the threads of the protocol and of the log, unless they run."""
+    global _log
+    if records := _native.start_runtime(logger.isEnabledFor(logging.DEBUG)):
+        thread = threading.Thread(target=_forward_log, args=(records,), name="headcount-log", daemon=True)
+        thread.start()
+        _log = records, thread
+
+
+def _forward_log(records: "_native.Source[_native._LogRecord]", timeout: float | None = None) -> None:
+    with suppress(EOFError, TimeoutError):
+        while True:
+            level, fields, dropped = take_blocking(records, timeout)
+            if dropped:
+                logger.warning("%d log records were dropped while Python was busy", dropped)
+            message = fields.pop("message", "")
+            untold = "".join(f" {name}={value}" for name, value in fields.items() if value not in message)
+            logger.log(level, "%s%s", message, untold, extra={"headcount": fields})
+
+
+@atexit.register
+def _leave_at_exit() -> None:
+    for stopped in [node.stop(LEAVE_TIMEOUT_S) for node in list(running)]:
+        result_blocking(stopped)
+    if _log:
+        records, thread = _log
+        _forward_log(records, timeout=0)
+        records.close()
+        # The interpreter aborts if it ends while a daemon thread writes to stderr.
+        thread.join(LEAVE_TIMEOUT_S)
+
+
+def _before_fork() -> None:
+    global _pause
+    _forking.acquire()
+    _pause = _native.pause()
+
+
+def _after_fork_in_parent() -> None:
+    global _pause
+    _pause = None
+    _forking.release()
+
+
+def _after_fork_in_child() -> None:
+    global _forking, _log, _numbers, _pause
+    pause, directories = _pause, [directory + os.sep for directory in running.values() if directory]
+    _forking, _log, _numbers, _pause = threading.RLock(), None, count(1), None
+    running.clear()
+    if pause and pause.sockets:
+        _close_descriptors(*(f"socket:[{inode}]" for inode in pause.sockets), *directories)
+
+
+def _close_descriptors(*prefixes: str) -> None:
+    # Open copies would hide the parent's death from its peers, and keep its port and its voter's lock from a successor.
+    # Unlike `shutdown`, `close` leaves the parent's connections alone.
+    for descriptor in os.listdir("/proc/self/fd"):
+        with suppress(FileNotFoundError):
+            if os.readlink(f"/proc/self/fd/{descriptor}").startswith(prefixes):
+                os.close(int(descriptor))
+
+
+os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)

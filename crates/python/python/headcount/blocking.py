@@ -1,0 +1,159 @@
+"""The node for programs without asyncio: Flask, Django, Celery, scripts."""
+
+import threading
+from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import contextmanager, suppress
+from typing import Self
+
+from . import _native
+from ._arguments import Data, to_bytes, to_list, to_name
+from ._base import BaseNode, BaseSeat, reporting_failure
+from ._members import Member, Members, Serving
+from ._process import LEAVE_TIMEOUT_S
+from ._records import Call
+from ._wait import Stream, result_blocking, take_blocking
+from .errors import ConfigError, ForkedError
+from .store import BlockingStore
+
+__all__ = ["Node", "Seat"]
+
+
+class Seat(BaseSeat):
+    """The leadership of a `group`, from `Node.lead`."""
+
+    def __init__(self, group: str, native: _native.Seat) -> None:
+        super().__init__(group, native)
+        self._ended = native.ended()
+
+    def must_stop(self, timeout: float | None = 0) -> bool:
+        """Return whether the seat is lost or somebody asks for it. Waits up to `timeout` seconds for that."""
+        try:
+            with suppress(EOFError):
+                take_blocking(self._ended, timeout)
+        except TimeoutError:
+            return False
+        return True
+
+
+class Node(BaseNode):
+    """Makes this process a member of a cluster.
+
+        with headcount.blocking.Node(cluster="demo", seeds=["127.0.0.1:7946"]) as node:
+            for members in node.watch():
+                print(members.serving())
+
+    Any thread may use a node. Waiting releases the GIL, Ctrl-C interrupts it, and a `timeout` in seconds ends it with
+    `TimeoutError`. A node that is never closed says goodbye when the interpreter exits.
+    """
+
+    @property
+    def store(self) -> BlockingStore:
+        """Keys, shared maps and messages."""
+        return BlockingStore(self._node.store())
+
+    def start(self, *, serving: Serving | str | None = None) -> Self:
+        """Bind the port and start the protocol. Joining goes on in the background; `ready` waits for it.
+
+        `serving` replaces the constructor's. A closed node can be started again, and so can a parent's after a fork.
+
+        Raises:
+            ConfigError: An argument of the constructor is invalid.
+            BindError: The address is taken, or is not this host's.
+        """
+        with self._starting(serving) as started:
+            self._started = result_blocking(started)
+        return self
+
+    def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
+        """Say goodbye within `timeout` seconds, and stop if running. Without `leave`, the others see a crash."""
+        if self.is_running:
+            with self._stopping(timeout if leave else None) as stopped:
+                result_blocking(stopped)
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def ready(self, *, timeout: float | None = None) -> None:
+        """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
+        result_blocking(self._node.ready(), timeout)
+
+    def wait_for(self, count: int, *, timeout: float | None = None) -> Members:
+        """Wait until at least `count` members are live, this one included."""
+        return self._convert(result_blocking(self._node.wait_for(count), timeout))
+
+    def set_tags(self, tags: Mapping[str, str]) -> None:
+        """Replace this member's tags. Raises `ConfigError` beyond 256 bytes."""
+        result_blocking(self._node.set_tags(dict(tags)))
+
+    def change_tags(self, /, **changes: str | None) -> None:
+        """Set some tags, remove those with None, and keep the others."""
+        result_blocking(self._node.change_tags(changes))
+
+    def set_serving(self, serving: Serving | str) -> None:
+        """Say whether the application takes work. The node stays a member either way."""
+        result_blocking(self._node.set_serving(serving))
+
+    def set_seeds(self, seeds: Iterable[str]) -> None:
+        """Replace the seeds. Those of the ticket remain."""
+        result_blocking(self._node.set_seeds(to_list(seeds)))
+
+    def call(
+        self,
+        member: Member | str,
+        service: str,
+        body: Data = b"",
+        *,
+        repeatable: bool = False,
+        timeout: float | None = None,
+    ) -> bytes:
+        """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
+
+        A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        """
+        return result_blocking(self._node.call(to_name(member), service, to_bytes(body), repeatable), timeout)
+
+    def serve(self, service: str, handler: Callable[[Call], Data | None], *, threads: int = 4) -> None:
+        """Answer the calls of a service on daemon threads, until the node stops or the name is served anew.
+
+        The answer must come within twice the detection time. An exception reaches the caller as `ServiceError`.
+        """
+        if threads < 1:
+            raise ConfigError(f"threads: {threads} cannot answer; use at least 1")
+        calls = Stream(self._node.serve(service), lambda call: call)
+
+        def answer() -> None:
+            for request, caller, reply in calls:
+                with reporting_failure(service, reply):
+                    body = handler(Call(request, caller))
+                    reply.send(b"" if body is None else to_bytes(body))
+
+        for _ in range(threads):
+            threading.Thread(target=answer, name=f"headcount service {service}", daemon=True).start()
+
+    @contextmanager
+    def lead(
+        self, group: str, *, lease: float = 3.0, fitness: int = 0, timeout: float | None = None
+    ) -> Generator[Seat, None, None]:
+        """Wait until this node leads a group, and give the seat back after the block. Needs `voters=`.
+
+        Nothing can interrupt a thread, so the block must ask whether it still leads:
+
+            with node.lead("billing") as seat:
+                while not seat.must_stop(timeout=1):
+                    charge(fencing_token=seat.token())
+
+        Args:
+            group: Each group has at most one leader in the cluster.
+            lease: Seconds for which a dead leader keeps its seat, 0.2 to 600.
+            fitness: The candidate with the highest asks first when the seat becomes free.
+            timeout: Seconds to wait for the seat.
+        """
+        seat = result_blocking(self._node.campaign(group, lease, fitness), timeout)
+        try:
+            yield Seat(group, seat)
+        finally:
+            with suppress(ForkedError):
+                result_blocking(seat.resign())

@@ -1,0 +1,49 @@
+"""The exceptions of this package. Each message names the cause and the next step."""
+
+
+class HeadcountError(Exception):
+    """The base of all exceptions of this package."""
+
+
+class ConfigError(HeadcountError, ValueError):
+    """An argument is invalid. Nothing has changed."""
+
+
+class BindError(HeadcountError, OSError):
+    """The node cannot listen on its address."""
+
+
+class LimitError(HeadcountError, ValueError):
+    """A key, a value or their number is out of bounds. Nothing has changed."""
+
+
+class NotRunningError(HeadcountError, RuntimeError):
+    """The node has not been started, or has stopped."""
+
+
+class ForkedError(NotRunningError):
+    """The node runs in the process from which this one was forked."""
+
+
+class CallError(HeadcountError):
+    """A call to a member has no answer."""
+
+
+class UnknownMemberError(CallError, LookupError):
+    """This node knows no member of this name."""
+
+
+class UnknownServiceError(CallError, LookupError):
+    """The member has no service of this name."""
+
+
+class ServiceError(CallError):
+    """The handler of the service failed."""
+
+
+class NoAnswerError(CallError, ConnectionError):
+    """The member is silent or closed the connection. The call may have had an effect."""
+
+
+class SeatLostError(HeadcountError):
+    """This node must stop what only the leader may do."""

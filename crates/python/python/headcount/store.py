@@ -1,0 +1,170 @@
+"""Keys, shared maps and messages, which `Node.store` gives access to.
+
+Reads and writes never wait: every node has a copy in memory, and gossip spreads the changes. Values are bytes; a
+`str` is written as UTF-8. A write that exceeds a limit raises `LimitError`.
+"""
+
+from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+from typing import NamedTuple
+
+from . import _native
+from ._arguments import Data, to_bytes, to_name
+from ._members import Member
+from ._wait import Stream, result, result_blocking
+
+
+class Entry(NamedTuple):
+    """A `member` has this `value` for a `key`."""
+
+    member: str
+    key: str
+    value: bytes
+
+
+class Deleted(NamedTuple):
+    """A `member` deleted a `key`, or the key expired."""
+
+    member: str
+    key: str
+
+
+class Reset(NamedTuple):
+    """Forget all keys of this `member`: it is gone or restarted, or the reader was slow. Its present keys follow."""
+
+    member: str
+
+
+class Message(NamedTuple):
+    """A `member` published this `content`."""
+
+    member: str
+    content: bytes
+
+
+class Missed(NamedTuple):
+    """The reader missed this many `messages` of a `member`, of any topic."""
+
+    member: str
+    messages: int
+
+
+class SharedMap(MutableMapping[str, bytes]):
+    """A dict that any member writes. The later of two writes to a key wins, and entries outlive their writer."""
+
+    def __init__(self, native: _native.SharedMap) -> None:
+        self._native = native
+
+    def watch(self) -> Stream[tuple[str, bytes | None]]:
+        """Follow keys and values, the present ones first. The value of a deleted key is None."""
+        return Stream(self._native.watch(), lambda change: change)
+
+    def copy(self) -> dict[str, bytes]:
+        """Return the entries of this moment."""
+        return dict(self._native.entries())
+
+    def items(self) -> ItemsView[str, bytes]:
+        """Return the items of a copy, which other members cannot change during a loop."""
+        return self.copy().items()
+
+    def values(self) -> ValuesView[bytes]:
+        """Return the values of a copy."""
+        return self.copy().values()
+
+    def __getitem__(self, key: str) -> bytes:
+        if (value := self._native.get(key)) is None:
+            raise KeyError(key)
+        return value
+
+    def __setitem__(self, key: str, value: Data) -> None:
+        self._native.put(key, to_bytes(value))
+
+    def __delitem__(self, key: str) -> None:
+        if key not in self:
+            raise KeyError(key)
+        self._native.put(key, None)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.copy())
+
+    def __len__(self) -> int:
+        return len(self.copy())
+
+    def __repr__(self) -> str:
+        return f"<SharedMap {self.copy()}>"
+
+
+class _BaseStore:
+    def __init__(self, native: _native.Store) -> None:
+        self._native = native
+
+    def set(self, key: str, value: Data, *, ttl: float | None = None) -> int:
+        """Set a key of this member, for `ttl` seconds or while it runs. Returns a revision for `spread`."""
+        return self._native.write([(key, to_bytes(value))], ttl)
+
+    def delete(self, key: str) -> int:
+        """Delete a key of this member, if it has it. Returns a revision for `spread`."""
+        return self.write({key: None})
+
+    def write(self, changes: Mapping[str, Data | None], *, ttl: float | None = None) -> int:
+        """Set several keys, and delete those with None. No member ever holds a part of the changes."""
+        return self._native.write([(key, None if it is None else to_bytes(it)) for key, it in changes.items()], ttl)
+
+    def get(self, member: Member | str, key: str) -> bytes | None:
+        """Return the value of a live member's key."""
+        return self._native.get(to_name(member), key)
+
+    def prefix(self, prefix: str = "") -> list[Entry]:
+        """Return the keys of all live members that begin with `prefix`."""
+        return [Entry(*entry) for entry in self._native.prefix(prefix)]
+
+    def watch(self, prefix: str = "") -> Stream[Entry | Deleted | Reset]:
+        """Follow the keys that begin with `prefix`, the present ones first. A slow reader skips overwritten values."""
+        return Stream(self._native.watch(prefix), _change_of)
+
+    def map(self, name: str, *, lifetime: float | None = None) -> SharedMap:
+        """Return a shared map. Entries expire `lifetime` seconds after their write; all members must use the same."""
+        return SharedMap(self._native.map(name, lifetime))
+
+    def publish(self, topic: str, content: Data) -> None:
+        """Send a message to all subscribers of a topic. A member can publish 64 messages in five seconds."""
+        self._native.publish(topic, to_bytes(content))
+
+    def subscribe(self, topic: str) -> Stream[Message | Missed]:
+        """Read a topic from now on: each member's messages once, in order. Before `complete`, older ones may come."""
+        return Stream(self._native.subscribe(topic), _message_of)
+
+
+class Store(_BaseStore):
+    """The keys of all members. Each member writes its own, and all read them."""
+
+    async def complete(self) -> None:
+        """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""
+        await result(self._native.complete())
+
+    async def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:
+        """Wait until all live members hold a write. Returns the names of those that did not confirm it in time."""
+        return await result(self._native.spread(revision, timeout))
+
+
+class BlockingStore(_BaseStore):
+    """The `Store` of a `headcount.blocking.Node`."""
+
+    def complete(self, *, timeout: float | None = None) -> None:
+        """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""
+        result_blocking(self._native.complete(), timeout)
+
+    def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:
+        """Wait until all live members hold a write. Returns the names of those that did not confirm it in time."""
+        return result_blocking(self._native.spread(revision, timeout))
+
+
+def _change_of(row: tuple[str, str | None, bytes | None]) -> Entry | Deleted | Reset:
+    member, key, value = row
+    if key is None:
+        return Reset(member)
+    return Deleted(member, key) if value is None else Entry(member, key, value)
+
+
+def _message_of(row: tuple[str, bytes | None, int]) -> Message | Missed:
+    member, content, missed = row
+    return Missed(member, missed) if content is None else Message(member, content)

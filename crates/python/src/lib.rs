@@ -1,0 +1,42 @@
+//! `headcount._native`, on which the Python package is built. `python/headcount/_native.pyi` has its types.
+//!
+//! Three rules keep it clean under cancellation, signals, `fork` and the interpreter's exit:
+//! - No Rust thread calls Python, so a held GIL stops no node.
+//! - No function waits. It returns a [`source::Source`], and Python waits for a [`bell::Bell`].
+//! - What is shared with a Rust thread is [`fork::ProcessBound`].
+
+mod bell;
+mod bind;
+mod error;
+mod fork;
+mod lead;
+mod log;
+mod members;
+mod node;
+mod options;
+mod runtime;
+mod service;
+mod source;
+mod store;
+mod ticket;
+
+// The GIL keeps other Python threads out of this module's locks during a fork.
+#[pyo3::pymodule(gil_used = true)]
+mod _native {
+    #[pymodule_export]
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[pymodule_export]
+    use crate::{
+        bell::Bell,
+        fork::Pause,
+        lead::Seat,
+        members::Members,
+        node::{Node, start},
+        runtime::{pause, start_runtime},
+        service::Reply,
+        source::Source,
+        store::{SharedMap, Store},
+        ticket::new_ticket,
+    };
+}

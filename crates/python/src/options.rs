@@ -1,0 +1,103 @@
+//! The arguments of `headcount.Node`, which documents them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use headcount::keys::Ticket;
+use headcount::{Builder, Serving};
+use pyo3::prelude::*;
+
+use crate::error::{duration, invalid};
+
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct Options {
+    cluster: Option<String>,
+    ticket: Option<String>,
+    pub(crate) name: String,
+    pub(crate) bind: Option<String>,
+    pub(crate) advertise: Option<String>,
+    seeds: Vec<String>,
+    tags: BTreeMap<String, String>,
+    zone: String,
+    serving: String,
+    key_file: Option<PathBuf>,
+    pub(crate) plain: bool,
+    tcp_only: bool,
+    detection_time: Option<f64>,
+    missing_ttl: Option<f64>,
+    pub(crate) voters: Vec<String>,
+    pub(crate) arbiter: Option<PathBuf>,
+    expected_size: Option<usize>,
+    bootstrap_expect: usize,
+    state_file: Option<PathBuf>,
+    event_buffer: usize,
+    store_bytes: Option<usize>,
+}
+
+impl Options {
+    /// Reads a dict. An error names the argument, and not this type.
+    pub(crate) fn read(arguments: &Bound<'_, PyAny>) -> PyResult<Options> {
+        arguments.extract().map_err(|error: PyErr| {
+            let (py, text) = (arguments.py(), error.to_string());
+            match (text.rsplit_once("Options."), error.cause(py)) {
+                (Some((_, argument)), Some(cause)) => invalid(argument, cause.value(py)),
+                _ => error,
+            }
+        })
+    }
+
+    /// A builder with all settings but the address.
+    pub(crate) fn builder(&self) -> PyResult<Builder> {
+        let cluster = self.cluster.clone().or(self.ticket()?.map(|ticket| ticket.cluster));
+        let cluster = cluster.ok_or_else(|| {
+            invalid("cluster", "pass ticket=, or cluster= with any name to try it on one host")
+        })?;
+        if self.expected_size.is_some() && !self.voters.is_empty() {
+            return Err(invalid("expected_size", "excludes voters; remove one of the two"));
+        }
+        let time = |name, seconds: Option<f64>| seconds.map(|it| duration(name, it)).transpose();
+        let mut it = headcount::Node::builder(cluster)
+            .name(&self.name)
+            .seeds(&self.seeds)
+            .tags(&self.tags)
+            .zone(&self.zone)
+            .serving(serving(&self.serving)?)
+            .bootstrap_expect(self.bootstrap_expect)
+            .event_buffer(self.event_buffer);
+        it = set(it, Builder::ticket, self.ticket.as_deref());
+        it = set(it, Builder::key_file, self.key_file.as_ref());
+        it = set(it, Builder::advertise, self.advertise.as_ref());
+        it = set(it, Builder::detection_time, time("detection_time", self.detection_time)?);
+        it = set(it, Builder::missing_ttl, time("missing_ttl", self.missing_ttl)?);
+        it = set(it, Builder::voters, Some(&self.voters).filter(|voters| !voters.is_empty()));
+        it = set(it, Builder::expected_size, self.expected_size);
+        it = set(it, Builder::state_file, self.state_file.as_ref());
+        it = set(it, Builder::store_bytes, self.store_bytes);
+        it = if self.plain { it.plain() } else { it };
+        Ok(if self.tcp_only { it.tcp_only() } else { it })
+    }
+
+    /// The seeds, with those of the ticket.
+    pub(crate) fn all_seeds(&self) -> PyResult<Vec<String>> {
+        let of_ticket = self.ticket()?.into_iter().flat_map(|ticket| ticket.seeds);
+        Ok(self.seeds.iter().cloned().chain(of_ticket).collect())
+    }
+
+    /// Whether the node may talk to other hosts.
+    pub(crate) fn allows_other_hosts(&self) -> bool {
+        self.ticket.is_some() || self.key_file.is_some() || self.plain
+    }
+
+    fn ticket(&self) -> PyResult<Option<Ticket>> {
+        self.ticket.as_deref().map(str::parse).transpose().map_err(|it| invalid("ticket", it))
+    }
+}
+
+fn set<T>(builder: Builder, setter: fn(Builder, T) -> Builder, value: Option<T>) -> Builder {
+    value.into_iter().fold(builder, setter)
+}
+
+pub(crate) fn serving(state: &str) -> PyResult<Serving> {
+    state.parse().map_err(|error| invalid("serving", error))
+}

@@ -1,0 +1,118 @@
+//! Keys, shared maps and messages.
+
+use futures_util::StreamExt;
+use headcount::Node;
+use headcount::store::{self, Batch, Change, EntryChange, Published};
+use pyo3::prelude::*;
+
+use crate::error::{check_running, duration, limit, of_node};
+use crate::fork::ProcessBound;
+use crate::runtime::spawn;
+use crate::source::Source;
+
+#[pyclass(frozen, module = "headcount._native")]
+pub(crate) struct Store(pub(crate) ProcessBound<Node>);
+
+impl Store {
+    fn running(&self) -> PyResult<&store::Store> {
+        let node = self.0.get()?;
+        check_running(node).map(|()| node.store())
+    }
+}
+
+#[pymethods]
+impl Store {
+    fn write(&self, changes: Vec<(String, Option<Vec<u8>>)>, ttl: Option<f64>) -> PyResult<u64> {
+        let ttl = ttl.map(|seconds| duration("ttl", seconds)).transpose()?;
+        let mut batch = Batch::default();
+        for (key, value) in changes {
+            match (value, ttl) {
+                (Some(value), Some(ttl)) => batch.set_for(key, value, ttl),
+                (Some(value), None) => batch.set(key, value),
+                (None, _) => batch.delete(key),
+            };
+        }
+        self.running()?.write(batch).map_err(limit)
+    }
+
+    fn get(&self, member: &str, key: &str) -> PyResult<Option<Vec<u8>>> {
+        Ok(self.0.get()?.store().get(member, key).map(Vec::from))
+    }
+
+    fn prefix(&self, prefix: &str) -> PyResult<Vec<(String, String, Vec<u8>)>> {
+        let all = self.0.get()?.store().prefix(prefix).into_iter();
+        Ok(all.map(|(of, key, value)| (of.to_string(), key.to_string(), value.into())).collect())
+    }
+
+    fn watch(&self, prefix: &str) -> PyResult<Source> {
+        Ok(Source::stream(self.running()?.watch(prefix).map(|change| {
+            let (member, key, value) = match change {
+                Change::Set { member, key, value } => (member, Some(key), Some(Vec::from(value))),
+                Change::Deleted { member, key } => (member, Some(key), None),
+                Change::Reset { member } => (member, None, None),
+            };
+            (member.to_string(), key.map(|key| key.to_string()), value)
+        })))
+    }
+
+    fn publish(&self, topic: &str, content: &[u8]) -> PyResult<()> {
+        self.running()?.publish(topic, content).map_err(limit)
+    }
+
+    fn subscribe(&self, topic: &str) -> PyResult<Source> {
+        Ok(Source::stream(self.running()?.subscribe(topic).map(|published| {
+            let (member, content, missed) = match published {
+                Published::Message { member, content } => (member, Some(Vec::from(content)), 0),
+                Published::Missed { member, count } => (member, None, count),
+            };
+            (member.to_string(), content, missed)
+        })))
+    }
+
+    fn complete(&self) -> PyResult<Source> {
+        let store = self.running()?.clone();
+        spawn(async move { store.complete().await.map_err(of_node) })
+    }
+
+    fn spread(&self, revision: u64, timeout: f64) -> PyResult<Source> {
+        let (store, deadline) = (self.running()?.clone(), duration("timeout", timeout)?);
+        spawn(async move {
+            let missing = store.spread(revision, deadline).await;
+            Ok(missing.iter().map(ToString::to_string).collect::<Vec<_>>())
+        })
+    }
+
+    fn map(&self, name: String, lifetime: Option<f64>) -> PyResult<SharedMap> {
+        let lifetime = lifetime.map(|seconds| duration("lifetime", seconds)).transpose()?;
+        let node = self.0.get()?;
+        Ok(SharedMap(ProcessBound::new((node.store().map(name, lifetime), node.clone()))))
+    }
+}
+
+#[pyclass(frozen, module = "headcount._native")]
+pub(crate) struct SharedMap(ProcessBound<(store::SharedMap, Node)>);
+
+#[pymethods]
+impl SharedMap {
+    fn put(&self, key: String, value: Option<Vec<u8>>) -> PyResult<()> {
+        let (map, node) = self.0.get()?;
+        check_running(node)?;
+        map.update(key, |_| value.map(Into::into)).map_err(limit)
+    }
+
+    fn get(&self, key: &str) -> PyResult<Option<Vec<u8>>> {
+        Ok(self.0.get()?.0.get(key).map(Vec::from))
+    }
+
+    fn entries(&self) -> PyResult<Vec<(String, Vec<u8>)>> {
+        let entries = self.0.get()?.0.entries().into_iter();
+        Ok(entries.map(|(key, value)| (key.to_string(), value.into())).collect())
+    }
+
+    fn watch(&self) -> PyResult<Source> {
+        Ok(Source::stream(self.0.get()?.0.watch().map(|change| match change {
+            EntryChange::Set { key, value } => (key.to_string(), Some(Vec::from(value))),
+            EntryChange::Deleted { key } => (key.to_string(), None),
+        })))
+    }
+}

@@ -1,0 +1,24 @@
+"""`python -m headcount`."""
+
+import headcount
+from support import free_address
+
+
+def test_a_new_ticket_lists_the_members(python):
+    seed = free_address()
+    ticket = python("-m", "headcount", "ticket", "--cluster", "shop", "--seed", seed).expect("hc1_")
+    with headcount.blocking.Node(ticket=ticket, name="api-1", tags={"role": "api"}):
+        assert python("-m", "headcount", "--timeout", 120, HEADCOUNT_TICKET=ticket).stdout.readlines() == [
+            "NAME   ADDRESS          STATUS  SERVING  TAGS\n",
+            f"api-1  {seed}  alive   serving  role=api\n",
+        ]
+
+
+def test_failures_have_a_message_and_a_code(python):
+    for arguments, code, text in [
+        ("", 2, "set HEADCOUNT_TICKET"),
+        ("ticket --cluster shop --seed 127.0.0.1", 2, "host:port"),
+        (f"--cluster shop --seed {free_address()} --timeout 0.1", 1, "no member answers"),
+    ]:
+        command = python("-m", "headcount", *arguments.split())
+        assert command.wait() == code and text in command.log()

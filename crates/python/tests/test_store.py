@@ -1,0 +1,60 @@
+"""Keys, shared maps and messages."""
+
+import pytest
+
+import headcount
+from headcount.store import Deleted, Entry, Message, Missed, Reset
+from support import first, until
+
+
+async def test_keys_follow_their_member(start):
+    a, b = await start("a"), await start("b")
+    changes = a.store.watch("shards/")
+    b.store.write({"shards/7": "ready", "other": bytearray(b"\xff")})
+    assert await anext(changes) == Entry("b", "shards/7", b"ready")
+    assert a.store.get(a.members["b"], "other") == b"\xff"
+    b.store.delete("shards/7")
+    assert await anext(changes) == Deleted("b", "shards/7")
+    assert await b.store.spread(b.store.set("shards/8", b""), timeout=120) == []
+    assert [await anext(changes)] == a.store.prefix("shards/") == [Entry("b", "shards/8", b"")]
+    await b.close()
+    assert await anext(changes) == Reset("b")
+
+
+async def test_a_key_expires(observer):
+    observer.store.set("long", "1", ttl=1e9)
+    observer.store.set("short", "1", ttl=0.01)
+    await until(lambda: observer.store.get("observer", "short") is None)
+    assert observer.store.get("observer", "long") == b"1"
+
+
+async def test_a_shared_map_is_a_dict_that_outlives_its_writer(start):
+    a, b = await start("a"), await start("b")
+    flags = a.store.map("flags")
+    changes = flags.watch()
+    b.store.map("flags")["dark"] = "on"
+    assert await anext(changes) == ("dark", b"on")
+    await b.close()
+    assert flags == {"dark": b"on"}
+    assert flags.pop("dark") == b"on"
+    assert await anext(changes) == ("dark", None)
+    with pytest.raises(KeyError):
+        del flags["dark"]
+
+
+async def test_messages_arrive_in_order(start):
+    a, b = await start("a"), await start("b")
+    news = a.store.subscribe("news")
+    for text in "123":
+        b.store.publish("news", text)
+    assert [await first(news, Message | Missed) for _ in range(3)] == [Message("b", it) for it in (b"1", b"2", b"3")]
+
+
+def test_wrong_writes_name_the_remedy(observer):
+    with pytest.raises(headcount.LimitError, match="split it"):
+        observer.store.set("key", bytes(2 << 20))
+    with pytest.raises(TypeError, match="encode it"):
+        observer.store.set("key", 5)
+    with pytest.raises(headcount.ConfigError, match="ttl"):
+        observer.store.set("key", "", ttl=float("inf"))
+    assert observer.store.prefix() == []

@@ -12,6 +12,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+import httpx
+
 EXAMPLES = Path(__file__).parent.parent / "examples"
 
 # Below the ports that the kernel hands out.
@@ -23,6 +25,11 @@ def free_address():
         with socket.socket() as probe, suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return f"127.0.0.1:{port}"
+
+
+def http(url):
+    with httpx.Client(transport=httpx.HTTPTransport(retries=8), timeout=None, trust_env=False) as client:
+        return client.get(url)
 
 
 async def until(condition):

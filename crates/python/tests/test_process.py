@@ -2,12 +2,11 @@
 
 import signal
 
-import httpx
 import pytest
 
 import headcount
 from headcount import events
-from support import free_address, until_blocking
+from support import free_address, http, until_blocking
 
 
 def fate(stream):
@@ -162,7 +161,7 @@ def app(environ, start_response):
     server = python(*command.split(), PYTHONPATH=str(tmp_path))
     workers = [member.name for member in observer.wait_for(4).others() if member.is_serving]
     assert len(workers) == 2
-    assert httpx.get(f"http://{address}", timeout=None, trust_env=False).text in workers
+    assert http(f"http://{address}").text in workers
     server.terminate()
     assert server.wait() == 0
     until_blocking(lambda: not observer.members.others())

@@ -1,0 +1,65 @@
+"""A node within a FastAPI application."""
+
+import signal
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+from fastapi import FastAPI
+
+import headcount
+from headcount.fastapi import router, serving
+from support import free_address, http, until_blocking
+
+
+@asynccontextmanager
+async def application():
+    app = FastAPI()
+    app.include_router(router)
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as client:
+
+        async def ready():
+            response = await client.get("/ready")
+            return response.status_code, response.json()["state"]
+
+        yield app, ready
+
+
+async def test_readiness_follows_the_node(observer):
+    node = headcount.Node(cluster="test", bind="127.0.0.1:0", seeds=[free_address()])
+    async with application() as (app, ready):
+        with pytest.raises(headcount.NotRunningError, match="lifespan="):
+            await ready()
+        async with serving(app, node):
+            assert await ready() == (503, "not_joined")
+            await node.set_seeds([observer.address])
+            await node.ready()
+            assert await ready() == (200, "serving")
+            await node.set_serving("not_serving")
+            assert await ready() == (503, "not_serving")
+    assert not node.is_running
+
+
+async def test_a_running_node_stays_its_owners(start):
+    node = await start("a", serving="starting")
+    async with serving(FastAPI(), node):
+        assert node.own.serving == "serving"
+    assert node.is_running and node.own.serving == "draining"
+
+
+def test_uvicorn_answers_while_it_drains(script, observer):
+    address = free_address()
+    server = script(f"""
+        import fastapi, uvicorn
+        from headcount.fastapi import lifespan, router
+        app = fastapi.FastAPI(lifespan=lifespan(headcount.Node(**OPTIONS), drain=600))
+        app.include_router(router)
+        uvicorn.run(app, port={address.split(":")[1]})
+    """)
+    observer.wait_for(2)
+    until_blocking(lambda: observer.members["subject"].is_serving)
+    server.terminate()
+    until_blocking(lambda: observer.members["subject"].serving == "draining")
+    assert http(f"http://{address}/ready").json() == {"state": "draining"}
+    server.send_signal(signal.SIGINT)
+    until_blocking(lambda: observer.members["subject"].status == "left")

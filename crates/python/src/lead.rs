@@ -2,15 +2,16 @@
 
 use std::io;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use headcount::{Node, NodeError, Problem};
-use headcount_arbiter::{Client, Network, Voter, Voters};
+use headcount_arbiter::{Client, Network, StartError, Voter, Voters};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Leader, Token};
 use pyo3::prelude::*;
 use tokio::sync::{RwLock, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SeatLostError, invalid, of_node};
 use crate::fork::ProcessBound;
@@ -26,6 +27,9 @@ const GROUP_BYTES: RangeInclusive<usize> = 1..=200;
 
 /// How often a voter is asked for its problem.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A voter that was stopped has this time to finish its last write and unlock its file.
+const UNLOCK_TIME: Duration = Duration::from_secs(5);
 
 /// The group, the member and its token.
 pub(crate) type LeaderRow = (String, String, u64);
@@ -61,7 +65,7 @@ impl NodeArbiter {
             return Err(invalid("arbiter", problem));
         }
         let voters = voters.map_err(|error| invalid("voters", error))?;
-        let voter = Voter::start(node.name(), voters, directory, network).await;
+        let voter = start_voter(node, voters, directory).await;
         let voter = Arc::new(voter.map_err(|error| invalid("arbiter", error))?);
         // Weak, because the voter holds the node.
         let answering = Arc::downgrade(&voter);
@@ -83,6 +87,22 @@ impl NodeArbiter {
     pub(crate) async fn hand_over(&self) {
         if let NodeArbiter::Voter { voter, .. } = self {
             voter.hand_over().await;
+        }
+    }
+}
+
+async fn start_voter(
+    node: &Node,
+    voters: Voters,
+    directory: &Path,
+) -> Result<Voter<Streams>, StartError> {
+    let deadline = Instant::now() + UNLOCK_TIME;
+    loop {
+        match Voter::start(node.name(), voters.clone(), directory, Streams(node.clone())).await {
+            Err(StartError::File { .. }) if Instant::now() < deadline => {
+                sleep(UNLOCK_TIME / 100).await
+            }
+            started => return started,
         }
     }
 }

@@ -14,6 +14,7 @@ mod log;
 mod members;
 mod node;
 mod options;
+mod ring;
 mod runtime;
 mod service;
 mod source;
@@ -33,6 +34,7 @@ mod _native {
         lead::Seat,
         members::Members,
         node::{Node, start},
+        ring::Ring,
         runtime::{pause, start_runtime},
         service::Reply,
         source::Source,

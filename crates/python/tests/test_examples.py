@@ -1,6 +1,9 @@
 """The examples, run as their first lines say."""
 
-from support import EXAMPLES, free_address
+import select
+
+import headcount
+from support import EXAMPLES, free_address, http, until_blocking
 
 
 def test_three_terminals(python):
@@ -12,3 +15,44 @@ def test_three_terminals(python):
     terminals[0].kill()
     for terminal in terminals[1:]:
         terminal.expect(f"{names[0]} failed")
+
+
+def test_sharded_cache(python):
+    seed = free_address()
+    writer, reader, _ = caches = [python(EXAMPLES / "sharded_cache.py", seed) for _ in range(3)]
+    for cache in caches:
+        cache.expect("3 serving")
+    for number in range(10):
+        writer.say(f"key{number} value{number}")
+        writer.expect(f"key{number} is on")
+    writer.kill()
+    for number in range(10):
+        reader.say(f"key{number}")
+        assert f"value{number}" in reader.expect(f"key{number} =")
+
+
+def test_one_job(python, tmp_path):
+    seed = free_address()
+    jobs = {job.stdout: job for job in (python(EXAMPLES / "one_job.py", name, tmp_path, seed) for name in "abc")}
+    tokens = [0]
+    while len(jobs) > 1:
+        output = select.select(jobs, [], [])[0][0]
+        line = next(output)
+        if "bills" in line and (token := int(line.split()[-1])) > tokens[-1]:
+            tokens.append(token)
+            jobs.pop(output).kill()
+    assert len(tokens) == 3
+
+
+def test_web_service(python):
+    ticket, address = headcount.new_ticket(cluster="web", seeds=[free_address()]), free_address()
+    url, port = f"http://{address}", address.split(":")[1]
+    with headcount.blocking.Node(ticket=ticket) as client:
+        server = python(
+            "-m", "uvicorn", "web_service:app", "--app-dir", EXAMPLES, "--port", port, HEADCOUNT_TICKET=ticket, URL=url
+        )
+        (worker,) = until_blocking(lambda: client.members.serving(role="web"))
+        assert http(f"{url}/workers").json() == {worker.name: url}
+        server.terminate()
+        server.wait()
+        until_blocking(lambda: client.members[worker.name].status == "left")

@@ -13,6 +13,7 @@ from ._base import new_ticket
 from ._members import Member, Members, Serving, Status
 from ._node import Node, Seat
 from ._records import Call, Health, Leader, Problem, Quorum
+from ._ring import Move, Ring
 from ._wait import Stream
 from .errors import (
     BindError,
@@ -22,9 +23,11 @@ from .errors import (
     HeadcountError,
     LimitError,
     NoAnswerError,
+    NoOwnerError,
     NotRunningError,
     SeatLostError,
     ServiceError,
+    StaleFenceError,
     UnknownMemberError,
     UnknownServiceError,
 )
@@ -43,15 +46,19 @@ __all__ = [
     "LimitError",
     "Member",
     "Members",
+    "Move",
     "NoAnswerError",
+    "NoOwnerError",
     "Node",
     "NotRunningError",
     "Problem",
     "Quorum",
+    "Ring",
     "Seat",
     "SeatLostError",
     "ServiceError",
     "Serving",
+    "StaleFenceError",
     "Status",
     "Stream",
     "UnknownMemberError",

@@ -9,6 +9,7 @@ from . import _native, _process
 from ._arguments import to_list
 from ._members import Member, Members, Serving, member_of, members_of
 from ._records import Health, Leader, Problem, Quorum
+from ._ring import Ring
 from ._wait import Stream
 from .errors import HeadcountError, NotRunningError
 from .events import Event, _event_of
@@ -79,6 +80,7 @@ class BaseNode:
         self._start_lock = threading.Lock()
         self._started: _native.Node | None = None
         self._members: tuple[_native.Members, Members] | None = None
+        self._ring: tuple[Members, dict[str, str], Ring] | None = None
 
     @property
     def name(self) -> str:
@@ -115,6 +117,13 @@ class BaseNode:
         """This node as a member, with its latest changes. None while another process has its name."""
         row = self._node.own()
         return member_of(row) if row else None
+
+    def ring(self, /, **tags: str) -> Ring:
+        """Return the present `Ring` of the serving members with these tags. Cheap while members and tags stay."""
+        members, known = self.members, self._ring
+        if known is None or known[0] is not members or known[1] != tags:
+            known = self._ring = members, tags, Ring(members, **tags)
+        return known[2]
 
     def watch(self) -> Stream[Members]:
         """Follow the members: now, and after each change. A slow reader gets only the latest."""

@@ -47,3 +47,11 @@ class NoAnswerError(CallError, ConnectionError):
 
 class SeatLostError(HeadcountError):
     """This node must stop what only the leader may do."""
+
+
+class NoOwnerError(HeadcountError, LookupError):
+    """The ring has no members."""
+
+
+class StaleFenceError(HeadcountError):
+    """The sender of a write believes in another owner of its key."""

@@ -1,0 +1,77 @@
+"""Which member owns a key."""
+
+from collections.abc import Iterable
+from typing import Generic, NamedTuple, TypeVar
+
+from . import _native
+from ._arguments import to_bytes
+from ._members import Member
+from .errors import NoOwnerError, StaleFenceError
+
+K = TypeVar("K", bound=str | bytes)
+
+
+class Move(NamedTuple, Generic[K]):
+    """A `key` had the owner `old`, and has the owner `new`. None stands for an empty ring."""
+
+    key: K
+    old: Member | None
+    new: Member | None
+
+
+class Ring:
+    """Maps keys to the serving members that have the given tags: `Ring(node.members, role="cache")`.
+
+    A ring is immutable. Equal members give equal owners in every process, and when one of N members comes or goes,
+    one key in N moves (rendezvous hashing). While a change spreads, and in a partition, nodes disagree about owners.
+
+    Attributes:
+        members: The members that own keys.
+    """
+
+    def __init__(self, members: Iterable[Member], /, **tags: str) -> None:
+        self.members = tuple(it for it in members if it.is_serving and tags.items() <= it.tags.items())
+        self._tags = tags
+        self._native = _native.Ring([member.name for member in self.members])
+
+    def owner(self, key: str | bytes) -> Member:
+        """Return the member that owns a key. Raises `NoOwnerError` if the ring is empty."""
+        if owner := self._pick(key):
+            return owner
+        which = f" with the tags {self._tags}" if self._tags else ""
+        raise NoOwnerError(f"no member{which} is serving; try again when one is")
+
+    def replicas(self, key: str | bytes, count: int) -> list[Member]:
+        """Return up to `count` members for a key: the owner first, then those that would take over, in order."""
+        return [self.members[at] for at in self._native.pick_n(to_bytes(key), count)]
+
+    def moved(self, keys: Iterable[K], *, since: "Ring") -> list[Move[K]]:
+        """Return the keys that have another owner than in an earlier ring. A restarted owner is another one."""
+        moves = (Move(key, since._pick(key), self._pick(key)) for key in keys)
+        return [move for move in moves if _fence_of(move.old) != _fence_of(move.new)]
+
+    def fence(self, key: str | bytes) -> str:
+        """Return the name and generation of a key's owner. Send it with a write, for the receiver to `check`."""
+        return _fence_of(self.owner(key))
+
+    def check(self, key: str | bytes, fence: str) -> None:
+        """Raise `StaleFenceError` if the key has moved since `fence`, or its owner has restarted or was declared dead.
+
+        This is as current as this ring. Where two writers must never overlap, use the token of `Node.lead`.
+        """
+        if fence != (current := self.fence(key)):
+            raise StaleFenceError(f"{key!r} belongs to {current}, not to {fence}; try again with a new ring")
+
+    def __len__(self) -> int:
+        return len(self.members)
+
+    def __repr__(self) -> str:
+        return f"<Ring of {[member.name for member in self.members]}>"
+
+    def _pick(self, key: str | bytes) -> Member | None:
+        at = self._native.pick(to_bytes(key))
+        return None if at is None else self.members[at]
+
+
+def _fence_of(member: Member | None) -> str:
+    return f"{member.name}@{member.generation}" if member else ""

@@ -9,6 +9,7 @@ mod bell;
 mod bind;
 mod error;
 mod fork;
+mod heartbeat;
 mod lead;
 mod log;
 mod members;
@@ -19,6 +20,7 @@ mod runtime;
 mod service;
 mod source;
 mod store;
+mod testing;
 mod ticket;
 
 // The GIL keeps other Python threads out of this module's locks during a fork.
@@ -31,6 +33,7 @@ mod _native {
     use crate::{
         bell::Bell,
         fork::Pause,
+        heartbeat::{History, Monitor},
         lead::Seat,
         members::Members,
         node::{Node, start},
@@ -39,6 +42,7 @@ mod _native {
         service::Reply,
         source::Source,
         store::{SharedMap, Store},
+        testing::Cluster,
         ticket::new_ticket,
     };
 }

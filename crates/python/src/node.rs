@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::error::{check_running, duration, of_call, of_node};
 use crate::fork::{ProcessBound, lock};
+use crate::heartbeat::{Reliability, reliabilities};
 use crate::lead::{self, LeaderRow, NodeArbiter};
 use crate::members::{EventRow, Members, Row};
 use crate::options::{Options, serving};
@@ -110,6 +111,10 @@ impl Node {
 
     fn problems(&self) -> PyResult<Vec<(String, Option<String>, String)>> {
         Ok(self.node.get()?.problems().into_iter().map(|it| (it.kind, it.about, it.text)).collect())
+    }
+
+    fn reliability(&self) -> PyResult<Vec<(String, Reliability)>> {
+        Ok(reliabilities(self.node.get()?.reliability()))
     }
 
     fn events(&self) -> PyResult<Source> {

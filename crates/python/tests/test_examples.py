@@ -1,6 +1,8 @@
 """The examples, run as their first lines say."""
 
 import select
+import signal
+import socket
 
 import headcount
 from support import EXAMPLES, free_address, http, until_blocking
@@ -56,3 +58,14 @@ def test_web_service(python):
         server.terminate()
         server.wait()
         until_blocking(lambda: client.members[worker.name].status == "left")
+
+
+def test_devices(python):
+    port = int(free_address().split(":")[1])
+    monitor = python(EXAMPLES / "devices.py", port, 0.05)
+    monitor.expect("listening")
+    with socket.socket(type=socket.SOCK_DGRAM) as device:
+        device.sendto(b"sensor-17\n", ("127.0.0.1", port))
+    monitor.expect("sensor-17 failed")
+    monitor.send_signal(signal.SIGINT)
+    assert "failures=1" in monitor.expect("Reliability")

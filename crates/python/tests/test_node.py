@@ -157,6 +157,11 @@ async def test_a_node_runs_once_at_a_time():
     await node.close()
 
 
+def test_the_stub_matches_the_native_module(python):
+    stubtest = python("-m", "mypy.stubtest", "headcount._native")
+    assert "Success" in stubtest.stdout.read()
+
+
 def test_the_package_has_types_and_help():
     assert (Path(headcount.__file__).parent / "py.typed").exists()
     for node in Node, headcount.blocking.Node:

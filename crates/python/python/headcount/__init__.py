@@ -5,14 +5,14 @@
             print(members.serving())
 
 Begin with `Node`, or `headcount.blocking.Node` without asyncio. All times are seconds. Logs go to the logger
-"headcount".
+"headcount". Import `headcount.fastapi`, `headcount.testing` and `headcount.heartbeat` where you need them.
 """
 
 from . import _native, blocking, events, store
 from ._base import new_ticket
 from ._members import Member, Members, Serving, Status
 from ._node import Node, Seat
-from ._records import Call, Health, Leader, Problem, Quorum
+from ._records import Call, Health, Leader, Problem, Quorum, Reliability
 from ._ring import Move, Ring
 from ._wait import Stream
 from .errors import (
@@ -53,6 +53,7 @@ __all__ = [
     "NotRunningError",
     "Problem",
     "Quorum",
+    "Reliability",
     "Ring",
     "Seat",
     "SeatLostError",

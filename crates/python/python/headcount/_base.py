@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from . import _native, _process
 from ._arguments import to_list
 from ._members import Member, Members, Serving, member_of, members_of
-from ._records import Health, Leader, Problem, Quorum
+from ._records import Health, Leader, Problem, Quorum, Reliability
 from ._ring import Ring
 from ._wait import Stream
 from .errors import HeadcountError, NotRunningError
@@ -140,6 +140,10 @@ class BaseNode:
     def problems(self) -> list[Problem]:
         """Return what is wrong at this node or in its cluster, and what to do. Empty if all is well."""
         return [Problem(*problem) for problem in self._node.problems()]
+
+    def reliability(self) -> dict[str, Reliability]:
+        """Return the reliability of each other member since this node started, the worst first."""
+        return {name: Reliability(*row) for name, row in self._node.reliability()}
 
     def quorum(self) -> Quorum:
         """Return whether this node is on the majority side. Ask before each step: `if node.quorum(): ...`."""

@@ -59,6 +59,24 @@ class Problem(NamedTuple):
         return self.text
 
 
+class Reliability(NamedTuple):
+    """How reliable a member or a sender was while it was observed. A figure without samples is None.
+
+    Attributes:
+        failures: Their number. A planned stop is none.
+        availability: The share of the time in which it was up.
+        mtbf: Mean seconds between failures.
+        mttr: Mean seconds to recovery.
+        mtbf_interval: The 95 % confidence interval of `mtbf`, if failures are independent.
+    """
+
+    failures: int
+    availability: float | None
+    mtbf: float | None
+    mttr: float | None
+    mtbf_interval: tuple[float | None, float | None]
+
+
 class Leader(NamedTuple):
     """The `member` that leads a `group`. Each new leader has a larger `token`."""
 

@@ -1,0 +1,41 @@
+"""Clusters in memory."""
+
+import pytest
+
+import headcount
+from headcount.testing import BlockingCluster, Cluster
+
+
+async def test_a_cut_fails_the_other_side_and_healing_fences_its_old_writes():
+    async with Cluster(2) as cluster:
+        n0, cache = cluster["n0"], cluster.add("cache", tags={"role": "cache"})
+        await cluster.agreement()
+        fence = cache.ring(role="cache").fence("key")
+        cluster.cut(["cache"])
+        await cluster.until(lambda: not n0.members["cache"].is_live)
+        cluster.heal()
+        await cluster.until(lambda: n0.ring(role="cache"))
+        with pytest.raises(headcount.StaleFenceError):
+            n0.ring(role="cache").check("key", fence)
+    assert not n0.is_running
+
+
+def test_a_killed_node_fails_and_can_restart():
+    with BlockingCluster(3) as cluster:
+        cluster.kill("n2")
+        cluster.until(lambda: (n2 := cluster["n0"].reliability().get("n2")) and n2.failures)
+        cluster.add("n2", tags={"version": "2"})
+        cluster.agreement()
+        assert [node.members["n2"].tags for node in cluster] == [{"version": "2"}] * 3
+
+
+def test_mistakes_are_explained():
+    with BlockingCluster(1) as cluster:
+        with pytest.raises(headcount.ConfigError, match="kill it first"):
+            cluster.add("n0")
+        with pytest.raises(headcount.ConfigError, match="event_buffer"):
+            cluster.add("n1", event_buffer=0)
+        with pytest.raises(headcount.UnknownMemberError, match="n0"):
+            cluster.cut(["n1"])
+        with pytest.raises(TimeoutError, match="n0 sees"):
+            cluster.until(lambda: False, timeout=0)

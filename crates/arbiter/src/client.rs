@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 
 use crate::message::{Ask, Reply, Request};
@@ -46,6 +47,18 @@ impl<N: Network> Arbiter for Client<N> {
 
     async fn release(&self, group: &str, token: Token) -> Result<(), ArbiterError> {
         self.ask(Ask::Release { group: group.to_owned(), token }).await.map(drop)
+    }
+}
+
+impl<N: Network> Keeper for Client<N> {
+    async fn report(&self, group: &str, report: &Report) -> Result<Advice, ArbiterError> {
+        self.ask(Ask::Report { group: group.to_owned(), report: report.clone() })
+            .await?
+            .into_advice()
+    }
+
+    async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
+        self.ask(Ask::Order { group: group.to_owned(), order: order.clone() }).await?.into_status()
     }
 }
 

@@ -1,9 +1,11 @@
-//! What the voter that leads the others does with requests for seats.
+//! What the voter that leads the others does with claims, reports and orders.
 
 use std::sync::PoisonError;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use headcount_lead::{Answer, Candidate, Claim, Decision, Desk, Token};
+use headcount_lead::ledger::{Account, Clerk, Step};
+use headcount_lead::{Answer, Candidate, Claim, Token};
+use headcount_state::Time;
 use openraft::Raft;
 use openraft::error::{Fatal, RaftError};
 
@@ -11,7 +13,6 @@ use crate::message::{Ask, Reply};
 use crate::network::Network;
 use crate::running::Running;
 use crate::state::{Command, LeaderId, Types};
-use crate::storage::Machine;
 use crate::voter::Inner;
 
 /// Why there is no answer.
@@ -38,10 +39,28 @@ impl From<Fatal<u64>> for Failure {
     }
 }
 
+/// A step of the clerk, and what it rests on.
+struct Decided<T> {
+    step: Step<T>,
+    term: LeaderId,
+    /// The token of the seat.
+    replaces: Option<Token>,
+}
+
 impl<N: Network> Inner<N> {
     pub(crate) async fn lead(&self, ask: Ask) -> Result<Reply, Failure> {
         match ask {
-            Ask::Claim(claim) => self.decide(&claim).await,
+            Ask::Claim(claim) => self.claim(&claim).await,
+            Ask::Report { group, report } => {
+                let decided =
+                    self.decide(&group, |clerk, now, it| clerk.report(now, &group, &report, it));
+                Ok(reply(decided.await?.step, Reply::Advice))
+            }
+            Ask::Order { group, order } => {
+                let decided =
+                    self.decide(&group, |clerk, now, it| clerk.order(now, &group, &order, it));
+                Ok(reply(decided.await?.step, Reply::Status))
+            }
             Ask::Release { group, token } => {
                 self.running().raft.client_write(Command::Release { group, token }).await?;
                 Ok(Reply::Done)
@@ -49,21 +68,12 @@ impl<N: Network> Inner<N> {
         }
     }
 
-    async fn decide(&self, claim: &Claim) -> Result<Reply, Failure> {
+    async fn claim(&self, claim: &Claim) -> Result<Reply, Failure> {
         let Running { raft, machine, .. } = self.running();
         loop {
-            self.contact.hear();
-            // A majority confirms that this voter leads, and the term shows that it led all the time.
-            let term = self.leads_in(&raft).await?;
-            raft.ensure_linearizable().await?;
-            if self.leads_in(&raft).await? != term {
-                continue;
-            }
-            let replaces = match self.decide_in(term, &machine, claim) {
-                Some(Decision::Answer(answer)) => return Ok(Reply::Claim(answer)),
-                Some(Decision::Grant { replaces }) => replaces,
-                None => continue,
-            };
+            let decided = self.decide(&claim.group, |clerk, now, it| clerk.claim(now, claim, it));
+            let Decided { step, term, replaces } = decided.await?;
+            let Step::Grant(ledger) = step else { return Ok(reply(step, Reply::Claim)) };
             let last = machine.state().given_back.get(&claim.group).cloned();
             if last.as_ref() == Some(&claim.candidate) {
                 // This may also be an old request that arrives late, and would keep the seat from others.
@@ -86,22 +96,48 @@ impl<N: Network> Inner<N> {
                 replaces,
                 decided_by: term,
                 unix_ms: unix_ms(),
+                ledger: ledger.is_kept().then_some(ledger),
             };
             raft.client_write(grant).await?;
             // Now the log says who has the seat. If somebody else was faster, it is not this candidate.
         }
     }
 
-    /// `None` if this voter has become leader again since that term.
-    fn decide_in(&self, term: LeaderId, machine: &Machine, claim: &Claim) -> Option<Decision> {
-        let mut desk = self.desk.lock().unwrap_or_else(PoisonError::into_inner);
-        if term > desk.0 {
-            *desk = (term, Desk::new(self.contact.last_renewal(term)));
+    /// Asks the clerk, and writes what that says to the log, until it says something else.
+    async fn decide<T>(
+        &self,
+        group: &str,
+        ask: impl Fn(&mut Clerk, Time, &Account) -> Step<T>,
+    ) -> Result<Decided<T>, Failure> {
+        let Running { raft, machine, .. } = self.running();
+        loop {
+            self.contact.hear();
+            // A majority confirms that this voter leads, and the term shows that it led all the time.
+            let term = self.leads_in(&raft).await?;
+            raft.ensure_linearizable().await?;
+            if self.leads_in(&raft).await? != term {
+                continue;
+            }
+            let (step, replaces) = {
+                let mut clerk = self.clerk.lock().unwrap_or_else(PoisonError::into_inner);
+                if term > clerk.0 {
+                    *clerk = (term, Clerk::new(self.contact.last_renewal(term)));
+                } else if term != clerk.0 {
+                    // This voter has become leader again since that term.
+                    continue;
+                }
+                // Read while the clerk is locked, so that it never sees an older seat after a newer one.
+                let account = machine.state().account(group);
+                (ask(&mut clerk.1, self.contact.now(), &account), account.token())
+            };
+            let Step::Write(account) = step else { return Ok(Decided { step, term, replaces }) };
+            let is_first = machine.state().ledgers.is_empty();
+            if is_first && let Some(reason) = self.refuse_ledgers().await {
+                return Ok(Decided { step: Step::Refuse(reason), term, replaces });
+            }
+            let group = group.to_owned();
+            raft.client_write(Command::Keep { group, account, replaces, decided_by: term }).await?;
         }
-        // Read while the desk is locked, so that the desk never sees an older seat after a newer one.
-        let state = machine.state();
-        let seat = state.seats.get(&claim.group);
-        (term == desk.0).then(|| desk.1.decide(self.contact.now(), claim, seat))
     }
 
     /// The term in which this voter leads the others.
@@ -110,6 +146,14 @@ impl<N: Network> Inner<N> {
         let leader = *vote.leader_id();
         let leads = vote.is_committed() && leader.node_id == self.id;
         if leads { Ok(leader) } else { Err(Failure::NotLeading) }
+    }
+}
+
+fn reply<T>(step: Step<T>, answer: fn(T) -> Reply) -> Reply {
+    match step {
+        Step::Answer(it) => answer(it),
+        Step::Refuse(reason) => Reply::Refused(reason),
+        _ => Reply::Failed("it has come to no decision".to_owned()),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headcount_lead::ledger::{Advice, Order, Report, Status};
 use headcount_lead::{Answer, ArbiterError, Claim, Token};
 use openraft::Vote;
 use openraft::raft::{
@@ -36,11 +37,13 @@ pub(crate) enum VoterRequest {
     Ask(Ask),
 }
 
-/// The methods of [`headcount_lead::Arbiter`].
+/// The methods of [`headcount_lead::Arbiter`] and of [`headcount_lead::ledger::Keeper`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
     Claim(Claim),
     Release { group: String, token: Token },
+    Report { group: String, report: Report },
+    Order { group: String, order: Order },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,6 +54,9 @@ pub(crate) enum Reply {
         /// The heartbeat that this voter needs for its calls and writes. Voters of the first release do not say it.
         #[serde(default)]
         needs: Option<Duration>,
+        /// This voter can read ledgers in the log. Those of the first release cannot.
+        #[serde(default)]
+        keeps_ledgers: bool,
     },
     Append(AppendEntriesResponse<u64>),
     /// Also says how long the voter has not heard a leader.
@@ -58,6 +64,8 @@ pub(crate) enum Reply {
     Snapshot(SnapshotResponse<u64>),
     PreVote(bool),
     Claim(Answer),
+    Advice(Advice),
+    Status(Status),
     Done,
     /// The voters that do not answer, and why.
     NoMajority(BTreeMap<String, String>),
@@ -72,7 +80,8 @@ impl Ask {
     pub(crate) fn limit(&self, voters: &Voters) -> Duration {
         match self {
             Ask::Claim(claim) => claim.lease / 5,
-            Ask::Release { .. } => voters.heartbeat * 30,
+            Ask::Report { report, .. } => report.lease / 5,
+            Ask::Release { .. } | Ask::Order { .. } => voters.heartbeat * 30,
         }
     }
 }
@@ -81,8 +90,28 @@ impl Reply {
     pub(crate) fn into_answer(self) -> Result<Answer, ArbiterError> {
         match self {
             Reply::Claim(answer) => Ok(answer),
-            Reply::Refused(reason) => Err(ArbiterError::Refused(reason)),
-            other => Err(ArbiterError::Refused(format!("unexpected answer {other:?}"))),
+            other => Err(other.into_error()),
         }
+    }
+
+    pub(crate) fn into_advice(self) -> Result<Advice, ArbiterError> {
+        match self {
+            Reply::Advice(advice) => Ok(advice),
+            other => Err(other.into_error()),
+        }
+    }
+
+    pub(crate) fn into_status(self) -> Result<Status, ArbiterError> {
+        match self {
+            Reply::Status(status) => Ok(status),
+            other => Err(other.into_error()),
+        }
+    }
+
+    fn into_error(self) -> ArbiterError {
+        ArbiterError::Refused(match self {
+            Reply::Refused(reason) => reason,
+            other => format!("unexpected answer {other:?}"),
+        })
     }
 }

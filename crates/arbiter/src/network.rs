@@ -16,6 +16,12 @@ use crate::contact::Contact;
 use crate::message::{Reply, Request, VoterRequest};
 use crate::state::Types;
 
+/// How the answer to an unknown request begins, in all releases.
+pub(crate) const UNREADABLE: &str = "unreadable request";
+
+/// Why a voter gives that answer.
+pub(crate) const OLDER: &str = "it runs an older release";
+
 /// Carries requests to voters.
 pub trait Network: Send + Sync + 'static {
     /// Passes the request to [`Voter::answer`](crate::Voter::answer) of this voter, and returns its answer.
@@ -50,6 +56,16 @@ impl<N: Network> Peers<N> {
         let result = self.try_call(voter, request, limit).await;
         match &result {
             Ok(_) => self.silent().remove(voter),
+            // It votes nevertheless.
+            Err(error)
+                if error == OLDER
+                    && matches!(
+                        request,
+                        Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))
+                    ) =>
+            {
+                None
+            }
             Err(error) => self.silent().insert(voter.to_owned(), error.clone()),
         };
         result
@@ -66,6 +82,7 @@ impl<N: Network> Peers<N> {
         let called = tokio::time::timeout(limit, self.network.call(voter, request)).await;
         let answer = called.map_err(|_| "no answer")?.map_err(|error| error.to_string())?;
         match serde_json::from_slice(&answer) {
+            Ok(Reply::Failed(reason)) if reason.starts_with(UNREADABLE) => Err(OLDER.to_owned()),
             Ok(Reply::Failed(reason)) => Err(reason),
             Ok(reply) => Ok(reply),
             Err(error) => Err(format!("unreadable answer: {error}")),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use headcount_lead::Desk;
+use headcount_lead::ledger::Clerk;
 use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -133,7 +133,7 @@ impl<N: Network> Voter<N> {
             contact,
             pace,
             age: Mutex::new(Age::new(age)),
-            desk: Mutex::new((LeaderId::default(), Desk::new(Time::ZERO))),
+            clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
             stops: tokio::sync::RwLock::new(false),
         });

@@ -1,8 +1,9 @@
-//! What the voters agree on: who has which seat.
+//! What the voters agree on: who has which seat, and the ledgers of groups.
 
 use std::collections::{BTreeMap, btree_map};
 use std::time::Duration;
 
+use headcount_lead::ledger::{Account, Ledger};
 use headcount_lead::{Candidate, GrantedSeat, Token};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, StoredMembership};
 use serde::{Deserialize, Serialize};
@@ -29,9 +30,14 @@ pub(crate) enum Command {
         decided_by: LeaderId,
         /// By the clock of the voter that decided.
         unix_ms: u64,
+        /// Only for a group that has one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ledger: Option<Ledger>,
     },
     /// Removes a seat, if it still has this token.
     Release { group: String, token: Token },
+    /// Changes a ledger, and perhaps ends the seat, on the conditions of a grant. The first release cannot read it.
+    Keep { group: String, account: Account, replaces: Option<Token>, decided_by: LeaderId },
 }
 
 /// The result of all entries up to one.
@@ -42,10 +48,41 @@ pub(crate) struct State {
     pub(crate) seats: BTreeMap<String, GrantedSeat>,
     /// The last leaders of groups whose seats were given back.
     pub(crate) given_back: BTreeMap<String, Candidate>,
-    last_token: u64,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) ledgers: BTreeMap<String, Ledger>,
+    last_token: LastToken,
+}
+
+/// The first release would skip the ledgers of a snapshot, and then grant seats that they forbid. So a snapshot with
+/// ledgers has its last token in a form which that release refuses.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+enum LastToken {
+    Plain(u64),
+    WithLedgers { token: u64 },
+}
+
+impl Default for LastToken {
+    fn default() -> LastToken {
+        LastToken::Plain(0)
+    }
+}
+
+impl LastToken {
+    fn number(&mut self) -> &mut u64 {
+        let (LastToken::Plain(token) | LastToken::WithLedgers { token }) = self;
+        token
+    }
 }
 
 impl State {
+    pub(crate) fn account(&self, group: &str) -> Account {
+        Account::new(
+            self.seats.get(group).cloned(),
+            self.ledgers.get(group).cloned().unwrap_or_default(),
+        )
+    }
+
     /// Applies the next entry. Returns the token if it grants a seat.
     pub(crate) fn apply(&mut self, entry: Entry<Types>) -> Option<Token> {
         self.applied = Some(entry.log_id);
@@ -61,17 +98,30 @@ impl State {
 
     fn run(&mut self, leader: LeaderId, command: Command) -> Option<Token> {
         match command {
-            Command::Grant { group, holder, lease, replaces, decided_by, unix_ms } => {
-                let seat = self.seats.get(&group).map(|seat| seat.token);
-                if seat != replaces || leader != decided_by {
+            Command::Grant { group, holder, lease, replaces, decided_by, unix_ms, ledger } => {
+                let next = ledger.clone().unwrap_or_default();
+                if !self.account(&group).admits(replaces, &next) || leader != decided_by {
                     return None;
                 }
                 // Tokens start from the clock, so that they grow even if all voters have lost their logs.
-                self.last_token = self.last_token.saturating_add(1).max(unix_ms);
-                let token = Token(self.last_token);
+                let last = self.last_token.number();
+                *last = last.saturating_add(1).max(unix_ms);
+                let token = Token(*last);
+                self.ledgers.extend(ledger.map(|ledger| (group.clone(), ledger)));
                 self.given_back.remove(&group);
                 self.seats.insert(group, GrantedSeat { holder, token, lease });
                 Some(token)
+            }
+            Command::Keep { group, account, replaces, decided_by } => {
+                if self.account(&group).admits(replaces, &account.ledger) && leader == decided_by {
+                    match account.seat {
+                        Some(seat) => self.seats.insert(group.clone(), seat),
+                        None => self.seats.remove(&group),
+                    };
+                    self.ledgers.insert(group, account.ledger);
+                    self.last_token = LastToken::WithLedgers { token: *self.last_token.number() };
+                }
+                None
             }
             Command::Release { group, token } => {
                 if let btree_map::Entry::Occupied(seat) = self.seats.entry(group)
@@ -99,7 +149,7 @@ mod tests {
     fn grant(name: &str, replaces: Option<Token>, decided_by: LeaderId, unix_ms: u64) -> Command {
         let holder = Candidate { name: name.to_owned(), term: 1 };
         let (group, lease) = ("g".to_owned(), Duration::from_secs(1));
-        Command::Grant { group, holder, lease, replaces, decided_by, unix_ms }
+        Command::Grant { group, holder, lease, replaces, decided_by, unix_ms, ledger: None }
     }
 
     #[test]

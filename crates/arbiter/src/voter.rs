@@ -1,11 +1,13 @@
 //! One of the voters.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Desk, Token};
+use headcount_lead::ledger::{Advice, Clerk, Keeper, Order, Report, Status};
+use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 use openraft::Snapshot;
 
 use crate::age::Age;
@@ -14,7 +16,7 @@ use crate::contact::Contact;
 use crate::disk::Disk;
 use crate::leader::Failure;
 use crate::message::{Ask, Reply, Request, VoterRequest};
-use crate::network::{Network, Peers};
+use crate::network::{Network, OLDER, Peers, UNREADABLE};
 use crate::pace::Pace;
 use crate::problem::{CurrentProblem, VoterProblem};
 use crate::running::Running;
@@ -48,7 +50,7 @@ pub(crate) struct Inner<N: Network> {
     pub(crate) pace: Arc<Pace>,
     pub(crate) age: Mutex<Age>,
     /// Of the last term in which this voter led the others.
-    pub(crate) desk: Mutex<(LeaderId, Desk)>,
+    pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
     /// This voter will stop. It takes no more claims, so that the next leader has all of the log.
     /// A request holds the read lock while it is decided.
@@ -62,7 +64,7 @@ impl<N: Network> Voter<N> {
         Box::pin(async {
             let reply = match serde_json::from_slice(request) {
                 Ok(request) => self.0.reply(request).await,
-                Err(error) => Reply::Failed(format!("unreadable request: {error}")),
+                Err(error) => Reply::Failed(format!("{UNREADABLE}: {error}")),
             };
             serde_json::to_vec(&reply).unwrap_or_default()
         })
@@ -76,6 +78,18 @@ impl<N: Network> Voter<N> {
     /// What keeps the voters from granting seats, or from keeping them, and what to do.
     pub fn problem(&self) -> Option<VoterProblem> {
         self.0.problem.get()
+    }
+
+    /// The groups with a ledger, as far as this voter knows. Only the one that leads the others knows their members.
+    pub fn groups(&self) -> BTreeMap<String, Status> {
+        let (now, machine, leads) =
+            (self.0.contact.now(), self.0.running().machine, self.0.leads());
+        let (own, empty) =
+            (self.0.clerk.lock().unwrap_or_else(PoisonError::into_inner), Clerk::new(now));
+        let (clerk, state) = (if leads { &own.1 } else { &empty }, machine.state());
+        let status =
+            |group: &String| (group.clone(), clerk.status(now, group, &state.account(group)));
+        state.ledgers.keys().map(status).collect()
     }
 
     /// If this voter leads the others, lets another one do that. Call this before the process ends, so that claims are
@@ -111,6 +125,18 @@ impl<N: Network> Arbiter for Voter<N> {
     }
 }
 
+impl<N: Network> Keeper for Voter<N> {
+    async fn report(&self, group: &str, report: &Report) -> Result<Advice, ArbiterError> {
+        self.ask(Ask::Report { group: group.to_owned(), report: report.clone() })
+            .await?
+            .into_advice()
+    }
+
+    async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
+        self.ask(Ask::Order { group: group.to_owned(), order: order.clone() }).await?.into_status()
+    }
+}
+
 impl<N: Network> Inner<N> {
     pub(crate) fn running(&self) -> Running {
         self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -138,9 +164,12 @@ impl<N: Network> Inner<N> {
                 Reply::Failed(format!("it has other voters in its configuration: {}", self.voters))
             }
             Request::Hello { .. } => match self.running().raft.is_initialized().await {
-                Ok(has_log) => {
-                    Reply::Hello { id: self.id, is_new: !has_log, needs: Some(self.pace.needs()) }
-                }
+                Ok(has_log) => Reply::Hello {
+                    id: self.id,
+                    is_new: !has_log,
+                    needs: Some(self.pace.needs()),
+                    keeps_ledgers: true,
+                },
                 Err(fatal) => stopped(&fatal),
             },
             Request::Voter(id, _) if id != self.id => {
@@ -197,7 +226,10 @@ impl<N: Network> Inner<N> {
             }
             Some((id, name)) if may_forward => {
                 let request = Request::Voter(id, VoterRequest::Ask(ask));
-                self.peers.call(&name, &request, limit).await.ok()
+                match self.peers.call(&name, &request, limit).await {
+                    Err(error) if error == OLDER => self.refuse_ledgers().await.map(Reply::Refused),
+                    reply => reply.ok(),
+                }
             }
             _ => None,
         };

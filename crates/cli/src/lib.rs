@@ -90,9 +90,15 @@ enum Command {
     #[command(hide = true)]
     LeadHook { command: String },
     /// Lists the leaders of all groups
-    Leaders(lead::LeadersArgs),
+    Leaders(lead::leaders::Args),
     /// Makes the leader of a group give its seat to another candidate
-    Resign(lead::ResignArgs),
+    Resign(lead::orders::ResignArgs),
+    /// Stops the failover of a group for maintenance: its services stay as they are
+    Pause(lead::orders::Group),
+    /// Ends the pause of a group
+    Resume(lead::orders::ResumeArgs),
+    /// Prints or sets a value that the voters keep for a group
+    Value(lead::orders::ValueArgs),
     /// Prints how reliable the members were: failures, MTBF, MTTR, availability
     Report(report::Args),
     /// Prints whether a running agent has quorum: recent contact with a majority
@@ -164,8 +170,11 @@ fn run(command: Command) -> Result<(), Failure> {
             Ok(code) => std::process::exit(code.into()),
             Err(error) => Err(Failure::input("sh", error)),
         },
-        Command::Leaders(args) => block_on(lead::leaders(args)),
-        Command::Resign(args) => block_on(lead::resign(args)),
+        Command::Leaders(args) => block_on(lead::leaders::run(args)),
+        Command::Resign(args) => block_on(lead::orders::resign(args)),
+        Command::Pause(args) => block_on(lead::orders::pause(args)),
+        Command::Resume(args) => block_on(lead::orders::resume(args)),
+        Command::Value(args) => block_on(lead::orders::value(args)),
         Command::Members(args) => block_on(members::run(args)),
         Command::View(args) => block_on(view::run(args)),
         Command::Health(args) => block_on(health::health(args)),

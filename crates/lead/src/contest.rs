@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::fitness::Fitness;
+use crate::ledger::{Advice, Keeper, Order, Report, Status};
 
 /// Each fitter candidate has this part of a lease to ask first. Together they have one lease at most.
 const HEAD_START: u32 = 10;
@@ -22,8 +23,9 @@ const GROUP_BYTES: usize = 200;
 /// A candidate counts for so many leases after its last claim.
 const CANDIDATE_LEASES: u32 = 4;
 
-/// A leader that is asked to resign has this time to notice.
-const RESIGN_TIME: Duration = Duration::from_secs(10);
+/// A leader that is asked to resign has this time to notice, which it does when it renews. The longest lease of an
+/// agent is renewed every 150 s.
+const RESIGN_TIME: Duration = Duration::from_secs(160);
 
 /// The leader of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,11 +87,7 @@ impl<A: Arbiter> Contest<A> {
     pub async fn compete(&self, claim: &Claim, fitness: Fitness) -> Result<Answer, ArbiterError> {
         let (store, group, lease) = (self.node.store(), &claim.group, claim.lease);
         let refused = |error: headcount::store::Error| ArbiterError::Refused(error.to_string());
-        if group.is_empty() || group.len() > GROUP_BYTES || group.chars().any(char::is_control) {
-            let rule =
-                format!("a group's name has 1 to {GROUP_BYTES} bytes without control characters");
-            return Err(ArbiterError::Refused(rule));
-        }
+        check_group(group)?;
         let before = leader(&self.node, group);
         let answer = match self.arbiter.claim(claim).await? {
             Answer::Taken { token, free_in, .. } => {
@@ -153,6 +151,27 @@ impl<A: Arbiter> Contest<A> {
         });
         u32::try_from(fitter.count()).unwrap_or(u32::MAX)
     }
+}
+
+impl<A: Keeper> Keeper for Contest<A> {
+    async fn report(&self, group: &str, report: &Report) -> Result<Advice, ArbiterError> {
+        check_group(group)?;
+        self.arbiter.report(group, report).await
+    }
+
+    async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
+        check_group(group)?;
+        self.arbiter.order(group, order).await
+    }
+}
+
+fn check_group(group: &str) -> Result<(), ArbiterError> {
+    if group.is_empty() || group.len() > GROUP_BYTES || group.chars().any(char::is_control) {
+        let rule =
+            format!("a group's name has 1 to {GROUP_BYTES} bytes without control characters");
+        return Err(ArbiterError::Refused(rule));
+    }
+    Ok(())
 }
 
 /// Waits until a leader is gone that has been there, perhaps only `before` the arbiter answered. It has given its seat

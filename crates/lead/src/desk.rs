@@ -69,24 +69,42 @@ impl Desk {
             self.leases.insert(claim.group.clone(), nobody);
             return Decision::Grant { replaces: None };
         };
-        let granted = Lease { token: seat.token, renewed: now, is_over: false };
-        let earlier = Lease { renewed: self.last_renewal, ..granted };
-        let lease = self.leases.entry(claim.group.clone()).or_insert(earlier);
-        if lease.token != seat.token {
-            *lease = granted;
-        }
+        let lease = self.lease(now, &claim.group, seat);
         let is_same = seat.holder == claim.candidate && claim.lease <= seat.lease;
         if is_same && !lease.is_over {
             lease.renewed = now;
             return Decision::Answer(Answer::Granted(seat.token));
         }
-        let free_in = seat.lease.saturating_sub(now.since(lease.renewed));
+        let free_in = self.free_in(now, &claim.group, seat);
         if free_in.is_zero() {
-            lease.is_over = true;
             return Decision::Grant { replaces: Some(seat.token) };
         }
         let Seat { holder, token, .. } = seat.clone();
         Decision::Answer(Answer::Taken { holder, token, free_in })
+    }
+
+    /// The time left of a lease. Once this has returned zero, the holder cannot renew it.
+    pub(crate) fn free_in(&mut self, now: Time, group: &str, seat: &Seat) -> Duration {
+        let lease = self.lease(now, group, seat);
+        let free_in = seat.lease.saturating_sub(now.since(lease.renewed));
+        lease.is_over |= free_in.is_zero();
+        free_in
+    }
+
+    /// Begins a lease anew, even if it was over. Only for a seat that the log keeps from all others.
+    pub(crate) fn renew(&mut self, now: Time, group: &str, seat: &Seat) {
+        self.leases
+            .insert(group.to_owned(), Lease { token: seat.token, renewed: now, is_over: false });
+    }
+
+    fn lease(&mut self, now: Time, group: &str, seat: &Seat) -> &mut Lease {
+        let granted = Lease { token: seat.token, renewed: now, is_over: false };
+        let earlier = Lease { renewed: self.last_renewal, ..granted };
+        let lease = self.leases.entry(group.to_owned()).or_insert(earlier);
+        if lease.token != seat.token {
+            *lease = granted;
+        }
+        lease
     }
 }
 

@@ -5,7 +5,7 @@
 //!   that only grows.
 //! - The resource refuses requests with an older token than it has seen.
 //!
-//! The rules ([`Campaign`], [`Desk`]) have no I/O. The feature `runtime` has the rest.
+//! The rules ([`Campaign`], [`Desk`], [`ledger`]) have no I/O. The feature `runtime` has the rest.
 
 /// Compiles the example of the README.
 #[cfg(all(doctest, feature = "runtime"))]
@@ -25,6 +25,7 @@ mod fitness;
 mod followers;
 #[cfg(feature = "runtime")]
 mod group;
+pub mod ledger;
 #[cfg(feature = "runtime")]
 mod seat;
 

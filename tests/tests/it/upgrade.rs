@@ -89,6 +89,20 @@ impl Cluster {
         token
     }
 
+    /// Only the first voter is upgraded.
+    fn value_is_refused(&self) {
+        eventually("the older voters are named", || {
+            let set = Command::new(program())
+                .args(["value", "db", "k", "v"])
+                .env("HEADCOUNT_AGENT", self.agents[0].api())
+                .output()
+                .expect("it runs");
+            assert!(!set.status.success());
+            let error = String::from_utf8_lossy(&set.stderr).replace("\n  ", " ");
+            error.contains("n2: it runs an older release, n3: it runs an older release")
+        });
+    }
+
     fn check(&self) {
         assert_eq!(self.claim(), self.token, "n5 still leads");
         eventually("all have one view", || {
@@ -152,6 +166,9 @@ fn a_cluster_is_upgraded_and_taken_back_while_it_runs() {
         for index in 0..NAMES.len() {
             cluster.replace(index, program);
             cluster.check();
+            if program == present && index == 0 {
+                cluster.value_is_refused();
+            }
         }
     }
     cluster.agents.iter().for_each(no_false_failure);

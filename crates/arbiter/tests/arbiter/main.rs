@@ -4,5 +4,6 @@
 
 mod cluster;
 mod embedded;
+mod ledgers;
 mod members;
 mod suite;

@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use headcount::{Node, Problem};
 use headcount_arbiter::{Client, Network, Voter, Voters};
+use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Contest, Token};
 
+use crate::agent::groups;
 use crate::agent::options::Options;
 use crate::failure::Failure;
 
 /// The name of the service that voters answer to.
 const SERVICE: &str = "arbiter";
 
-/// How often the voter is asked for its problem.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the voter is asked for its problem and its groups.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Carries requests to voters over the streams of the cluster.
 #[derive(Debug)]
@@ -67,7 +69,7 @@ impl AgentArbiter {
         }
         let voter = Voter::start(node.name(), voters, directory, Streams(node.clone())).await;
         let voter = voter.map_err(|error| Failure::input("arbiter", error))?;
-        tokio::spawn(report_problems(node.clone(), voter.clone()));
+        tokio::spawn(watch(node.clone(), voter.clone()));
         let answering = voter.clone();
         node.serve(SERVICE, move |request| {
             let voter = answering.clone();
@@ -84,12 +86,13 @@ impl AgentArbiter {
     }
 }
 
-/// Lists the voter's problem among those of the node, until that stops. The voter logs it.
-async fn report_problems(node: Node, voter: Voter<Streams>) {
+/// Publishes the voter's groups, and lists its problem among those of the node, until that stops. The voter logs it.
+async fn watch(node: Node, voter: Voter<Streams>) {
     let reporter = node.problem_reporter();
     while tokio::time::timeout(LOOK_INTERVAL, node.stopped()).await.is_err() {
         let problem = voter.problem().map(|problem| Problem::custom("voters", problem.to_string()));
         reporter.set_without_log(problem);
+        groups::publish(&node, voter.groups());
     }
 }
 
@@ -106,6 +109,24 @@ impl Arbiter for AgentArbiter {
         match self {
             AgentArbiter::Voter(voter) => voter.release(group, token).await,
             AgentArbiter::Client(client) => client.release(group, token).await,
+            AgentArbiter::None(problem) => Err(ArbiterError::Refused(problem.clone())),
+        }
+    }
+}
+
+impl Keeper for AgentArbiter {
+    async fn report(&self, group: &str, report: &Report) -> Result<Advice, ArbiterError> {
+        match self {
+            AgentArbiter::Voter(voter) => voter.report(group, report).await,
+            AgentArbiter::Client(client) => client.report(group, report).await,
+            AgentArbiter::None(problem) => Err(ArbiterError::Refused(problem.clone())),
+        }
+    }
+
+    async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
+        match self {
+            AgentArbiter::Voter(voter) => voter.order(group, order).await,
+            AgentArbiter::Client(client) => client.order(group, order).await,
             AgentArbiter::None(problem) => Err(ArbiterError::Refused(problem.clone())),
         }
     }

@@ -88,9 +88,10 @@ impl Endpoint {
         };
         let address = control.as_ref().map(local).transpose()?;
         let observed_at = observe.as_ref().map(local).transpose()?;
-        let probes = probes::routes(node.clone(), Arc::new(Metrics::of(&node, &sessions)));
+        let metrics = Arc::new(Metrics::of(&node, &sessions));
         let stop = watch::Sender::new(false);
         let app = Arc::new(App::new(node.clone(), sessions, contest, stop.clone()));
+        let probes = probes::routes(node.clone(), metrics, app.leases.clone());
         let control_routes = api::routes(&app).merge(page::routes(app)).merge(probes.clone());
         let mut servers = Vec::new();
         if let Some(listener) = control {

@@ -14,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
+use crate::agent::groups::{CandidateView, GroupView};
 #[cfg(target_os = "linux")]
 use crate::agent::process::ProcessCollector;
 use crate::agent::sessions::Sessions;
@@ -76,8 +77,48 @@ impl Collector for Leaders {
             let labels = [("group", group), ("member", member)];
             ConstGauge::new(token.0).encode(family.encode_family(&labels)?)?;
         }
-        Ok(())
+        let groups = GroupView::all(&self.0);
+        let help = "1 while a group is paused.";
+        flag(&mut encoder, "group_paused", help, &groups, |it| it.paused)?;
+        let help = "1 while nobody holds the seat of a group.";
+        flag(&mut encoder, "group_vacant", help, &groups, |it| it.leader.is_none())?;
+        let help = "What a member lacks of its leader's data.";
+        lag(&mut encoder, "group_lag_bytes", help, &groups, |it| Some(it.lag_bytes? as f64))?;
+        let help = "Age of the oldest write that a member lacks.";
+        lag(&mut encoder, "group_lag_seconds", help, &groups, |it| it.lag_seconds)
     }
+}
+
+fn flag(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    groups: &[GroupView],
+    holds: fn(&GroupView) -> bool,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for group in groups {
+        let labels = [("group", group.group.as_str())];
+        ConstGauge::new(i64::from(holds(group))).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+fn lag(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    groups: &[GroupView],
+    value: fn(&CandidateView) -> Option<f64>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for GroupView { group, members, .. } in groups {
+        for (member, value) in members.iter().filter_map(|it| Some((&it.member, value(it)?))) {
+            let labels = [("group", group.as_str()), ("member", member.as_str())];
+            ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
 }
 
 /// Converts OpenMetrics to the Prometheus text format 0.0.4. The samples are the same. The comments differ:

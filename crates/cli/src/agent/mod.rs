@@ -4,8 +4,10 @@ pub(crate) mod api;
 pub(crate) mod arbiter;
 mod connections;
 mod followers;
+pub(crate) mod groups;
 mod hosts;
 pub(crate) mod http;
+mod leases;
 mod log;
 mod metrics;
 mod options;
@@ -69,6 +71,7 @@ async fn serve(
     let sessions = Sessions::start(node.clone(), template, sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
     tokio::spawn(followers::watch(node.clone()));
+    tokio::spawn(followers::watch_groups(node.clone()));
     let mut endpoint = Endpoint::start(listeners, node.clone(), sessions.clone(), contest.clone())?;
     announce(&node, &endpoint);
     let (signal, left) = loop {

@@ -3,21 +3,26 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
 use headcount::Node;
 use headcount::health::Standing;
+use headcount_lead::{leader, time_since_boot};
 
+use crate::agent::groups::GroupView;
+use crate::agent::leases::Leases;
 use crate::agent::metrics::Metrics;
 
-pub(crate) fn routes(node: Node, metrics: Arc<Metrics>) -> Router {
+pub(crate) fn routes(node: Node, metrics: Arc<Metrics>, leases: Leases) -> Router {
     // HAProxy asks with OPTIONS unless it is told otherwise.
     let health = Router::new()
         .route("/healthz", get(healthz).options(healthz))
         .route("/readyz", get(readyz).options(readyz))
-        .with_state(node);
+        .with_state(node.clone())
+        .route("/leads/{group}", get(leads).options(leads))
+        .with_state((node, leases));
     Router::new().route("/metrics", get(scrape)).with_state(metrics).merge(health)
 }
 
@@ -52,6 +57,21 @@ async fn readyz(State(node): State<Node>) -> (StatusCode, &'static str) {
             not_ready,
             "displaced: another live process uses the same name; give each process its own\n",
         ),
+    }
+}
+
+async fn leads(
+    State((node, leases)): State<(Node, Leases)>,
+    Path(group): Path<String>,
+) -> (StatusCode, &'static str) {
+    let is_kept = |token| {
+        leader(&node, &group).is_none_or(|leader| leader.token <= token)
+            && GroupView::of(&node, &group)
+                .is_none_or(|it| it.leader.as_deref() == Some(node.name()))
+    };
+    match leases.leads(time_since_boot(), &group, is_kept) {
+        true => (StatusCode::OK, "leads\n"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "does not lead\n"),
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use super::service::{Hook, Rules};
+use headcount_lead::Fitness;
+use headcount_lead::ledger::Rule;
+
+use super::action::{Hook, Rules};
 use crate::input;
 
 /// What to run. Each command gets the group in HEADCOUNT_GROUP.
@@ -21,11 +24,34 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "COMMAND")]
     fitness: Option<String>,
 
-    /// Command that makes the service the leader. HEADCOUNT_TOKEN has its token
+    /// A service with a lower fitness does not stand
+    #[arg(long, value_name = "NUMBER", requires = "fitness", allow_negative_numbers = true)]
+    min_fitness: Option<Fitness>,
+
+    /// Command that prints how far the service's copy of the data is: `TIMELINE OFFSET`, then `primary` if it accepts
+    /// writes. The furthest host is next. With HEADCOUNT_VACANT=1, it must first stop receiving from the last leader
+    #[arg(long, value_name = "COMMAND", conflicts_with = "fitness", requires_all = ["hosts", "state"])]
+    position: Option<String>,
+
+    /// The members that have a copy and may lead, the leader included
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',', requires = "position")]
+    hosts: Vec<String>,
+
+    /// The leader acknowledges a write once this many other hosts have it. Nobody leads who may lack such a write
+    #[arg(long, value_name = "COUNT", requires = "position")]
+    sync: Option<usize>,
+
+    /// Nobody leads who is further behind the last position that the leader has told
+    #[arg(long, value_name = "BYTES", requires = "position")]
+    max_lag: Option<u64>,
+
+    /// Command that makes the service the leader. HEADCOUNT_TOKEN has its token. With --position, HEADCOUNT_TIMELINE
+    /// has the timeline to begin
     #[arg(long, value_name = "COMMAND")]
     on_promote: Option<String>,
 
-    /// Command that ends its leadership. May run several times, also for a service that does not lead
+    /// Command that ends its leadership. May run several times, also for a service that does not lead.
+    /// HEADCOUNT_REASON is start, resign, stop, unhealthy or lost. HEADCOUNT_TIME_LEFT_MS says how long it has
     #[arg(long, value_name = "COMMAND")]
     on_demote: Option<String>,
 
@@ -57,6 +83,11 @@ impl Commands {
             follow_timeout: self.follow_timeout.unwrap_or(self.command_timeout),
             follows: self.on_follow.is_some(),
             fences: self.fence.is_some(),
+            min_fitness: self.min_fitness,
+            replication: self
+                .position
+                .as_ref()
+                .map(|_| Rule::new(self.hosts.clone(), self.sync.unwrap_or(0), self.max_lag)),
         }
     }
 
@@ -65,18 +96,33 @@ impl Commands {
         let command = match hook {
             Hook::Check(_) => &self.check,
             Hook::Fitness => &self.fitness,
-            Hook::Promote(_) => &self.on_promote,
-            Hook::Demote => &self.on_demote,
+            Hook::Position(_) => &self.position,
+            Hook::Promote(..) => &self.on_promote,
+            Hook::Demote(..) => &self.on_demote,
             Hook::Follow(_) => &self.on_follow,
             Hook::Fence => &self.fence,
         };
         command.as_deref()
     }
 
+    /// Whether the log gets all of a command's standard error. Commands that rewind or copy data have much to say.
+    pub(super) fn is_heard(&self, hook: &Hook) -> bool {
+        self.position.is_some() && !matches!(hook, Hook::Check(_) | Hook::Position(_))
+    }
+
     pub(super) fn variables(&self, hook: &Hook) -> Vec<(&'static str, String)> {
         let mut variables = vec![("HEADCOUNT_GROUP", self.group.clone())];
         match hook {
-            Hook::Promote(token) | Hook::Check(Some(token)) => {
+            Hook::Promote(token, timeline) => {
+                variables.push(("HEADCOUNT_TOKEN", token.to_string()));
+                variables.extend(timeline.map(|it| ("HEADCOUNT_TIMELINE", it.to_string())));
+            }
+            Hook::Demote(reason, left) => {
+                variables.push(("HEADCOUNT_REASON", reason.word().to_owned()));
+                variables.push(("HEADCOUNT_TIME_LEFT_MS", left.as_millis().to_string()));
+            }
+            Hook::Position(Some(_)) => variables.push(("HEADCOUNT_VACANT", "1".to_owned())),
+            Hook::Check(Some(token)) => {
                 variables.push(("HEADCOUNT_TOKEN", token.to_string()));
             }
             Hook::Follow(leader) => variables.push(("HEADCOUNT_LEADER", leader.member.clone())),

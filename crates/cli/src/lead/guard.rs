@@ -5,17 +5,20 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, ArbiterError, time_since_boot};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::action::{Action, Hook, Leader};
 use super::command::Commands;
+use super::duty::DutyFile;
 use super::hook::Running;
 use super::lock::{Lock, Paths, read};
 use super::seats::Seats;
-use super::service::{Action, Hook, Leader, Service};
+use super::service::Service;
 use super::{Args, RESUME, say};
 use crate::failure::Failure;
 
@@ -29,6 +32,7 @@ const AGENT_INTERVAL: Duration = Duration::from_secs(1);
 enum Event {
     Ended(Result<String, String>),
     Answered(Result<Answer, ArbiterError>),
+    Advised(Result<Advice, ArbiterError>),
     Released,
     Leader(Option<Leader>),
     Member(Result<String, Failure>),
@@ -40,10 +44,14 @@ struct Guard {
     commands: Commands,
     seats: Seats,
     paths: Paths,
+    duty: DutyFile,
+    /// The last attempt to write that has failed.
+    is_unsaved: bool,
     /// `None` while nothing runs and another guard may take over.
     lock: Option<Lock>,
     running: Option<Running>,
     claim: Option<BoxFuture<'static, Result<Answer, ArbiterError>>>,
+    report: Option<BoxFuture<'static, Result<Advice, ArbiterError>>>,
     release: Option<BoxFuture<'static, ()>>,
     member: Option<BoxFuture<'static, Result<String, Failure>>>,
 }
@@ -57,7 +65,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
     }
-    let Args { agent, lease, commands } = args;
+    let Args { agent, lease, commands, state, .. } = args;
     let paths = Paths::new(&agent.key(), &commands.group);
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
@@ -68,8 +76,12 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     // Each process has random keys.
     let term = RandomState::new().hash_one(time_since_boot());
     let rules = commands.rules(lease);
-    let follows = rules.follows;
-    let service = Service::new(time_since_boot(), rules, term, last, resumes);
+    let follows = rules.follows || rules.replication.is_some();
+    let path = state.as_ref().unwrap_or(&paths.state);
+    let duty = DutyFile::open(path, state.is_none());
+    let duty = duty.map_err(|error| Failure::input(format!("state {}", path.display()), error))?;
+    let now = time_since_boot();
+    let service = Service::new(now, rules, term, last, resumes).with_duty(now, duty.saved);
     let seats = Seats::new(agent, commands.group.clone());
     let guard = Guard {
         commands,
@@ -78,6 +90,9 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         lock: Some(lock),
         running: None,
         claim: None,
+        report: None,
+        duty,
+        is_unsaved: false,
         release: None,
         member: None,
     };
@@ -97,12 +112,12 @@ async fn serve(
     let (mut to, mut stops) = (Some(to), false);
     while guard.act_on_all(&mut service) {
         if to.is_some() && guard.member.is_none() && service.has_begun() {
-            let seats = guard.seats.clone();
-            guard.member = Some(Box::pin(async move { seats.member().await }));
+            guard.ask_member(Duration::ZERO);
         }
         let event = tokio::select! {
             result = ended(&mut guard.running) => Event::Ended(result),
             answer = next(&mut guard.claim) => Event::Answered(answer),
+            advice = next(&mut guard.report) => Event::Advised(advice),
             () = next(&mut guard.release) => Event::Released,
             member = next(&mut guard.member) => Event::Member(member),
             Some(leader) = leaders.recv() => Event::Leader(leader),
@@ -116,6 +131,7 @@ async fn serve(
                 service.ended(now, result);
             }
             Event::Answered(answer) => service.answered(now, answer),
+            Event::Advised(advice) => service.advised(now, advice),
             Event::Released => service.released(),
             Event::Leader(leader) => service.sees(now, leader),
             Event::Member(Ok(member)) => {
@@ -129,11 +145,7 @@ async fn serve(
             }
             Event::Member(Err(_)) => {
                 may_fail = false;
-                let seats = guard.seats.clone();
-                guard.member = Some(Box::pin(async move {
-                    sleep(AGENT_INTERVAL).await;
-                    seats.member().await
-                }));
+                guard.ask_member(AGENT_INTERVAL);
             }
             Event::Stop(why) => {
                 stops = true;
@@ -146,6 +158,14 @@ async fn serve(
 }
 
 impl Guard {
+    fn ask_member(&mut self, after: Duration) {
+        let seats = self.seats.clone();
+        self.member = Some(Box::pin(async move {
+            sleep(after).await;
+            seats.member().await
+        }));
+    }
+
     /// Does all that is due. Returns whether the guard goes on.
     fn act_on_all(&mut self, service: &mut Service) -> bool {
         let now = time_since_boot();
@@ -178,6 +198,14 @@ impl Guard {
                     timeout(limit, seats.claim(&claim, fitness)).await.unwrap_or(Err(late))
                 }));
             }
+            Action::Report(mut report) => {
+                if self.is_unsaved {
+                    // A restart would undo what it confirms.
+                    report.pause_id = 0;
+                }
+                let seats = self.seats.clone();
+                self.report = Some(Box::pin(async move { seats.report(&report).await }));
+            }
             Action::Withdraw => self.claim = None,
             Action::Release(token) => {
                 let seats = self.seats.clone();
@@ -205,7 +233,12 @@ impl Guard {
         }
         // Without the lock, another guard has taken over.
         let Some(lock) = &self.lock else { return false };
-        match Running::start(command, &self.commands.variables(hook), lock) {
+        match Running::start(
+            command,
+            &self.commands.variables(hook),
+            lock,
+            self.commands.is_heard(hook),
+        ) {
             Ok(running) => self.running = Some(running),
             Err(error) => service.ended(time_since_boot(), Err(format!("cannot run: {error}"))),
         }
@@ -213,11 +246,28 @@ impl Guard {
     }
 
     /// Tells `headcount lead` and later guards what the service may still do.
-    fn write(&self, service: &Service) {
-        if let Some(lock) = &self.lock {
-            // Without it, the next guard of a killed `headcount lead` demotes the service, but does not fence it.
-            let _ = lock.write(time_since_boot(), service.seat());
+    fn write(&mut self, service: &Service) {
+        let Some(lock) = &self.lock else { return };
+        // Without it, the next guard of a killed `headcount lead` demotes the service, but does not fence it.
+        let write_seat = || _ = lock.write(time_since_boot(), service.seat());
+        // At every moment, one of the two files has a leader's seat.
+        if service.seat().is_some() {
+            write_seat();
         }
+        let saved = self.duty.save(service.duty());
+        if service.seat().is_none() {
+            write_seat();
+        }
+        if let Err(error) = &saved
+            && !self.is_unsaved
+        {
+            let path = self.duty.path.display();
+            say(
+                &self.commands.group,
+                &format!("cannot write {path}: {error}; a pause needs that, see --state"),
+            );
+        }
+        self.is_unsaved = saved.is_err();
     }
 }
 

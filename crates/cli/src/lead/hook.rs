@@ -41,11 +41,12 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts a command with these variables.
+    /// Starts a command with these variables. If it `is_heard`, its standard error also goes to that of this process.
     pub(super) fn start(
         command: &str,
         variables: &[(&str, String)],
         lock: &Lock,
+        is_heard: bool,
     ) -> io::Result<Running> {
         let mut process = Command::new(super::program()?);
         process.args(["lead-hook", "--", command]).envs(variables.iter().cloned());
@@ -53,7 +54,7 @@ impl Running {
         let mut process = process.process_group(0).spawn()?;
         let (stdout, stderr) = (process.stdout.take(), process.stderr.take());
         let group = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let (stdout, stderr) = (Output::read(stdout), Output::read(stderr));
+        let (stdout, stderr) = (Output::read(stdout, false), Output::read(stderr, is_heard));
         Ok(Running { process, group, stdout, stderr })
     }
 
@@ -104,13 +105,17 @@ struct Output {
 }
 
 impl Output {
-    fn read(from: Option<impl AsyncRead + Send + Unpin + 'static>) -> Output {
+    fn read(from: Option<impl AsyncRead + Send + Unpin + 'static>, is_heard: bool) -> Output {
         let last = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&last);
         let reader = tokio::spawn(async move {
             let Some(mut from) = from else { return };
             let mut buffer = [0; 4096];
             while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
+                if is_heard {
+                    // A closed log must not stop the command.
+                    let _ = tokio::io::copy(&mut &buffer[..bytes], &mut tokio::io::stderr()).await;
+                }
                 let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
                 kept.extend_from_slice(&buffer[..bytes]);
                 let excess = kept.len().saturating_sub(OUTPUT_BYTES);

@@ -23,6 +23,8 @@ pub(super) struct Paths {
     /// Locked by the processes that run commands. Says which seat the service may still use. Other users must not
     /// write that, so each has a file.
     pub(super) commands: PathBuf,
+    /// The default of `--state`. It outlasts a restart of the host.
+    pub(super) state: PathBuf,
 }
 
 impl Paths {
@@ -34,6 +36,7 @@ impl Paths {
         Paths {
             program: folder.join(format!("headcount-lead-{key:032x}")),
             commands: folder.join(format!("headcount-lead-{key:032x}-{user}")),
+            state: format!("/var/tmp/headcount-lead-{key:032x}-{user}").into(),
         }
     }
 }

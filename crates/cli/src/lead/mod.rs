@@ -3,12 +3,16 @@
 //! It is two processes. The *guard* runs the commands and holds the seat. `headcount lead` itself starts another guard
 //! if that dies or stands still. If `headcount lead` dies, the guard demotes the service and ends.
 
+mod action;
 mod command;
+mod duty;
 mod guard;
 mod hook;
+pub(crate) mod leaders;
 mod lock;
 #[cfg(test)]
 mod model;
+pub(crate) mod orders;
 mod record;
 mod retry;
 mod seats;
@@ -26,12 +30,11 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::agent::Signals;
-use crate::agent::api::leaders::{LeaderView, check_lease};
-use crate::client::{Agent, escape};
+use crate::agent::api::groups::check_rule;
+use crate::agent::api::leaders::check_lease;
+use crate::client::Agent;
 use crate::failure::Failure;
-use crate::format::moment;
-use crate::terminal::Terminal;
-use crate::{input, output, table};
+use crate::{input, output};
 use command::Commands;
 pub(crate) use guard::guard;
 pub(crate) use hook::run_command;
@@ -63,6 +66,15 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     commands: Commands,
+
+    /// File that remembers a pause across restarts of this host. Default: one in /var/tmp
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+
+    /// Lets the furthest host that is there lead a group that waits for others, and exits. Writes that only the
+    /// others have are lost
+    #[arg(long, conflicts_with_all = ["position", "on_promote", "on_demote"])]
+    accept_loss: bool,
 }
 
 /// Competes for a seat until a signal comes.
@@ -70,9 +82,13 @@ pub(crate) struct Args {
 /// # Errors
 /// No agent answers, or another `headcount lead` has the service.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, lease, commands } = args;
+    let Args { agent, lease, commands, accept_loss, .. } = args;
+    if accept_loss {
+        return orders::accept_loss(&agent, &commands.group).await;
+    }
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
     let rules = commands.rules(lease);
+    check_rule(rules.replication.as_ref()).map_err(Failure::Input)?;
     let group = &rules.group;
     let paths = Paths::new(&agent.key(), group);
     let path = &paths.program;
@@ -198,59 +214,4 @@ fn program() -> io::Result<PathBuf> {
 fn say(group: &str, text: &str) {
     let time = humantime::format_rfc3339_millis(SystemTime::now());
     output::note(&format!("{time} {group}: {text}"));
-}
-
-#[derive(clap::Args)]
-pub(crate) struct LeadersArgs {
-    #[command(flatten)]
-    agent: Agent,
-
-    /// Prints JSON
-    #[arg(long)]
-    json: bool,
-}
-
-/// Lists the leaders.
-///
-/// # Errors
-/// No agent answers.
-pub(crate) async fn leaders(args: LeadersArgs) -> Result<(), Failure> {
-    let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
-    if args.json {
-        return output::json(&leaders);
-    }
-    if leaders.is_empty() {
-        return output::line("no group has a leader");
-    }
-    let terminal = Terminal::now();
-    let warnings: Vec<_> = leaders.iter().filter_map(LeaderView::warning).collect();
-    let rows = leaders.into_iter().map(|LeaderView { group, member, token, since_ms, .. }| {
-        vec![group, member, token.to_string(), moment(since_ms)]
-    });
-    let table = table::fit(["group", "leader", "token", "since"], rows, &terminal);
-    let warnings = warnings.iter().map(|warning| terminal.wrap(warning, 2));
-    output::line(&std::iter::once(table).chain(warnings).collect::<Vec<_>>().join("\n"))
-}
-
-#[derive(clap::Args)]
-pub(crate) struct ResignArgs {
-    #[command(flatten)]
-    agent: Agent,
-
-    /// The group whose leader gives its seat to another candidate
-    group: String,
-}
-
-/// Asks a leader to give its seat back.
-///
-/// # Errors
-/// No agent answers, or nobody leads the group.
-pub(crate) async fn resign(args: ResignArgs) -> Result<(), Failure> {
-    let path = format!("/v1/leaders/{}/resign", escape(&args.group));
-    let leader: LeaderView =
-        args.agent.ask(hyper::Method::POST, &path, crate::client::DEADLINE).await?;
-    output::line(&format!(
-        "asked {} to resign; `headcount leaders` shows who is next",
-        leader.member
-    ))
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use headcount_lead::ledger::{Advice, Report};
 use headcount_lead::{Answer, ArbiterError, Candidate, Claim, Fitness, Token};
 use hyper::Method;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::service::Leader;
+use super::action::Leader;
+use super::orders::ask_keeper;
 use crate::agent::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
 use crate::client::{Agent, escape};
 use crate::failure::Failure;
@@ -95,6 +97,11 @@ impl Seats {
         let path = format!("/v1/leaders/{}/claim", escape(&self.group));
         let deadline = lease * 3 + Duration::from_secs(5);
         self.agent.send_for(Method::POST, &path, request, deadline).await
+    }
+
+    pub(super) async fn report(&self, report: &Report) -> Result<Advice, ArbiterError> {
+        let advice = ask_keeper(&self.agent, &self.group, "report", report, report.lease / 2).await;
+        advice.map_err(|failure| error(&failure))
     }
 
     pub(super) async fn release(&self, token: Token) {

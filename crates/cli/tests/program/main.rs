@@ -10,6 +10,7 @@ mod events;
 mod followers;
 mod lead;
 mod lead_commands;
+mod lead_positions;
 mod lead_processes;
 mod local;
 mod logs;

@@ -54,6 +54,7 @@ impl Host {
     fn unit(&self) -> String {
         let unit = fs::read_to_string(deploy("systemd/headcount-lead@.service")).expect("the unit");
         let unit = unit.replace("/etc/headcount", &self.path().display().to_string());
+        let unit = unit.replace("%S/headcount-lead/", &format!("{}/state-", self.path().display()));
         unit.replace("/usr/local/bin/headcount", &program().display().to_string())
     }
 
@@ -61,9 +62,9 @@ impl Host {
     fn command(&self, key: &str) -> Command {
         let unit = self.unit().replace("%i", "cache").replace("\\\n", " ");
         let line = unit.lines().find_map(|line| line.strip_prefix(&format!("{key}=")));
-        let mut words = line.expect("the unit has it").split_whitespace();
-        let mut command = Command::new(words.next().expect("a program"));
-        command.args(words).env("HEADCOUNT_AGENT", self.agent.api()).stdin(Stdio::null());
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("exec {}", line.expect("the unit has it"))]);
+        command.env("HEADCOUNT_AGENT", self.agent.api()).stdin(Stdio::null());
         command
     }
 }
@@ -171,4 +172,26 @@ fn a_container_goes_on_when_headcount_lead_has_died() {
     signal("TERM", &[first]);
     assert_eq!(container.ended(), Some(0));
     assert_eq!(host.role(), "replica\n");
+}
+
+#[test]
+fn a_paused_service_stays_primary_while_systemd_restarts_its_unit() {
+    let host = Host::start();
+    let order = |order: &str| {
+        let done = Command::new(program())
+            .args([order, "cache"])
+            .env("HEADCOUNT_AGENT", host.agent.api())
+            .output();
+        done.expect("it runs").status.success()
+    };
+    let log = || fs::read_to_string(host.path().join("log")).expect("a log");
+    let lead = Running::start(&mut host.command("ExecStart"));
+    eventually("the service leads", || host.role() == "primary\n");
+    eventually("it is paused", || order("pause"));
+    let before = log();
+    drop(lead);
+    assert!(host.command("ExecStopPost").status().expect("it runs").success());
+    let _lead = Running::start(&mut host.command("ExecStart"));
+    eventually("it is resumed", || order("resume"));
+    assert_eq!(log(), before);
 }

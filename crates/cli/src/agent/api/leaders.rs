@@ -8,8 +8,10 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use headcount::{Node, Problem};
+use headcount_lead::ledger::{Keeper, Order};
 use headcount_lead::{
     Answer, ArbiterError, Candidate, Claim, Fitness, Leader, Token, ask_to_resign, followers,
+    time_since_boot,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -18,6 +20,7 @@ use utoipa_axum::routes;
 use super::App;
 use super::document::Routes;
 use super::error::{JsonBody, Refusal};
+use crate::agent::groups::GroupView;
 
 /// What to do if the arbiter gives no answer.
 const CHECK_VOTERS: &str = "check that most voters run and reach each other, and ask again";
@@ -51,7 +54,13 @@ impl From<Leader> for LeaderView {
 
 impl LeaderView {
     fn new(node: &Node, leader: Leader) -> LeaderView {
-        let mut followers = followers(node, &leader.group);
+        let mut followers = match GroupView::of(node, &leader.group) {
+            // These candidates ask for the seat only when it is their turn.
+            Some(GroupView { members, paused, .. }) => {
+                members.into_iter().filter(|it| it.stands || paused).map(|it| it.member).collect()
+            }
+            None => followers(node, &leader.group),
+        };
         followers.retain(|follower| *follower != leader.member);
         LeaderView { followers: Some(followers), ..leader.into() }
     }
@@ -153,7 +162,11 @@ async fn claim(
     check_lease(lease).map_err(|problem| Refusal::invalid(format!("lease_ms {problem}")))?;
     let candidate = Candidate { name: app.node.name().to_owned(), term };
     let claim = Claim { group, candidate, lease };
+    let asked = time_since_boot();
     let answer = app.contest.compete(&claim, fitness).await.map_err(refusal)?;
+    if let Answer::Granted(token) = answer {
+        app.leases.granted(asked, &claim, token);
+    }
     Ok(Json(match answer {
         Answer::Granted(Token(token)) => ClaimAnswer::Granted { token },
         Answer::Resign => ClaimAnswer::Resign,
@@ -176,6 +189,7 @@ async fn release(
     Path(group): Path<String>,
     JsonBody(seat): JsonBody<SeatToken>,
 ) -> Result<Json<SeatToken>, Refusal> {
+    app.leases.released(&group, Token(seat.token));
     app.contest.release(&group, Token(seat.token)).await.map_err(refusal)?;
     Ok(Json(seat))
 }
@@ -191,6 +205,15 @@ async fn resign(
     State(app): State<Arc<App>>,
     Path(group): Path<String>,
 ) -> Result<Json<LeaderView>, Refusal> {
+    if GroupView::of(&app.node, &group).is_some_and(|it| it.paused) {
+        // Gossip may not know yet that the pause is over.
+        let status = app.contest.order(&group, &Order::Look).await.map_err(refusal)?;
+        if status.is_paused {
+            return Err(refusal(ArbiterError::Refused(format!(
+                "{group} is paused; resume it first"
+            ))));
+        }
+    }
     let asked = ask_to_resign(&app.node, &group).map_err(Refusal::invalid)?;
     asked.map(|leader| Json(LeaderView::new(&app.node, leader))).ok_or_else(|| {
         let text = format!("nobody leads the group {group}; see GET /v1/leaders");
@@ -205,7 +228,7 @@ pub(crate) fn check_lease(lease: Duration) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err("must be from 200 ms to 10 min".to_owned()) }
 }
 
-fn refusal(error: ArbiterError) -> Refusal {
+pub(super) fn refusal(error: ArbiterError) -> Refusal {
     match error {
         ArbiterError::Refused(_) => Refusal::new(StatusCode::CONFLICT, "refused", error),
         error => {

@@ -16,6 +16,7 @@ use utoipa::IntoParams;
 use super::App;
 use super::error::Refusal;
 use super::leaders::LeaderView;
+use crate::agent::groups::GroupView;
 use crate::members::state;
 
 /// Maximum duration of a census.
@@ -113,7 +114,9 @@ pub(crate) struct AgentHealth {
 #[utoipa::path(get, path = "/v1/health", responses((status = 200, body = HealthView)))]
 pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
     let cluster = HealthView::of(&app.node);
-    let warnings = LeaderView::all(&app.node).iter().filter_map(LeaderView::warning).collect();
+    let groups = GroupView::all(&app.node).into_iter().filter_map(|group| group.warning);
+    let warnings =
+        groups.chain(LeaderView::all(&app.node).iter().filter_map(LeaderView::warning)).collect();
     Json(AgentHealth { cluster, warnings })
 }
 

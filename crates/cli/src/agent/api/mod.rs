@@ -5,6 +5,7 @@ pub(crate) mod document;
 pub(crate) mod error;
 mod events;
 mod feed;
+pub(crate) mod groups;
 pub(crate) mod leaders;
 mod links;
 pub(crate) mod look;
@@ -25,6 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use utoipa_axum::routes;
 
 use crate::agent::arbiter::AgentArbiter;
+use crate::agent::leases::Leases;
 use crate::agent::sessions::{self, Sessions};
 use crate::verdict::Doubt;
 use document::Routes;
@@ -42,6 +44,7 @@ pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) sessions: Sessions,
     contest: Contest<AgentArbiter>,
+    pub(crate) leases: Leases,
     /// True once the agent is to stop.
     pub(crate) stop: watch::Sender<bool>,
     readers: Arc<Semaphore>,
@@ -62,6 +65,7 @@ impl App {
             node,
             sessions,
             contest,
+            leases: Leases::default(),
             stop,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             events: Feed::default(),
@@ -117,6 +121,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(change::unban))
         .routes(|| routes!(change::bans))
         .merge(leaders::routes())
+        .merge(groups::routes())
         .map(|router| router.with_state(app.clone()))
         .merge(state::routes(app))
         .merge(sessions::routes(app.sessions.clone()))

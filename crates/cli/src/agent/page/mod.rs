@@ -11,6 +11,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 
 use crate::agent::api::App;
+use crate::agent::groups::GroupView;
 use view::PageView;
 
 /// The page loads nothing from other hosts, runs no script of another origin, and cannot be framed.
@@ -45,7 +46,8 @@ const FILES: &[(&str, &str, &str)] = &[
 
 /// The page at `/`, its files, and the view that it shows.
 pub(crate) fn routes(app: Arc<App>) -> Router {
-    let view = get(async move || Json(PageView::new(app.fresh_view().await)));
+    let view =
+        get(async move || Json(PageView::new(app.fresh_view().await, &GroupView::all(&app.node))));
     FILES.iter().fold(
         Router::new().route("/page/view", view),
         |router, &(path, content_type, text)| {

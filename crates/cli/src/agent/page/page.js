@@ -54,6 +54,13 @@ function drawCounts(view) {
   patch($("counts"), h("ul", { "aria-label": "Number of members" }, items), bar(parts));
 }
 
+function drawGroups({ groups: [head, ...rows] }) {
+  const title = (text) => h("th", { scope: "col" }, text[0].toUpperCase() + text.slice(1));
+  const row = (cells) => h("tr", null, cells.map((text) => h("td", null, text)));
+  $("groups").hidden = rows.length === 0;
+  patch($("group-list"), h("thead", null, h("tr", null, head.map(title))), h("tbody", null, rows.map(row)));
+}
+
 /** The verdict, and whether it is current. Old data is never shown as current. */
 function drawVerdict() {
   const { view, at, lost } = state;
@@ -93,6 +100,7 @@ function draw() {
   document.querySelector("main").classList.toggle("large", view.members.length > SMALL_MAX);
   drawCounts(view);
   drawProblems(view);
+  drawGroups(view);
   patch($("ring-body"), ring());
   const [list, note] = memberList();
   patch($("list"), list);

@@ -3,6 +3,7 @@
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
+use crate::agent::groups::GroupView;
 use crate::members::state::{SUSPECT_ADVICE, State, accusers, happened, reason};
 use crate::summary::agreement;
 use crate::verdict::{Counts, Verdict, is_sure};
@@ -20,6 +21,8 @@ pub(super) struct PageView {
     agreement: String,
     /// One for each member, in their order.
     words: Vec<Words>,
+    /// The table of `headcount leaders` with positions and lag. Its first row is the head.
+    groups: Vec<Vec<String>>,
     #[serde(flatten)]
     view: View,
 }
@@ -37,8 +40,10 @@ struct Words {
 }
 
 impl PageView {
-    pub(super) fn new(view: View) -> PageView {
+    pub(super) fn new(view: View, groups: &[GroupView]) -> PageView {
+        let head = GroupView::COLUMNS.map(str::to_owned).to_vec();
         PageView {
+            groups: [head].into_iter().chain(groups.iter().flat_map(GroupView::rows)).collect(),
             verdict: Verdict::of(&view),
             sure: is_sure(&view),
             counts: Counts::of(&view),

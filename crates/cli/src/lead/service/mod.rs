@@ -9,15 +9,23 @@
 //! ```
 //!
 //! One command runs at a time. If a command does not fit the role of the service, it is ended before another begins.
+//! During a pause the role does not change.
+
+mod commands;
+mod reports;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use headcount_lead::ledger::Position;
 use headcount_lead::{Answer, ArbiterError, Campaign, Claim, Fitness, Token};
 use headcount_state::Time;
 
+use super::action::{Action, Hook, Leader, Reason, Rules};
+use super::duty::Duty;
 use super::record::Record;
 use super::retry::Retry;
+use reports::Reports;
 
 /// How often the leader's service is checked, in parts of a lease. A candidate that is not healthy is checked as often.
 const CHECKS: u32 = 4;
@@ -42,70 +50,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The same problem is told again after this time.
 const REMINDER: Duration = Duration::from_secs(60);
-
-/// What the user has chosen.
-#[derive(Clone, Debug)]
-pub(super) struct Rules {
-    pub(super) group: String,
-    pub(super) lease: Duration,
-    pub(super) command_timeout: Duration,
-    pub(super) follow_timeout: Duration,
-    /// There is an `--on-follow`.
-    pub(super) follows: bool,
-    /// There is a `--fence`.
-    pub(super) fences: bool,
-}
-
-/// Another member that leads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Leader {
-    pub(super) member: String,
-    pub(super) token: Token,
-}
-
-/// A command of the user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Hook {
-    /// With the token if the service leads.
-    Check(Option<Token>),
-    Fitness,
-    Promote(Token),
-    Demote,
-    Follow(Leader),
-    Fence,
-}
-
-impl Hook {
-    pub(super) fn option(&self) -> &'static str {
-        match self {
-            Hook::Check(_) => "--check",
-            Hook::Fitness => "--fitness",
-            Hook::Promote(_) => "--on-promote",
-            Hook::Demote => "--on-demote",
-            Hook::Follow(_) => "--on-follow",
-            Hook::Fence => "--fence",
-        }
-    }
-}
-
-/// What to do next.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    /// Call [`Service::ended`] with the result.
-    Run(Hook),
-    /// Kill the running command and its process group. Its result follows.
-    End,
-    /// Call [`Service::answered`] with the answer, or with an error after this time.
-    Claim(Claim, Fitness, Duration),
-    /// Forget the last claim. No answer follows.
-    Withdraw,
-    /// Give the seat back, and call [`Service::released`].
-    Release(Token),
-    /// Write a line to the log.
-    Say(String),
-    /// The program may end.
-    Exit,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
@@ -134,6 +78,7 @@ enum Fencing {
 /// How the service stops being a leader.
 #[derive(Debug, Default)]
 struct Demotion {
+    reason: Reason,
     was_tried: bool,
     is_done: bool,
     fencing: Fencing,
@@ -142,8 +87,33 @@ struct Demotion {
     retry: Retry,
 }
 
+/// What `--position` has printed.
+#[derive(Clone, Copy, Debug)]
+struct Measured {
+    at: Time,
+    position: Position,
+    is_primary: bool,
+}
+
+/// The runs of `--position`.
+#[derive(Debug, Default)]
+struct Gauge {
+    has_run: bool,
+    /// `None` if the last run has failed.
+    last: Option<Measured>,
+    /// The vacancy that the last run was for.
+    round: Option<u64>,
+    at: Time,
+    retry: Retry,
+}
+
 pub(super) struct Service {
     rules: Rules,
+    duty: Duty,
+    /// At the start, the arbiter has until then to say that the group is paused.
+    listens_until: Option<Time>,
+    reports: Reports,
+    gauge: Gauge,
     role: Role,
     campaign: Campaign,
     claim: Claim,
@@ -154,12 +124,18 @@ pub(super) struct Service {
     seat: Option<Record>,
     releasing: Option<Time>,
     failed_checks: u32,
+    failed_since_follow: u32,
+    is_fit: bool,
+    /// After its demotion, it leaves the seat to others for a while.
+    rests: bool,
     check_at: Time,
     /// For the next claim.
     fitness: Option<Fitness>,
     fitness_at: Time,
     leader: Option<Leader>,
     leader_seen: Time,
+    /// The token of the leader that the agent has named last.
+    rumour: Option<Token>,
     followed: Token,
     follow: Retry,
     stops: Option<String>,
@@ -196,6 +172,14 @@ impl Service {
         };
         let leads = matches!(role, Role::Leader { .. });
         Service {
+            duty: Duty::Active,
+            listens_until: seat.is_none().then(|| now + rules.lease / DEMOTION),
+            reports: Reports::default(),
+            gauge: Gauge::default(),
+            failed_since_follow: 0,
+            is_fit: true,
+            rests: rules.replication.is_none(),
+            rumour: None,
             rules,
             role,
             campaign,
@@ -220,13 +204,46 @@ impl Service {
         }
     }
 
+    /// Goes on with the duty that an earlier process has left on the disk.
+    pub(super) fn with_duty(mut self, now: Time, duty: Duty) -> Service {
+        match duty {
+            Duty::Paused(Some((term, token))) => {
+                self.claim.candidate.term = term;
+                self.campaign = Campaign::resume(self.claim.clone(), token, now);
+                self.role = Role::Leader { token, is_promoted: true };
+            }
+            Duty::Paused(None) if self.seat.is_none() => {}
+            Duty::New if self.seat.is_none() && self.rules.replication.is_some() => {}
+            _ => return self,
+        }
+        Service { duty, seat: None, listens_until: None, ..self }
+    }
+
+    /// Write this to the disk before the next action.
+    pub(super) fn duty(&self) -> Duty {
+        self.duty
+    }
+
     /// What to do now. Call it again until it returns `None`, then at [`Service::wake_at`] and after each event.
     pub(super) fn poll(&mut self, now: Time) -> Option<Action> {
         if self.next.is_empty() {
             self.wake = now + LOOK_INTERVAL;
-            self.change_role(now);
+            if self.stops.is_some() || self.listens_until.is_some_and(|at| self.is_due(now, at)) {
+                self.listens_until = None;
+            }
+            if self.duty.is_paused() {
+                self.complain(
+                    now,
+                    "pause",
+                    "PAUSED: the service is left alone until `headcount resume`",
+                );
+            } else {
+                self.change_role(now);
+            }
             self.command(now);
             self.ask(now);
+            self.report(now);
+            self.exit(now);
         }
         self.next.pop_front()
     }
@@ -240,13 +257,15 @@ impl Service {
         self.seat
     }
 
-    /// Whether the service was demoted at least once, so that the agent may be asked.
+    /// Whether no first demotion is due, so that the agent may be asked.
     pub(super) fn has_begun(&self) -> bool {
-        self.demotion.was_tried || matches!(self.role, Role::Leader { .. })
+        self.demotion.was_tried
+            || self.duty != Duty::Active
+            || matches!(self.role, Role::Leader { .. })
     }
 
     pub(super) fn is_demoted(&self) -> bool {
-        self.demotion.is_done
+        self.demotion.is_done && self.duty == Duty::Active
     }
 
     /// Whether only a demotion is left to do, and no seat depends on it.
@@ -263,7 +282,13 @@ impl Service {
 
     /// The agent names the leader. `None`: nobody, or this member.
     pub(super) fn sees(&mut self, now: Time, leader: Option<Leader>) {
-        if leader.is_some() {
+        if self.rules.replication.is_some() {
+            // Only the arbiter is believed, but gossip tells when to ask it.
+            let token = leader.map(|leader| leader.token);
+            if std::mem::replace(&mut self.rumour, token) != token {
+                self.reports.hurry();
+            }
+        } else if leader.is_some() {
             (self.leader, self.leader_seen) = (leader, now);
         } else if now.since(self.leader_seen) >= self.rules.lease / GONE {
             self.leader = None;
@@ -290,68 +315,6 @@ impl Service {
         self.releasing = None;
     }
 
-    /// What the running command printed, or why it failed.
-    pub(super) fn ended(&mut self, now: Time, result: Result<String, String>) {
-        let Some(Running { hook, end, .. }) = self.running.take() else { return };
-        let result = match end {
-            None => result,
-            Some(Some(problem)) => Err(problem),
-            // What it did does not matter any more.
-            Some(None) => return,
-        };
-        let mut fitness = None;
-        let result = result.and_then(|text| {
-            if hook == Hook::Fitness {
-                let text = text.trim();
-                let number = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
-                fitness = Some(number);
-            }
-            Ok(())
-        });
-        let (is_ok, soon) = (result.is_ok(), now + self.rules.lease / CHECKS);
-        match &hook {
-            Hook::Check(token) => {
-                self.failed_checks = if is_ok { 0 } else { self.failed_checks.saturating_add(1) };
-                let is_calm = is_ok && token.is_none();
-                self.check_at = if is_calm { now + self.rules.lease } else { soon };
-            }
-            Hook::Fitness => (self.fitness, self.fitness_at) = (fitness, soon),
-            Hook::Promote(token) if is_ok => {
-                self.role = Role::Leader { token: *token, is_promoted: true };
-                self.check_at = soon;
-            }
-            Hook::Promote(_) => {}
-            Hook::Demote if is_ok => self.demoted(),
-            Hook::Demote => {
-                self.demotion.was_tried = true;
-                self.demotion.is_fence_next = self.demotion.fencing == Fencing::Needed;
-                self.demotion.retry.failed(now);
-            }
-            Hook::Fence => {
-                self.demotion.is_fence_next = false;
-                if is_ok {
-                    self.demotion.fencing = Fencing::Done;
-                    self.next.push_back(Action::Say("--fence has ended the service".to_owned()));
-                }
-                self.demotion.retry.failed(now);
-            }
-            Hook::Follow(leader) if is_ok => {
-                self.followed = leader.token;
-                self.follow = Retry::default();
-                self.demoted();
-            }
-            Hook::Follow(_) => self.follow.failed(now),
-        }
-        let option = hook.option();
-        match result {
-            Ok(()) => _ = self.told.remove(option),
-            Err(problem) if matches!(hook, Hook::Promote(_)) => {
-                self.step_down(now, &format!("{option} {problem}"));
-            }
-            Err(problem) => self.complain(now, option, &format!("{option} {problem}")),
-        }
-    }
-
     fn demoted(&mut self) {
         self.demotion = Demotion { was_tried: true, is_done: true, ..Demotion::default() };
         self.seat = None;
@@ -362,7 +325,7 @@ impl Service {
             Role::Candidate { .. } => {
                 if let Some(token) = self.campaign.leads(now) {
                     self.role = Role::Leader { token, is_promoted: false };
-                    self.demotion = Demotion::default();
+                    (self.duty, self.demotion) = (Duty::Active, Demotion::default());
                     self.failed_checks = 0;
                     self.followed = self.followed.max(token);
                     self.next.push_back(Action::Say(format!("leads with token {token}")));
@@ -371,13 +334,13 @@ impl Service {
             Role::Leader { .. } => {
                 let deadline = self.campaign.deadline().unwrap_or(now);
                 if self.is_due(now, deadline) {
-                    self.step_down(now, "the seat is lost");
+                    self.step_down(now, Reason::Lost, "the seat is lost");
                 } else if let Some(why) = self.stops.clone() {
-                    self.step_down(now, &why);
+                    self.step_down(now, Reason::Stop, &why);
                 } else if self.campaign.must_resign() {
-                    self.step_down(now, "somebody asked it to resign");
+                    self.step_down(now, Reason::Resign, "somebody asked it to resign");
                 } else if self.failed_checks >= CHECKS_FAILED {
-                    self.step_down(now, "its service is not healthy");
+                    self.step_down(now, Reason::Unhealthy, "its service is not healthy");
                 }
             }
             Role::Demoting { token, free_at } => {
@@ -406,6 +369,10 @@ impl Service {
                 }
             }
         }
+        self.note_seat();
+    }
+
+    fn note_seat(&mut self) {
         if let Role::Leader { token, is_promoted } = self.role {
             let (until, free_at) = (self.campaign.deadline(), self.campaign.free_at());
             if let (Some(until), Some(free_at)) = (until, free_at) {
@@ -416,11 +383,14 @@ impl Service {
     }
 
     /// Leadership ends, and so do the renewals: the seat is free when the lease is over.
-    fn step_down(&mut self, now: Time, why: &str) {
+    fn step_down(&mut self, now: Time, reason: Reason, why: &str) {
         let Role::Leader { token, .. } = self.role else { return };
         self.next.push_back(Action::Say(format!("leads no more: {why}")));
         let free_at = self.campaign.free_at().unwrap_or(now);
         self.role = Role::Demoting { token, free_at };
+        self.demotion.reason = reason;
+        // Nothing is wrong with a service that has only lost its seat, and it may have the most data.
+        self.rests = reason != Reason::Lost || self.rules.replication.is_none();
         if let Some(seat) = &mut self.seat {
             // A process that comes after this one must not lead again.
             seat.is_promoted = false;
@@ -428,121 +398,49 @@ impl Service {
     }
 
     fn stand_again(&mut self, now: Time) {
-        self.role = Role::Candidate { stands_at: now + self.rules.lease * LEASES_OFF };
+        let leases = if self.rests { LEASES_OFF } else { 0 };
+        self.role = Role::Candidate { stands_at: now + self.rules.lease * leases };
         // A new term, so that it never leads twice with the same token.
         self.claim.candidate.term = self.claim.candidate.term.wrapping_add(1);
         self.campaign = Campaign::new(self.claim.clone());
         (self.failed_checks, self.check_at) = (CHECKS_FAILED, now);
-        self.fitness = None;
+        (self.fitness, self.reports.advice) = (None, None);
     }
 
-    /// Ends the running command, or begins the next one.
-    fn command(&mut self, now: Time) {
-        let Some(running) = &self.running else {
-            if let Some(hook) = self.next_hook(now) {
-                let limit = self.limit(&hook);
-                self.running = Some(Running { hook: hook.clone(), until: now + limit, end: None });
-                self.next.push_back(Action::Run(hook));
-            }
-            return;
-        };
-        if running.end.is_some() {
-            return;
-        }
-        let (is_wanted, until) = (self.is_wanted(&running.hook), running.until);
-        let limit = self.limit(&running.hook);
-        let end = match self.is_due(now, until) {
-            _ if !is_wanted => None,
-            true => Some(format!("took longer than {limit:?}")),
-            false => return,
-        };
-        if let Some(running) = &mut self.running {
-            running.end = Some(end);
-            self.next.push_back(Action::End);
-        }
+    fn may_stand(&self) -> bool {
+        let follows = matches!(&self.running, Some(Running { hook: Hook::Follow(_), .. }));
+        self.stops.is_none()
+            && self.failed_checks < CHECKS_FAILED
+            && !follows
+            && !self.duty.is_paused()
     }
 
-    fn limit(&self, hook: &Hook) -> Duration {
-        match hook {
-            Hook::Follow(_) => self.rules.follow_timeout,
-            _ => self.rules.command_timeout,
+    fn withdraw(&mut self, now: Time) {
+        if std::mem::take(&mut self.has_asked) {
+            self.next.push_back(Action::Withdraw);
+            let withdrawn = ArbiterError::Unreachable("the claim was withdrawn".to_owned());
+            self.campaign.answered(now, Err(withdrawn));
         }
-    }
-
-    /// Whether a running command still fits the role.
-    fn is_wanted(&self, hook: &Hook) -> bool {
-        match (self.role, hook) {
-            (Role::Leader { token, .. }, Hook::Promote(its) | Hook::Check(Some(its))) => {
-                *its == token
-            }
-            (Role::Leader { .. }, _) | (_, Hook::Promote(_) | Hook::Check(Some(_))) => false,
-            (_, Hook::Demote) => !self.demotion.is_fence_next,
-            (_, Hook::Fence) => true,
-            (Role::Demoting { .. }, _) => false,
-            (Role::Candidate { .. }, _) if self.stops.is_some() => false,
-            (_, Hook::Follow(leader)) => self.leader.as_ref() == Some(leader),
-            (_, Hook::Check(None) | Hook::Fitness) => true,
-        }
-    }
-
-    fn next_hook(&mut self, now: Time) -> Option<Hook> {
-        let demotion = if self.demotion.is_fence_next { Hook::Fence } else { Hook::Demote };
-        let (check_at, retry_at) = (self.check_at, self.demotion.retry.at());
-        let stands_at = match self.role {
-            Role::Leader { token, is_promoted: false } => return Some(Hook::Promote(token)),
-            Role::Leader { token, .. } => {
-                return self.is_due(now, check_at).then_some(Hook::Check(Some(token)));
-            }
-            Role::Demoting { .. } => return self.is_due(now, retry_at).then_some(demotion),
-            Role::Candidate { stands_at } => stands_at,
-        };
-        let leader = self.leader.clone().filter(|leader| leader.token > self.followed);
-        let may_follow = self.rules.follows
-            && self.stops.is_none()
-            && self.demotion.was_tried
-            && self.demotion.fencing != Fencing::Needed;
-        if let Some(leader) = leader
-            && may_follow
-            && self.is_due(now, self.follow.at())
-        {
-            return Some(Hook::Follow(leader));
-        }
-        if !self.demotion.is_done && self.is_due(now, retry_at) {
-            return Some(demotion);
-        }
-        if self.stops.is_some() {
-            return None;
-        }
-        if self.is_due(now, check_at) {
-            return Some(Hook::Check(None));
-        }
-        let ask_at = self.campaign.next_claim()?.max(stands_at).max(self.fitness_at);
-        let is_asked = self.failed_checks < CHECKS_FAILED && self.fitness.is_none();
-        (is_asked && self.is_due(now, ask_at)).then_some(Hook::Fitness)
     }
 
     /// Asks for the seat, or to keep it.
     fn ask(&mut self, now: Time) {
-        let follows = matches!(&self.running, Some(Running { hook: Hook::Follow(_), .. }));
+        let has_positions = self.rules.replication.is_some();
+        let is_next = self.reports.advice.as_ref().is_some_and(|advice| advice.is_next);
         let stands = match self.role {
             Role::Leader { .. } => true,
             Role::Demoting { .. } => false,
-            Role::Candidate { .. } => {
-                self.stops.is_none() && self.failed_checks < CHECKS_FAILED && !follows
-            }
+            Role::Candidate { .. } => self.may_stand() && (is_next || !has_positions),
         };
         if !stands {
-            if std::mem::take(&mut self.has_asked) {
-                self.next.push_back(Action::Withdraw);
-                let withdrawn = ArbiterError::Unreachable("the claim was withdrawn".to_owned());
-                self.campaign.answered(now, Err(withdrawn));
-            }
+            self.withdraw(now);
         } else if let Some(at) = self.campaign.next_claim()
             && self.is_due(now, at)
         {
             let leads = matches!(self.role, Role::Leader { .. });
             // A leader renews its lease without a comparison, and must not lose it to a slow command.
-            let fitness = if leads { Some(Fitness::default()) } else { self.fitness.take() };
+            let fitness =
+                if leads || has_positions { Some(Fitness::default()) } else { self.fitness.take() };
             let limit = self.campaign.answer_timeout();
             if let Some(fitness) = fitness
                 && let Some(claim) = self.campaign.poll_claim(now)
@@ -551,8 +449,12 @@ impl Service {
                 self.next.push_back(Action::Claim(claim.clone(), fitness, limit));
             }
         }
-        let is_idle = self.running.is_none() && self.next.is_empty() && self.demotion.is_done;
-        if is_idle && self.stops.is_some() && matches!(self.role, Role::Candidate { .. }) {
+    }
+
+    fn exit(&mut self, now: Time) {
+        let is_idle = self.running.is_none() && self.next.is_empty();
+        let is_demoted = self.demotion.is_done && matches!(self.role, Role::Candidate { .. });
+        if is_idle && self.stops.is_some() && (is_demoted || self.duty != Duty::Active) {
             let released = self.releasing.unwrap_or(now);
             if self.is_due(now, released) {
                 self.next.push_back(Action::Exit);

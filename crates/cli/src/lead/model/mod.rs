@@ -1,6 +1,8 @@
 //! Three hosts with faults of every kind, in virtual time. The rules are the real ones: services, watches and the desk
 //! of a voter. Processes, commands and agents are modelled.
 
+mod replicas;
+
 use std::time::Duration;
 
 use headcount_lead::{Answer, ArbiterError, Claim, Decision, Desk, GrantedSeat, Token};
@@ -8,8 +10,9 @@ use headcount_state::Time;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
+use super::action::{Action, Hook, Leader, Reason, Rules};
 use super::record::{Record, Written};
-use super::service::{Action, Hook, Leader, Rules, Service};
+use super::service::Service;
 use super::watch::{Step, Watch};
 
 const STEP: Duration = ms(5);
@@ -237,8 +240,8 @@ impl World {
         if process.acts_at <= now {
             process.acts_at = Time::MAX;
             host.is = match (&process.hook, host.is) {
-                (Hook::Promote(token), Is::Follower | Is::Primary(_)) => Is::Primary(*token),
-                (Hook::Demote | Hook::Follow(_), Is::Primary(_)) => Is::Follower,
+                (Hook::Promote(token, _), Is::Follower | Is::Primary(_)) => Is::Primary(*token),
+                (Hook::Demote(..) | Hook::Follow(_), Is::Primary(_)) => Is::Follower,
                 (Hook::Fence, _) => Is::Down(now + ms(300)),
                 (_, is) => is,
             };
@@ -358,6 +361,10 @@ impl World {
                     let arrives_at = self.later(1, if is_late { 1500 } else { 15 });
                     guard.claim = Some(Asked { claim, asked: now, arrives_at, limit });
                 }
+                // As an agent of the first release does.
+                Action::Report(_) => {
+                    service.advised(now, Err(ArbiterError::Refused(String::new())))
+                }
                 Action::Withdraw => guard.claim = None,
                 Action::Release(token) => guard.release = Some((token, self.later(1, 15))),
                 Action::Say(text) => self.seen.fenced += u64::from(text.starts_with("--fence")),
@@ -396,7 +403,7 @@ impl World {
         let host = &mut self.hosts[at];
         succeeds &= match (&hook, host.is) {
             (Hook::Check(Some(token)), is) => is == Is::Primary(*token),
-            (Hook::Check(None) | Hook::Fitness | Hook::Promote(_), Is::Down(_)) => false,
+            (Hook::Check(None) | Hook::Fitness | Hook::Promote(..), Is::Down(_)) => false,
             _ => true,
         };
         assert!(host.process.is_none(), "seed {}: one command at a time", self.seed);
@@ -452,6 +459,8 @@ fn rules(fences: bool) -> Rules {
         command_timeout: TIMEOUT,
         follow_timeout: TIMEOUT,
         follows: true,
+        min_fitness: None,
+        replication: None,
         fences,
     }
 }
@@ -496,7 +505,7 @@ fn a_demotion_that_fails_is_tried_again_with_growing_pauses() {
     for now in (0..60_000).step_by(10).map(Time::from_millis) {
         while let Some(action) = service.poll(now) {
             match action {
-                Action::Run(Hook::Demote) => {
+                Action::Run(Hook::Demote(..)) => {
                     attempts += 1;
                     service.ended(now, Err("failed".to_owned()));
                 }
@@ -515,7 +524,8 @@ fn a_service_that_was_left_alone_after_its_lease_is_soon_fenced() {
     let [until, free_at] = [800, 1_000].map(Time::from_millis);
     let seat = Record { term: 1, token, until, free_at, is_promoted: true };
     let mut service = Service::new(now, rules(true), 2, Some(seat), true);
-    assert_eq!(service.poll(now), Some(Action::Run(Hook::Demote)));
+    assert_eq!(service.poll(now), Some(Action::Run(Hook::Demote(Reason::Start, LEASE / 10))));
+    assert!(matches!(service.poll(now), Some(Action::Report(_))));
     assert_eq!(service.poll(now + LEASE / 20), None, "a demotion takes some time");
     let later = now + LEASE / 10;
     assert_eq!(service.poll(later), Some(Action::End));

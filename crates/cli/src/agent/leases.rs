@@ -1,0 +1,89 @@
+//! Whether a service on this host leads, for load balancers. Gossip would tell that too late.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use headcount_lead::ledger::Report;
+use headcount_lead::{Claim, Token};
+use headcount_state::Time;
+
+/// What has passed through this agent, by group. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Leases(Arc<Mutex<BTreeMap<String, Passed>>>);
+
+#[derive(Debug, Default)]
+struct Passed {
+    lease: Option<Lease>,
+    /// The last one. Only `headcount lead` reports.
+    report: Option<Report>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Lease {
+    term: u64,
+    token: Token,
+    until: Time,
+}
+
+impl Leases {
+    /// A holder leads for four fifths of its lease, counted from before it asked.
+    pub(crate) fn granted(&self, asked: Time, claim: &Claim, token: Token) {
+        let lease = Lease { term: claim.candidate.term, token, until: asked + claim.lease * 4 / 5 };
+        self.groups().entry(claim.group.clone()).or_default().lease = Some(lease);
+    }
+
+    pub(crate) fn released(&self, group: &str, token: Token) {
+        if let Some(passed) = self.groups().get_mut(group) {
+            passed.lease.take_if(|lease| lease.token == token);
+        }
+    }
+
+    pub(crate) fn reported(&self, group: &str, report: &Report) {
+        self.groups().entry(group.to_owned()).or_default().report = Some(report.clone());
+    }
+
+    /// During a pause no lease ends, and `headcount lead` need not run. Then the seat counts while it `is_kept`.
+    pub(crate) fn leads(&self, now: Time, group: &str, is_kept: impl Fn(Token) -> bool) -> bool {
+        let groups = self.groups();
+        let Some(Passed { lease, report }) = groups.get(group) else { return false };
+        let is_promoted = |lease: Lease| {
+            report.as_ref().is_none_or(|it| it.term != lease.term || it.leads == Some(lease.token))
+        };
+        let paused = report.as_ref().filter(|it| it.is_paused).and_then(|it| it.leads);
+        lease.is_some_and(|lease| now < lease.until && is_promoted(lease))
+            || paused.is_some_and(is_kept)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<String, Passed>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use headcount_lead::Candidate;
+
+    use super::*;
+
+    #[test]
+    fn a_service_leads_from_its_promotion_until_its_lease_or_its_pause_ends() {
+        let (leases, mut report) = (Leases::default(), Report::default());
+        let leads = |ms, is_kept| leases.leads(Time::from_millis(ms), "g", |_| is_kept);
+        let candidate = Candidate { name: "a".to_owned(), term: report.term };
+        let claim = Claim { group: "g".to_owned(), candidate, lease: Duration::from_secs(1) };
+        leases.granted(Time::ZERO, &claim, Token(7));
+        assert!(leads(0, true), "a client that only claims");
+        leases.reported("g", &report);
+        assert!(!leads(0, true), "not promoted");
+        report.leads = Some(Token(7));
+        leases.reported("g", &report);
+        assert!(leads(799, true) && !leads(800, true));
+        leases.released("g", Token(7));
+        assert!(!leads(0, true));
+        report.is_paused = true;
+        leases.reported("g", &report);
+        assert!(leads(60_000, true) && !leads(60_000, false));
+    }
+}

@@ -1,0 +1,109 @@
+//! What `headcount lead` must know after a restart of its host, even if no arbiter answers.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use headcount_lead::Token;
+
+/// Whether commands may change the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// Not before its group has a first leader: it may be the primary that is to be taken over.
+    New,
+    Active,
+    /// Not during the pause. The leader has its term and its token.
+    Paused(Option<(u64, Token)>),
+}
+
+impl Duty {
+    pub(super) fn is_paused(self) -> bool {
+        matches!(self, Duty::Paused(_))
+    }
+
+    fn parse(text: &str) -> Option<Duty> {
+        match text.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => Some(Duty::New),
+            ["active"] => Some(Duty::Active),
+            ["paused"] => Some(Duty::Paused(None)),
+            ["paused", term, token] => {
+                Some(Duty::Paused(Some((term.parse().ok()?, Token(token.parse().ok()?)))))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The file of `--state`.
+#[derive(Debug)]
+pub(super) struct DutyFile {
+    pub(super) path: PathBuf,
+    /// The user has named no file. This one is in a folder of all users, and exists only during a pause.
+    is_default: bool,
+    pub(super) saved: Duty,
+}
+
+impl DutyFile {
+    /// # Errors
+    /// The file cannot be read or has other contents, or the user has named one that cannot be written.
+    pub(super) fn open(path: &Path, is_default: bool) -> io::Result<DutyFile> {
+        let user = rustix::process::geteuid().as_raw();
+        let is_trusted = !is_default || fs::symlink_metadata(path).is_ok_and(|it| it.uid() == user);
+        let text = if is_trusted && path.try_exists()? {
+            fs::read_to_string(path)?
+        } else {
+            String::new()
+        };
+        let foreign = || {
+            io::Error::other(
+                "`headcount lead` has not written this; give --state a file of its own",
+            )
+        };
+        let file = DutyFile {
+            path: path.to_owned(),
+            is_default,
+            saved: Duty::parse(&text).ok_or_else(foreign)?,
+        };
+        if !is_default {
+            remove(&file.draft()?.0)?;
+        }
+        Ok(file)
+    }
+
+    /// Returns once the duty is on the disk.
+    pub(super) fn save(&mut self, duty: Duty) -> io::Result<()> {
+        let duty = if self.is_default && !duty.is_paused() { Duty::New } else { duty };
+        match duty {
+            _ if duty == self.saved => return Ok(()),
+            Duty::New => remove(&self.path)?,
+            Duty::Active => self.replace("active")?,
+            Duty::Paused(None) => self.replace("paused")?,
+            Duty::Paused(Some((term, token))) => self.replace(&format!("paused {term} {token}"))?,
+        }
+        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+        self.saved = duty;
+        Ok(())
+    }
+
+    fn replace(&self, line: &str) -> io::Result<()> {
+        let (path, mut file) = self.draft()?;
+        writeln!(file, "{line}")?;
+        file.sync_all()?;
+        fs::rename(path, &self.path)
+    }
+
+    fn draft(&self) -> io::Result<(PathBuf, File)> {
+        let path = self.path.with_added_extension("new");
+        remove(&path)?;
+        File::create_new(&path).map(|file| (path, file))
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}

@@ -1,0 +1,389 @@
+//! A database with synchronous replication, in virtual time. Hosts restart, stand still and lose the arbiter, and an
+//! operator pauses the group. The services and the clerk are the real ones.
+
+use headcount_lead::ledger::{Account, Advice, Clerk, Order, Report, Rule, Step};
+use headcount_lead::{Answer, ArbiterError, Claim, GrantedSeat, Token};
+use headcount_state::Time;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+
+use super::{LEASE, MEMBERS, STEP, ms, rules};
+use crate::lead::action::{Action, Hook, Rules};
+use crate::lead::duty::Duty;
+use crate::lead::service::Service;
+
+const SEEDS: u64 = 60;
+
+/// The timeline of a write, and its time.
+type Row = (u64, Time);
+
+/// A result, and when it arrives.
+type Pending<T> = Option<(Time, T)>;
+
+struct Host {
+    rows: Vec<Row>,
+    is_primary: bool,
+    /// The host that it receives from.
+    source: Option<usize>,
+    duty: Duty,
+    service: Option<Service>,
+    down_until: Time,
+    /// It does not reach the arbiter. Replication goes on.
+    cut_until: Time,
+    /// `headcount lead` stands still. The database goes on.
+    frozen_until: Time,
+    slow_until: Time,
+    hook: Pending<Hook>,
+    answer: Pending<Result<Answer, ArbiterError>>,
+    advice: Pending<Result<Advice, ArbiterError>>,
+}
+
+struct World {
+    random: Xoshiro256PlusPlus,
+    now: Time,
+    hosts: [Host; 3],
+    clerk: Clerk,
+    account: Account,
+    /// `--position` stops receiving when it must.
+    seals: bool,
+    /// The last acknowledged row, with its index.
+    acknowledged: (usize, Row),
+    has_lost: bool,
+    had_two_primaries: bool,
+    grants: u64,
+    /// Commands that change a service.
+    changes: u64,
+    demotions: u64,
+}
+
+impl World {
+    /// The last host is the primary of the others, and is taken over.
+    fn new(seed: u64) -> World {
+        let first = (1, Time::ZERO);
+        let host = |at: u64| Host {
+            rows: vec![first],
+            is_primary: at == 2,
+            source: (at != 2).then_some(2),
+            duty: Duty::New,
+            service: None,
+            down_until: Time::ZERO,
+            cut_until: Time::from_millis(at * 500),
+            frozen_until: Time::ZERO,
+            slow_until: Time::ZERO,
+            hook: None,
+            answer: None,
+            advice: None,
+        };
+        let mut world = World {
+            random: Xoshiro256PlusPlus::seed_from_u64(seed),
+            now: Time::ZERO,
+            hosts: [0, 1, 2].map(host),
+            clerk: Clerk::new(Time::ZERO),
+            account: Account::default(),
+            seals: true,
+            acknowledged: (0, first),
+            has_lost: false,
+            had_two_primaries: false,
+            grants: 0,
+            changes: 0,
+            demotions: 0,
+        };
+        world.run(2500 + seed % 50 * 5);
+        assert_eq!((world.primaries(), world.grants, world.demotions), (vec![2], 1, 0));
+        world
+    }
+
+    fn primaries(&self) -> Vec<usize> {
+        (0..3)
+            .filter(|at| self.hosts[*at].is_primary && self.hosts[*at].down_until <= self.now)
+            .collect()
+    }
+
+    fn later(&mut self, from: u64, to: u64) -> Time {
+        self.now + ms(self.random.random_range(from..=to))
+    }
+
+    fn run(&mut self, millis: u64) {
+        let end = self.now + ms(millis);
+        while self.now < end {
+            self.now += STEP;
+            (0..3).for_each(|at| self.lead(at));
+            let primaries = self.primaries();
+            self.had_two_primaries |= primaries.len() > 1;
+            primaries.into_iter().for_each(|at| self.write(at));
+        }
+    }
+
+    /// A primary writes a row. The first replica that has it acknowledges it.
+    fn write(&mut self, at: usize) {
+        let mut rows = std::mem::take(&mut self.hosts[at].rows);
+        let row = (rows.last().unwrap().0, self.now);
+        rows.push(row);
+        for host in self.hosts.iter_mut().filter(|host| host.source == Some(at)) {
+            let fits = rows.get(host.rows.len() - 1) == host.rows.last();
+            if fits && host.down_until.max(host.slow_until) <= self.now {
+                host.rows.extend_from_slice(&rows[host.rows.len()..]);
+                self.has_lost |= rows.get(self.acknowledged.0) != Some(&self.acknowledged.1);
+                self.acknowledged = (rows.len() - 1, row);
+            }
+        }
+        self.hosts[at].rows = rows;
+    }
+
+    /// A database starts as a replica, unless its group is paused.
+    fn restart(&mut self, at: usize, down_until: Time) {
+        let host = &mut self.hosts[at];
+        (host.service, host.hook, host.answer, host.advice) = (None, None, None, None);
+        host.is_primary &= host.duty.is_paused();
+        host.down_until = down_until;
+    }
+
+    fn suffer(&mut self, freezes: bool) {
+        for _ in 0..30 {
+            let (at, until) = (self.random.random_range(0..3), self.later(100, 3000));
+            match self.random.random_range(0..12) {
+                0 | 1 => self.restart(at, until),
+                2 | 3 => self.hosts[at].cut_until = until,
+                4 => self.hosts[at].slow_until = until,
+                5 => self.clerk = Clerk::new(self.now),
+                6 => self.order(&Order::Pause),
+                7..=9 if freezes => self.hosts[at].frozen_until = until,
+                _ => self.order(&Order::Resume),
+            }
+            let calm = self.random.random_range(10..1200);
+            self.run(calm);
+        }
+        self.order(&Order::Resume);
+        self.run(8000);
+    }
+
+    fn decide<T>(&mut self, ask: impl Fn(&mut Clerk, Time, &Account) -> Step<T>) -> Step<T> {
+        loop {
+            match ask(&mut self.clerk, self.now, &self.account) {
+                Step::Write(account) => self.account = account,
+                step => return step,
+            }
+        }
+    }
+
+    fn order(&mut self, order: &Order) {
+        let step = self.decide(|clerk, now, it| clerk.order(now, "g", order, it));
+        assert!(matches!(step, Step::Answer(_)), "{step:?}");
+    }
+
+    fn claim(&mut self, claim: &Claim) -> Step<Answer> {
+        let step = self.decide(|clerk, now, it| clerk.claim(now, claim, it));
+        let Step::Grant(ledger) = step else { return step };
+        self.grants += 1;
+        let seat = GrantedSeat {
+            holder: claim.candidate.clone(),
+            token: Token(self.grants),
+            lease: LEASE,
+        };
+        self.account = Account::new(Some(seat), ledger);
+        self.claim(claim)
+    }
+
+    fn report(&mut self, report: &Report) -> Step<Advice> {
+        self.decide(|clerk, now, it| clerk.report(now, "g", report, it))
+    }
+
+    fn ask<T>(
+        &mut self,
+        at: usize,
+        ask: impl FnOnce(&mut World) -> Step<T>,
+    ) -> Pending<Result<T, ArbiterError>> {
+        Some(match (self.hosts[at].cut_until <= self.now).then(|| ask(self)) {
+            Some(Step::Answer(answer)) => (self.later(1, 10), Ok(answer)),
+            _ => (self.now + LEASE / 5, Err(ArbiterError::Unreachable(String::new()))),
+        })
+    }
+
+    /// What `headcount lead` does in a step.
+    fn lead(&mut self, at: usize) {
+        let (now, host) = (self.now, &mut self.hosts[at]);
+        if now < host.down_until.max(host.frozen_until) {
+            return;
+        }
+        let mut service = host.service.take().unwrap_or_else(|| {
+            let replication = Some(Rule::new(MEMBERS.map(str::to_owned).into(), 1, None));
+            let rules = Rules { replication, ..rules(false) };
+            Service::new(now, rules, self.random.random(), None, false).with_duty(now, host.duty)
+        });
+        if let Some((_, answer)) = host.answer.take_if(|it| it.0 <= now) {
+            service.answered(now, answer);
+        }
+        if let Some((_, advice)) = host.advice.take_if(|it| it.0 <= now) {
+            service.advised(now, advice);
+        }
+        if let Some((_, hook)) = host.hook.take_if(|it| it.0 <= now) {
+            service.ended(now, self.command(at, &hook).ok_or_else(String::new));
+        }
+        while let Some(action) = service.poll(now) {
+            match action {
+                Action::Run(hook) => {
+                    assert!(!service.duty().is_paused() || hook == Hook::Position(None));
+                    self.hosts[at].hook = Some((self.later(5, 30), hook));
+                }
+                Action::End => {
+                    self.hosts[at].hook = None;
+                    service.ended(now, Err(String::new()));
+                }
+                Action::Claim(mut claim, ..) => {
+                    claim.candidate.name = MEMBERS[at].to_owned();
+                    self.hosts[at].answer = self.ask(at, |world| world.claim(&claim));
+                }
+                Action::Report(mut report) => {
+                    report.member = MEMBERS[at].to_owned();
+                    self.hosts[at].advice = self.ask(at, |world| world.report(&report));
+                }
+                Action::Withdraw => self.hosts[at].answer = None,
+                Action::Release(token) => _ = self.account.seat.take_if(|it| it.token == token),
+                Action::Say(_) | Action::Exit => {}
+            }
+        }
+        self.hosts[at].duty = service.duty();
+        self.hosts[at].service = Some(service);
+    }
+
+    /// Carries a command out. `None` if it fails.
+    fn command(&mut self, at: usize, hook: &Hook) -> Option<String> {
+        self.changes += u64::from(!matches!(hook, Hook::Check(_) | Hook::Position(None)));
+        let host = &mut self.hosts[at];
+        match hook {
+            Hook::Position(round) => {
+                host.source.take_if(|_| round.is_some() && self.seals);
+                let role = if host.is_primary { "primary" } else { "" };
+                return Some(format!("{} {} {role}", host.rows.last()?.0, host.rows.len()));
+            }
+            Hook::Promote(_, timeline) => {
+                (host.is_primary, host.source) = (true, None);
+                host.rows.push((timeline.unwrap(), self.now));
+            }
+            Hook::Demote(..) => (host.is_primary, self.demotions) = (false, self.demotions + 1),
+            Hook::Follow(leader) => {
+                let from = self.primaries().into_iter().find(|it| MEMBERS[*it] == leader.member)?;
+                let [host, leader] = self.hosts.get_disjoint_mut([at, from]).unwrap();
+                while leader.rows.get(host.rows.len() - 1) != host.rows.last() {
+                    host.rows.pop();
+                }
+                (host.is_primary, host.source) = (false, Some(from));
+            }
+            Hook::Check(Some(_)) if !host.is_primary => return None,
+            _ => {}
+        }
+        Some(String::new())
+    }
+
+    fn acknowledges(&self) -> bool {
+        self.acknowledged.1.1 == self.now
+    }
+}
+
+#[test]
+fn no_acknowledged_row_is_lost_and_writes_go_on_after_all_faults() {
+    let mut grants = 0;
+    for seed in 0..SEEDS {
+        let (mut world, freezes) = (World::new(seed), seed % 2 == 0);
+        world.suffer(freezes);
+        assert!(!world.has_lost, "seed {seed}");
+        assert!(freezes || !world.had_two_primaries, "seed {seed}");
+        assert!(world.acknowledges() && world.primaries().len() == 1, "seed {seed}");
+        grants += world.grants;
+    }
+    assert!(grants > SEEDS * 3, "{grants}");
+}
+
+#[test]
+fn replicas_that_go_on_receiving_after_they_told_their_position_lose_rows() {
+    assert!((0..SEEDS).any(|seed| {
+        let mut world = World { seals: false, ..World::new(seed) };
+        world.suffer(true);
+        world.has_lost
+    }));
+}
+
+#[test]
+fn the_furthest_replica_leads_as_soon_as_the_lease_is_over() {
+    for seed in 0..50 {
+        let mut world = World::new(seed);
+        world.hosts[0].slow_until = world.now + LEASE;
+        world.run(100);
+        world.restart(2, Time::MAX);
+        world.run(1120);
+        assert_eq!(world.primaries(), [1], "seed {seed}");
+        world.run(100);
+        assert!(world.acknowledges() && !world.has_lost, "seed {seed}");
+    }
+}
+
+/// All hosts die, and the one with the oldest data starts.
+fn only_the_oldest_is_back() -> World {
+    let mut world = World::new(0);
+    world.hosts[0].slow_until = world.now + LEASE;
+    world.run(500);
+    (0..3).for_each(|at| world.restart(at, Time::MAX));
+    (world.clerk, world.hosts[0].down_until) = (Clerk::new(world.now), world.now);
+    world.run(10_000);
+    assert!(world.primaries().is_empty());
+    assert_eq!(world.clerk.status(world.now, "g", &world.account).waits_for, ["b", "c"]);
+    world
+}
+
+#[test]
+fn a_host_with_older_data_waits_for_a_replica_or_the_former_primary() {
+    for other in [1, 2] {
+        let mut world = only_the_oldest_is_back();
+        world.hosts[other].down_until = world.now;
+        world.run(1000);
+        assert_eq!(world.primaries(), [other]);
+        assert!(world.acknowledges() && !world.has_lost);
+    }
+}
+
+#[test]
+fn an_accepted_loss_holds_for_one_vacancy() {
+    let mut world = only_the_oldest_is_back();
+    world.order(&Order::AcceptLoss);
+    world.run(500);
+    assert_eq!(world.primaries(), [0]);
+    world.restart(0, world.now);
+    world.run(5000);
+    assert!(world.primaries().is_empty());
+}
+
+#[test]
+fn a_pause_outlasts_restarts_of_all_hosts_without_an_arbiter() {
+    let mut world = World::new(0);
+    world.order(&Order::Pause);
+    world.run(1100);
+    let changes = world.changes;
+    for at in 0..3 {
+        world.restart(at, world.now + LEASE * 2);
+        world.hosts[at].cut_until = world.now + LEASE * 5;
+    }
+    world.clerk = Clerk::new(world.now);
+    world.run(8000);
+    assert_eq!(world.changes, changes);
+    world.order(&Order::Resume);
+    world.run(5000);
+    assert_eq!((world.primaries(), world.grants, world.demotions), (vec![2], 1, 0));
+    assert!(world.hosts.iter().all(|host| host.duty == Duty::Active));
+}
+
+#[test]
+fn a_leader_that_dies_during_a_pause_is_replaced_only_by_force() {
+    let mut world = World::new(0);
+    world.order(&Order::Pause);
+    world.run(1100);
+    world.restart(2, Time::MAX);
+    world.order(&Order::Resume);
+    world.run(5000);
+    assert_eq!(world.grants, 1);
+    world.order(&Order::ForceResume);
+    world.run(2000);
+    world.hosts[2].down_until = world.now;
+    world.run(200);
+    assert_eq!(world.primaries(), [0]);
+    assert!(world.acknowledges() && !world.has_lost);
+}

@@ -1,0 +1,211 @@
+//! What operators and scripts ask of a group: `resign`, `pause`, `resume`, `value` and `lead --accept-loss`.
+
+use std::time::Duration;
+
+use headcount_lead::ledger::{Order, Status};
+use hyper::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use crate::agent::api::leaders::LeaderView;
+use crate::client::{Agent, DEADLINE, escape};
+use crate::failure::Failure;
+use crate::format::list;
+use crate::output;
+
+/// How long a command waits for its effect.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How often it looks meanwhile.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(clap::Args)]
+pub(crate) struct Group {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// The group
+    group: String,
+}
+
+impl Group {
+    async fn order(&self, order: Order) -> Result<Status, Failure> {
+        ask_keeper(&self.agent, &self.group, "order", &order, DEADLINE).await
+    }
+
+    /// The first status that meets a condition, or the last one before patience ends.
+    async fn wait(&self, is_met: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let status = self.order(Order::Look).await;
+            if status.as_ref().is_ok_and(&is_met) || Instant::now() >= until {
+                return status;
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+}
+
+/// Sends a `report` or an `order` to the arbiter.
+pub(super) async fn ask_keeper<T: DeserializeOwned>(
+    agent: &Agent,
+    group: &str,
+    kind: &str,
+    request: &impl Serialize,
+    deadline: Duration,
+) -> Result<T, Failure> {
+    let path = format!("/ledgers/{}/{kind}", escape(group));
+    match agent.send_for(Method::POST, &path, request, deadline).await {
+        Err(Failure::Input(text)) if text.contains(&path) && !group.is_empty() => Err(
+            Failure::input("agent", "its release knows no values, pauses or positions; upgrade it"),
+        ),
+        answer => answer,
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ResignArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// The member that leads next, unless another has more data. Waits for that
+    #[arg(long, value_name = "NAME")]
+    to: Option<String>,
+}
+
+/// Asks a leader to give its seat back.
+///
+/// # Errors
+/// No agent answers, nobody leads the group, or the chosen member does not get the seat.
+pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Failure> {
+    let group = &of.group;
+    if let Some(to) = &to {
+        if of.order(Order::Look).await?.leader.as_ref() == Some(to) {
+            return output::line(&format!("{to} leads {group} already"));
+        }
+        // It may have just led, or begun to follow.
+        of.wait(|it| it.is_paused || it.members.get(to).is_none_or(|it| it.stands || !it.runs))
+            .await?;
+        of.order(Order::Prefer(to.clone())).await?;
+    }
+    let path = format!("/v1/leaders/{}/resign", escape(group));
+    let LeaderView { member, .. } = of.agent.ask(Method::POST, &path, DEADLINE).await?;
+    let Some(to) = to else {
+        return output::line(&format!(
+            "asked {member} to resign; `headcount leaders` shows who is next"
+        ));
+    };
+    let status = of.wait(|it| it.leader.as_ref().is_some_and(|leader| *leader != member)).await?;
+    match status.leader {
+        Some(leader) if leader == to => output::line(&format!("{to} leads {group}")),
+        other => {
+            let other = other.as_deref().unwrap_or("nobody");
+            Err(Failure::Unmet(format!(
+                "{other} leads {group} instead of {to}; see `headcount leaders`"
+            )))
+        }
+    }
+}
+
+/// Pauses a group, and waits until its candidates know.
+///
+/// # Errors
+/// The arbiter does not answer or refuses, or a candidate does not confirm.
+pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
+    of.order(Order::Pause).await?;
+    let (group, status) = (&of.group, of.wait(|it| it.unconfirmed.is_empty()).await?);
+    if !status.unconfirmed.is_empty() {
+        return Err(Failure::Unmet(format!(
+            "{group} is paused, but not yet on {}: `headcount lead` is busy there, does not run or is older; see its \
+             log, and repeat this command",
+            list(&status.unconfirmed)
+        )));
+    }
+    output::line(&format!("{group} is PAUSED: nothing fails over until `headcount resume {group}`"))
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ResumeArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// Does not wait for the leader. Its service must be down, or there will be two primaries
+    #[arg(long)]
+    force: bool,
+
+    /// Drops the seat and the values of the group, once `headcount lead` runs nowhere. Its services stay as they are
+    #[arg(long, conflicts_with = "force")]
+    forget: bool,
+}
+
+/// Ends a pause.
+///
+/// # Errors
+/// The arbiter does not answer or refuses, or the leader does not confirm.
+pub(crate) async fn resume(ResumeArgs { of, force, forget }: ResumeArgs) -> Result<(), Failure> {
+    let group = &of.group;
+    if forget {
+        // Candidates that have just stopped still count.
+        of.wait(|it| !it.is_paused || it.members.values().all(|member| !member.runs)).await?;
+        of.order(Order::Forget).await?;
+        return output::line(&format!("{group} is forgotten"));
+    }
+    of.order(if force { Order::ForceResume } else { Order::Resume }).await?;
+    let status = of.wait(|it| !it.is_paused && (force || it.unconfirmed.is_empty())).await?;
+    if status.is_paused {
+        let leader = status.leader.as_deref().unwrap_or("its leader");
+        return Err(Failure::Unmet(format!(
+            "{group} stays paused until {leader} answers, which may still be primary; start `headcount lead` there, \
+             or make sure that its service is down and add --force"
+        )));
+    }
+    output::line(&format!("{group} is not paused"))
+}
+
+pub(super) async fn accept_loss(agent: &Agent, group: &str) -> Result<(), Failure> {
+    let of = Group { agent: agent.clone(), group: group.to_owned() };
+    of.order(Order::AcceptLoss).await?;
+    match of.wait(|it| it.leader.is_some()).await?.leader {
+        Some(leader) => output::line(&format!("{leader} leads {group}")),
+        None => Err(Failure::Unmet(format!(
+            "no host stands for {group} yet, and the first that does will lead; see the logs of `headcount lead`"
+        ))),
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ValueArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// The name of the value
+    key: String,
+
+    /// Sets the value
+    #[arg(allow_negative_numbers = true)]
+    value: Option<String>,
+
+    /// Keeps a value that is there. Of several hosts that try at once, all print the same
+    #[arg(long, requires = "value")]
+    if_absent: bool,
+
+    /// Removes the value
+    #[arg(long, conflicts_with = "value")]
+    delete: bool,
+}
+
+/// Prints the value that holds after the change, if there is one.
+///
+/// # Errors
+/// The arbiter does not answer, or refuses.
+pub(crate) async fn value(args: ValueArgs) -> Result<(), Failure> {
+    let key = args.key.clone();
+    let order = match args.value {
+        Some(value) if args.if_absent => Order::SetIfAbsent(key, value),
+        Some(value) => Order::Set(key, value),
+        None if args.delete => Order::Delete(key),
+        None => Order::Look,
+    };
+    args.of.order(order).await?.values.get(&args.key).map_or(Ok(()), |value| output::line(value))
+}

@@ -1,0 +1,289 @@
+//! Which command runs, and what its result means.
+
+use std::time::Duration;
+
+use headcount_lead::ledger::Position;
+use headcount_lead::{Fitness, Token};
+use headcount_state::Time;
+
+use super::{CHECKS, CHECKS_FAILED, FENCE, Fencing, Measured, Role, Running, Service};
+use crate::lead::action::{Action, Hook, Reason};
+use crate::lead::duty::Duty;
+use crate::lead::retry::Retry;
+
+/// `--position` runs this often, or once in each lease if that is shorter.
+const POSITION_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Ends the running command, or begins the next one.
+    pub(super) fn command(&mut self, now: Time) {
+        let Some(running) = &self.running else {
+            if let Some(hook) = self.next_hook(now) {
+                let limit = self.limit(&hook);
+                self.running = Some(Running { hook: hook.clone(), until: now + limit, end: None });
+                self.next.push_back(Action::Run(hook));
+            }
+            return;
+        };
+        if running.end.is_some() {
+            return;
+        }
+        let (is_wanted, until) = (self.is_wanted(&running.hook), running.until);
+        let limit = self.limit(&running.hook);
+        let end = match self.is_due(now, until) {
+            _ if !is_wanted => None,
+            true => Some(format!("took longer than {limit:?}")),
+            false => return,
+        };
+        if let Some(running) = &mut self.running {
+            running.end = Some(end);
+            self.next.push_back(Action::End);
+        }
+    }
+
+    fn limit(&self, hook: &Hook) -> Duration {
+        match hook {
+            Hook::Follow(_) => self.rules.follow_timeout,
+            _ => self.rules.command_timeout,
+        }
+    }
+
+    /// Whether a running command still fits the role.
+    fn is_wanted(&self, hook: &Hook) -> bool {
+        match (self.role, hook) {
+            _ if self.duty != Duty::Active && self.stops.is_some() => false,
+            (Role::Leader { token, .. }, Hook::Promote(its, _) | Hook::Check(Some(its))) => {
+                *its == token
+            }
+            (Role::Leader { is_promoted, .. }, Hook::Position(None)) => is_promoted,
+            (Role::Leader { .. }, _) | (_, Hook::Promote(..) | Hook::Check(Some(_))) => false,
+            (_, Hook::Demote(..)) => !self.demotion.is_fence_next,
+            (_, Hook::Fence) => true,
+            (Role::Demoting { .. }, _) => false,
+            (Role::Candidate { .. }, _) if self.stops.is_some() => false,
+            // A pause lets it finish: half of its work may be worse than all.
+            (_, Hook::Follow(leader)) => {
+                self.duty.is_paused() || self.leader.as_ref() == Some(leader)
+            }
+            (_, Hook::Position(Some(round))) => self.vacancy() == Some(*round),
+            (_, Hook::Check(None) | Hook::Position(None)) => !self.must_seal(),
+            (_, Hook::Fitness) => true,
+        }
+    }
+
+    /// Whether the failover waits for this healthy service to tell its position.
+    fn must_seal(&self) -> bool {
+        let is_new = self.vacancy().is_some_and(|round| Some(round) != self.gauge.round);
+        is_new && self.failed_checks < CHECKS_FAILED
+    }
+
+    fn next_hook(&mut self, now: Time) -> Option<Hook> {
+        if self.duty != Duty::Active || self.listens_until.is_some() {
+            return match self.duty {
+                _ if self.stops.is_some() => None,
+                Duty::New => self.next_look(now, None),
+                _ => self.next_position(now),
+            };
+        }
+        match self.role {
+            Role::Leader { token, is_promoted: false } => {
+                let timeline = self.rules.replication.as_ref().and(self.reports.advice.as_ref());
+                Some(Hook::Promote(token, timeline.map(|advice| advice.timeline)))
+            }
+            Role::Leader { token, .. } => self.next_look(now, Some(token)),
+            Role::Demoting { .. } => self.next_demotion(now),
+            Role::Candidate { .. } if self.stops.is_some() => self.next_demotion(now),
+            Role::Candidate { stands_at } => self.next_of_candidate(now, stands_at),
+        }
+    }
+
+    fn next_of_candidate(&mut self, now: Time, stands_at: Time) -> Option<Hook> {
+        let has_positions = self.rules.replication.is_some();
+        // A replica needs no demotion, so a look comes first.
+        if has_positions && !self.gauge.has_run && self.seat.is_none() || self.must_seal() {
+            return Some(Hook::Position(self.vacancy()));
+        }
+        let leader = self.leader.clone().filter(|leader| leader.token > self.followed);
+        let may_follow = self.rules.follows
+            && self.demotion.was_tried
+            && self.demotion.fencing != Fencing::Needed;
+        if let Some(leader) = leader
+            && may_follow
+            && self.is_due(now, self.follow.at())
+        {
+            return Some(Hook::Follow(leader));
+        }
+        if let Some(hook) = self.next_demotion(now).or_else(|| self.next_look(now, None)) {
+            return Some(hook);
+        }
+        let ask_at = self.campaign.next_claim()?.max(stands_at).max(self.fitness_at);
+        let is_asked =
+            !has_positions && self.failed_checks < CHECKS_FAILED && self.fitness.is_none();
+        (is_asked && self.is_due(now, ask_at)).then_some(Hook::Fitness)
+    }
+
+    fn next_demotion(&mut self, now: Time) -> Option<Hook> {
+        if self.demotion.is_done || !self.is_due(now, self.demotion.retry.at()) {
+            return None;
+        }
+        if self.demotion.is_fence_next {
+            return Some(Hook::Fence);
+        }
+        let until = match self.role {
+            Role::Demoting { free_at, .. } if self.rules.fences => {
+                free_at - self.rules.lease / FENCE
+            }
+            Role::Demoting { free_at, .. } => free_at,
+            _ => Time::MAX,
+        };
+        Some(Hook::Demote(self.demotion.reason, until.since(now).min(self.rules.command_timeout)))
+    }
+
+    fn next_look(&mut self, now: Time, token: Option<Token>) -> Option<Hook> {
+        if self.is_due(now, self.check_at) {
+            Some(Hook::Check(token))
+        } else {
+            self.next_position(now)
+        }
+    }
+
+    fn next_position(&mut self, now: Time) -> Option<Hook> {
+        self.rules.replication.as_ref()?;
+        let round = self.vacancy();
+        (round != self.gauge.round || self.is_due(now, self.gauge.at))
+            .then_some(Hook::Position(round))
+    }
+
+    /// What the running command printed, or why it failed.
+    pub(in crate::lead) fn ended(&mut self, now: Time, result: Result<String, String>) {
+        let Some(Running { hook, end, .. }) = self.running.take() else { return };
+        let result = match end {
+            None => result,
+            Some(Some(problem)) => Err(problem),
+            // What it did does not matter any more.
+            Some(None) => return,
+        };
+        let result = match hook {
+            Hook::Fitness => self.rated(now, result),
+            Hook::Position(round) => self.measured(now, round, result),
+            _ => {
+                self.did(now, &hook, result.is_ok());
+                result.map(drop)
+            }
+        };
+        let option = hook.option();
+        match result {
+            Ok(()) => _ = self.told.remove(option),
+            Err(problem) if matches!(hook, Hook::Promote(..)) => {
+                self.step_down(now, Reason::Unhealthy, &format!("{option} {problem}"));
+            }
+            Err(problem) => self.complain(now, option, &format!("{option} {problem}")),
+        }
+    }
+
+    fn did(&mut self, now: Time, hook: &Hook, is_ok: bool) {
+        let soon = now + self.rules.lease / CHECKS;
+        match hook {
+            Hook::Check(token) => {
+                self.failed_checks = if is_ok { 0 } else { self.failed_checks.saturating_add(1) };
+                let is_calm = is_ok && token.is_none();
+                self.check_at = if is_calm { now + self.rules.lease } else { soon };
+                self.failed_since_follow =
+                    if is_ok { 0 } else { self.failed_since_follow.saturating_add(1) };
+                if self.rules.replication.is_some() && self.failed_since_follow >= CHECKS_FAILED {
+                    self.followed = Token(0);
+                }
+            }
+            Hook::Promote(token, _) if is_ok => {
+                self.role = Role::Leader { token: *token, is_promoted: true };
+                self.check_at = soon;
+            }
+            Hook::Demote(..) if is_ok => self.demoted(),
+            Hook::Demote(..) => {
+                self.demotion.was_tried = true;
+                self.demotion.is_fence_next = self.demotion.fencing == Fencing::Needed;
+                self.demotion.retry.failed(now);
+            }
+            Hook::Fence => {
+                self.demotion.is_fence_next = false;
+                if is_ok {
+                    self.demotion.fencing = Fencing::Done;
+                    self.next.push_back(Action::Say("--fence has ended the service".to_owned()));
+                }
+                self.demotion.retry.failed(now);
+            }
+            Hook::Follow(leader) if is_ok => {
+                (self.followed, self.failed_since_follow) = (leader.token, 0);
+                self.follow = Retry::default();
+                self.demoted();
+            }
+            Hook::Follow(_) => self.follow.failed(now),
+            Hook::Promote(..) | Hook::Fitness | Hook::Position(_) => {}
+        }
+    }
+
+    fn rated(&mut self, now: Time, result: Result<String, String>) -> Result<(), String> {
+        (self.fitness, self.is_fit) = (None, false);
+        self.fitness_at = now + self.rules.lease / CHECKS;
+        let text = result?;
+        let text = text.trim();
+        let fitness: Fitness = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
+        if let Some(least) = self.rules.min_fitness.filter(|least| fitness < *least) {
+            return Err(format!(
+                "printed {fitness}, so the service does not stand: --min-fitness is {least}"
+            ));
+        }
+        (self.fitness, self.is_fit) = (Some(fitness), true);
+        Ok(())
+    }
+
+    fn measured(
+        &mut self,
+        now: Time,
+        round: Option<u64>,
+        result: Result<String, String>,
+    ) -> Result<(), String> {
+        let (gauge, result) = (&mut self.gauge, result.and_then(|text| parse_position(now, &text)));
+        let is_first = round != gauge.round || gauge.last.is_none();
+        (gauge.has_run, gauge.round, gauge.last) = (true, round, result.clone().ok());
+        gauge.at = now + self.rules.lease.min(POSITION_INTERVAL);
+        if result.is_err() && round.is_some() {
+            gauge.retry.failed(now);
+            gauge.at = gauge.at.min(gauge.retry.at());
+        } else {
+            gauge.retry = Retry::default();
+        }
+        let Measured { is_primary, .. } = result?;
+        if is_first && self.failed_checks >= CHECKS_FAILED {
+            // The service may have just started.
+            self.check_at = now;
+        }
+        if matches!(self.role, Role::Candidate { .. }) && self.seat.is_none() {
+            match is_primary {
+                true => {
+                    (self.demotion.is_done, self.demotion.was_tried, self.followed) =
+                        (false, false, Token(0))
+                }
+                false => self.demoted(),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse_position(at: Time, text: &str) -> Result<Measured, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    if let [timeline, offset] | [timeline, offset, "primary"] = words[..]
+        && let (Ok(timeline), Ok(offset)) = (timeline.parse(), offset.parse())
+    {
+        return Ok(Measured {
+            at,
+            position: Position::new(timeline, offset),
+            is_primary: words.len() == 3,
+        });
+    }
+    Err(format!(
+        "printed {:?} instead of `TIMELINE OFFSET` or `TIMELINE OFFSET primary`",
+        text.trim()
+    ))
+}

@@ -1,0 +1,118 @@
+//! Groups whose hosts tell their positions, and the orders of their operator.
+
+use crate::lead::Voter;
+use crate::support::{Agent, Running, assert_refused, eventually, headcount, signal, spawn};
+
+/// A service whose position is in the file with its name. Its commands write to `NAME.log`.
+fn candidate(voter: &Voter, agent: &Agent, name: &str) -> Running {
+    let folder = voter.path();
+    let commands = [
+        ("--position", "cat $f"),
+        ("--on-promote", "echo $HEADCOUNT_TIMELINE 70 primary > $f; echo promote >> $f.log"),
+        ("--on-demote", "echo 1 70 > $f; echo $HEADCOUNT_REASON $HEADCOUNT_TIME_LEFT_MS >> $f.log"),
+        ("--on-follow", "echo follow $HEADCOUNT_LEADER >> $f.log; echo copies >&2"),
+        ("--check", "test -e $f"),
+    ];
+    let commands =
+        commands.map(|(option, it)| format!("{option}=cd {folder} || exit 0; f={name}; {it}"));
+    let state = format!("--state={folder}/{name}.state");
+    // A busy host must not cost the seat.
+    let mut arguments = vec!["lead", "--group=g", "--lease=16s", "--command-timeout=8s", &state];
+    arguments.extend(["--hosts=a,b,c", "--sync=1", "--agent", &agent.http]);
+    arguments.extend(commands.iter().map(String::as_str));
+    spawn(&[], &arguments)
+}
+
+/// What a command prints, in one line.
+fn run(agent: &Agent, command: &str) -> String {
+    let arguments: Vec<&str> = command.split(' ').chain(["--agent", &agent.http]).collect();
+    headcount(&arguments).stdout.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn until(agent: &Agent, command: &str, text: &str) {
+    eventually(&format!("`{command}` says {text}"), || run(agent, command).contains(text));
+}
+
+fn leads(agent: &Agent) -> [u16; 2] {
+    ["GET", "OPTIONS"].map(|method| agent.request(method, "/leads/g", "").0)
+}
+
+#[test]
+fn a_primary_is_taken_over_and_hands_its_seat_to_a_host_that_was_empty() {
+    let voter = Voter::start();
+    let (a, b) =
+        (&voter.agent, &Agent::start("b", &["--seed", &voter.agent.gossip, "--voter", "a"]));
+    until(b, "value g id 7 --if-absent", "7");
+    until(a, "value g id 8 --if-absent", "7");
+    voter.write("a", "1 70 primary");
+    let (_first, mut second) = (candidate(&voter, a, "a"), candidate(&voter, b, "b"));
+    second.says("copies");
+    assert!(voter.written("b.log").starts_with("start 8000\nfollow a\n"));
+    eventually("a leads", || leads(a) == [200; 2]);
+    assert_eq!(leads(b), [503; 2]);
+
+    voter.write("b", "1 30");
+    until(b, "leaders", "g b can lead 1:30 40 B");
+    let metrics = b.request("GET", "/metrics", "").1;
+    assert!(metrics.contains(r#"group_lag_bytes{group="g",member="b"} 40"#), "{metrics}");
+    assert!(b.request("GET", "/page/view", "").1.contains("40 B"));
+
+    voter.write("b", "1 70");
+    until(a, "resign g --to b", "b leads g");
+    eventually("b leads", || leads(b) == [200; 2]);
+    assert_eq!((leads(a), voter.written("b").as_str()), ([503; 2], "2 70 primary\n"));
+    eventually("a follows", || voter.written("a.log").contains("follow b"));
+    assert!(voter.written("a.log").starts_with("promote\nresign "));
+}
+
+#[test]
+fn a_replica_founds_a_group_only_by_order_and_is_given_back_as_it_is() {
+    let voter = Voter::start();
+    let agent = &voter.agent;
+    until(agent, "value g id 7", "7");
+    voter.write("a", "1 70");
+    let mut lead = candidate(&voter, agent, "a");
+    until(agent, "leaders", "nobody leads g: it is new");
+    run(agent, "lead --group g --accept-loss");
+    eventually("it leads", || leads(agent) == [200; 2]);
+    until(agent, "pause g", "PAUSED");
+    for command in ["leaders", "health"] {
+        until(agent, command, "g is PAUSED");
+    }
+    assert!(signal("TERM", lead.id()));
+    assert_eq!((lead.wait(), leads(agent)), (Some(0), [200; 2]));
+    assert_eq!(voter.written("a.log"), "promote\n");
+    eventually("the log says it", || agent.log().contains("g is PAUSED"));
+    until(agent, "resume g --forget", "forgotten");
+    assert_eq!(run(agent, "value g id"), "");
+}
+
+#[test]
+fn a_service_below_the_least_fitness_does_not_stand() {
+    let voter = Voter::start();
+    voter.write("fitness", "-6");
+    let mut lead = voter.candidate_with(&["--fitness", "cat fitness", "--min-fitness", "-5"]);
+    lead.says("does not stand");
+    assert_eq!(voter.token(), None);
+    voter.write("fitness", "-5");
+    voter.leader();
+}
+
+#[test]
+fn a_rule_or_a_state_file_that_cannot_work_is_refused() {
+    let voter = Voter::start();
+    let state = format!("--state={}/other", voter.path());
+    let lead = [
+        "lead",
+        "--group=g",
+        "--position=true",
+        "--hosts=a,b",
+        &state,
+        "--agent",
+        &voter.agent.http,
+    ];
+    assert_refused(&[&lead[..], &["--sync=2"]].concat(), &["more than 2"]);
+    voter.write("other", "precious");
+    assert_refused(&lead, &["--state"]);
+    assert_eq!(voter.written("other"), "precious");
+}

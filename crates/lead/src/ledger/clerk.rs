@@ -1,0 +1,335 @@
+//! How the first of several servers decides about claims, reports and orders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use headcount_state::Time;
+
+use super::hosts::{Hosts, REPORT_INTERVAL};
+use super::{Account, Advice, Ledger, Order, Outlook, Pause, Report, Status};
+use crate::arbiter::{Answer, Candidate, Claim, Token};
+use crate::desk::{Decision, Desk, Seat};
+
+/// Candidates report this often while the next leader is chosen.
+const QUICK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A claim for a seat that is kept for another is repeated after this part of a lease.
+const RETRY: u32 = 10;
+
+/// The most that the keys and values of a group take. Each change writes them all to the log.
+const VALUES_BYTES: usize = 4096;
+
+/// What to do with a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step<T> {
+    /// Answer this.
+    Answer(T),
+    /// Refuse it, for this reason.
+    Refuse(String),
+    /// Write this to the log, if [`Account::admits`] it then. Decide again after that.
+    Write(Account),
+    /// Likewise, grant the seat that is claimed, together with this ledger.
+    Grant(Ledger),
+}
+
+/// A [`Desk`] that also obeys ledgers. The same rules hold for its use.
+#[derive(Clone, Debug)]
+pub struct Clerk {
+    desk: Desk,
+    groups: BTreeMap<String, Hosts>,
+}
+
+impl Clerk {
+    /// As [`Desk::new`].
+    pub fn new(last_renewal: Time) -> Clerk {
+        Clerk { desk: Desk::new(last_renewal), groups: BTreeMap::new() }
+    }
+
+    /// Decides about a claim.
+    pub fn claim(&mut self, now: Time, claim: &Claim, account: &Account) -> Step<Answer> {
+        let Account { seat, ledger } = account;
+        if ledger.pause != Pause::Off {
+            return match seat.as_ref().filter(|seat| seat.holder == claim.candidate) {
+                Some(seat) if seat.lease < claim.lease => {
+                    let seat = Seat { lease: claim.lease, ..seat.clone() };
+                    write(Account::new(Some(seat), ledger.clone()))
+                }
+                Some(seat) => {
+                    self.desk.renew(now, &claim.group, seat);
+                    Step::Answer(Answer::Granted(seat.token))
+                }
+                None => taken(seat.as_ref(), claim.lease),
+            };
+        }
+        if let Decision::Answer(answer) = self.desk.decide(now, claim, seat.as_ref()) {
+            return Step::Answer(answer);
+        }
+        let (hosts, name) =
+            (self.groups.entry(claim.group.clone()).or_default(), &claim.candidate.name);
+        let mut next = ledger.clone();
+        if let Some(rule) = &ledger.rule {
+            let best = hosts.next(now, ledger, rule).ok();
+            let Some(best) = best.filter(|best| seat.is_none() && best.member == *name) else {
+                return taken(None, claim.lease / RETRY);
+            };
+            next.is_founding = ledger.is_new();
+            next.is_only_copy |= ledger.is_new();
+            next.rule.clone_from(&best.rule);
+            (next.timeline, next.mark) =
+                (timeline(ledger, best), best.position.unwrap_or_default());
+        } else if hosts.preferred(now, ledger).is_some_and(|preferred| preferred != name) {
+            return taken(None, claim.lease / RETRY);
+        }
+        hosts.end_preference();
+        if ledger.is_kept() {
+            (next.version, next.round) = (ledger.version + 1, ledger.round + 1);
+            (next.last_leader, next.accepts_loss) = (Some(name.clone()), false);
+        }
+        Step::Grant(next)
+    }
+
+    /// Decides about a report.
+    pub fn report(
+        &mut self,
+        now: Time,
+        group: &str,
+        report: &Report,
+        account: &Account,
+    ) -> Step<Advice> {
+        self.groups.entry(group.to_owned()).or_default().hear(now, report, account);
+        let mut next = account.clone();
+        if report.rule.is_some() {
+            self.vacate_if_over(now, group, &mut next);
+        }
+        let ledger = &mut next.ledger;
+        if ledger.last_leader.as_ref() == Some(&report.member) {
+            ledger.is_founding &= !report.is_active;
+        } else {
+            ledger.is_only_copy &= report.position.is_none();
+        }
+        match &mut next.seat {
+            Some(seat) if seat.holder.name == report.member => {
+                if ledger.pause == Pause::Ending && report.pause_id == ledger.pause_id {
+                    // The holder counts with its own lease, which may have changed during the pause.
+                    seat.lease = seat.lease.max(report.lease);
+                    self.desk.renew(now, group, seat);
+                    ledger.pause = Pause::Off;
+                }
+                if report.leads == Some(seat.token) {
+                    note_leader(ledger, report);
+                }
+            }
+            Some(_) => {}
+            None => {
+                ledger.rule = ledger.rule.take().or_else(|| report.rule.clone());
+                if ledger.pause == Pause::Ending {
+                    ledger.pause = Pause::Off;
+                }
+            }
+        }
+        if next == *account {
+            Step::Answer(self.advice(now, group, report, account))
+        } else {
+            write(next)
+        }
+    }
+
+    /// Hosts seal themselves only once the log says that the last leader cannot return.
+    fn vacate_if_over(&mut self, now: Time, group: &str, account: &mut Account) {
+        let may_end = account.ledger.pause == Pause::Off;
+        let is_over = |seat: &mut Seat| may_end && self.desk.free_in(now, group, seat).is_zero();
+        if let Some(seat) = account.seat.take_if(is_over) {
+            account.ledger.last_leader = Some(seat.holder.name);
+        }
+    }
+
+    fn advice(&mut self, now: Time, group: &str, report: &Report, account: &Account) -> Advice {
+        let Account { seat, ledger } = account;
+        let hosts = self.groups.entry(group.to_owned()).or_default();
+        let own = seat.as_ref().filter(|seat| seat.holder.name == report.member);
+        let resumes = ledger.pause == Pause::Ending && own.is_some();
+        let outlook = match seat {
+            _ if ledger.is_new() && own.is_none_or(|seat| seat.holder.term != report.term) => {
+                Outlook::New
+            }
+            Some(seat) if own.is_some() => Outlook::Own(seat.token),
+            Some(seat) => Outlook::Held(seat.holder.name.clone(), seat.token),
+            None => Outlook::Vacant(ledger.round),
+        };
+        let is_next = match (seat, &ledger.rule) {
+            (None, Some(rule)) => {
+                hosts.next(now, ledger, rule).is_ok_and(|it| it.member == report.member)
+            }
+            // The answer to its claim may have been lost.
+            _ => own.is_some_and(|seat| seat.holder.term == report.term),
+        };
+        let is_choosing = hosts.sealed_since(ledger).is_some_and(|at| now < at + report.lease);
+        let report_in = match seat {
+            _ if report.rule.is_none() || ledger.pause != Pause::Off => REPORT_INTERVAL,
+            Some(seat) => self.desk.free_in(now, group, seat),
+            None if is_choosing => QUICK_INTERVAL,
+            None => report.lease / RETRY,
+        };
+        Advice {
+            outlook,
+            is_next,
+            timeline: if seat.is_some() { ledger.timeline } else { timeline(ledger, report) },
+            is_paused: ledger.pause != Pause::Off && !resumes,
+            resumes,
+            pause_id: ledger.pause_id,
+            report_in: report_in.min(REPORT_INTERVAL),
+        }
+    }
+
+    /// Decides about an order.
+    pub fn order(
+        &mut self,
+        now: Time,
+        group: &str,
+        order: &Order,
+        account: &Account,
+    ) -> Step<Status> {
+        let mut next = account.clone();
+        if let Err(reason) = self.carry_out(now, group, order, &mut next) {
+            return Step::Refuse(reason);
+        }
+        let bytes = next.ledger.values.iter().map(|(key, value)| key.len() + value.len());
+        if bytes.sum::<usize>() > VALUES_BYTES {
+            return Step::Refuse(format!(
+                "the values of a group take {VALUES_BYTES} bytes at most; delete some"
+            ));
+        }
+        if next == *account { Step::Answer(self.status(now, group, account)) } else { write(next) }
+    }
+
+    fn carry_out(
+        &mut self,
+        now: Time,
+        group: &str,
+        order: &Order,
+        account: &mut Account,
+    ) -> Result<(), String> {
+        if *order == Order::Pause {
+            self.vacate_if_over(now, group, account);
+        }
+        let Account { seat, ledger } = account;
+        let (pause, hosts) = (ledger.pause, self.groups.get_mut(group));
+        match order {
+            Order::Look => {}
+            Order::Set(key, value) => _ = ledger.values.insert(key.clone(), value.clone()),
+            Order::SetIfAbsent(key, value) => {
+                _ = ledger.values.entry(key.clone()).or_insert_with(|| value.clone())
+            }
+            Order::Delete(key) => _ = ledger.values.remove(key),
+            Order::Pause if seat.is_none() && hosts.is_none() && !ledger.is_kept() => {
+                return Err(format!("nobody leads {group} or stands for it; check its name"));
+            }
+            Order::Pause => ledger.pause = Pause::On,
+            Order::Resume | Order::ForceResume if pause == Pause::Off => {}
+            Order::Resume if seat.is_some() => ledger.pause = Pause::Ending,
+            Order::Resume | Order::ForceResume => {
+                seat.iter().for_each(|seat| self.desk.renew(now, group, seat));
+                ledger.pause = Pause::Off;
+            }
+            Order::Forget => {
+                let runs = hosts.and_then(|it| Some(it.reports(now).next()?.member.clone()));
+                forget(account, runs)?;
+                self.groups.remove(group);
+            }
+            Order::Prefer(_) | Order::AcceptLoss if pause != Pause::Off => {
+                return Err(format!("{group} is paused; resume it first"));
+            }
+            Order::Prefer(member) => match hosts.filter(|it| it.stands(now, member, ledger)) {
+                Some(hosts) => {
+                    hosts.prefer(now + seat.as_ref().map_or(Duration::ZERO, |it| it.lease), member)
+                }
+                None => {
+                    return Err(format!(
+                        "{member} does not stand for {group}; choose another member, or see its log"
+                    ));
+                }
+            },
+            Order::AcceptLoss if seat.is_some() || ledger.rule.is_none() => {
+                return Err(format!(
+                    "{group} waits for no positions, so there is no loss to accept"
+                ));
+            }
+            Order::AcceptLoss => ledger.accepts_loss = true,
+        }
+        account.ledger.pause_id += u64::from(account.ledger.pause != pause);
+        Ok(())
+    }
+
+    /// What is known of a group. This decides nothing, so any server may call it at any time.
+    pub fn status(&self, now: Time, group: &str, account: &Account) -> Status {
+        let (Account { seat, ledger }, nobody) = (account, Hosts::default());
+        let hosts = self.groups.get(group).unwrap_or(&nobody);
+        let leader = seat.as_ref().map(|seat| seat.holder.name.clone());
+        let mut unconfirmed: BTreeSet<_> = leader.iter().cloned().collect();
+        for report in hosts.reports(now) {
+            match report.pause_id == ledger.pause_id {
+                true => unconfirmed.remove(&report.member),
+                false => unconfirmed.insert(report.member.clone()),
+            };
+        }
+        let vacant = ledger.rule.as_ref().filter(|_| seat.is_none());
+        Status {
+            version: ledger.version,
+            leader,
+            values: ledger.values.clone(),
+            is_paused: ledger.pause != Pause::Off,
+            unconfirmed: unconfirmed.into_iter().collect(),
+            rule: ledger.rule.clone(),
+            obstacle: vacant.and_then(|rule| hosts.next(now, ledger, rule).err()),
+            waits_for: vacant.map(|rule| hosts.unsealed(now, ledger, rule)).unwrap_or_default(),
+            members: hosts.members(now, ledger),
+        }
+    }
+}
+
+/// Keeps what the choice of the next leader needs from this one.
+fn note_leader(ledger: &mut Ledger, report: &Report) {
+    ledger.rule.clone_from(&report.rule);
+    if let (Some(rule), Some(position)) = (&report.rule, report.position) {
+        ledger.timeline = ledger.timeline.max(position.timeline);
+        if rule.max_lag.is_some() {
+            ledger.mark = ledger.mark.max(position);
+        }
+    }
+}
+
+/// The timeline on which a candidate would lead. A founder stays on its own.
+fn timeline(ledger: &Ledger, report: &Report) -> u64 {
+    let own = report.position.unwrap_or_default().timeline;
+    if ledger.is_new() { own } else { own.max(ledger.timeline).saturating_add(1) }
+}
+
+/// Leaves only the counters, so that late requests still count as old.
+fn forget(account: &mut Account, runs: Option<String>) -> Result<(), String> {
+    let Ledger { version, pause_id, round, pause, .. } = account.ledger;
+    let empty = Account::new(None, Ledger { version, pause_id, round, ..Ledger::default() });
+    if *account != empty && pause == Pause::Off {
+        return Err("the group is in use; pause it first".to_owned());
+    }
+    if let Some(member) = runs {
+        return Err(format!("{member} is still a candidate; stop `headcount lead` there"));
+    }
+    *account = empty;
+    Ok(())
+}
+
+fn write<T>(mut account: Account) -> Step<T> {
+    account.ledger.version += 1;
+    if let Some(seat) = &account.seat {
+        // The seat may be older than the ledger.
+        account.ledger.last_leader = Some(seat.holder.name.clone());
+    }
+    Step::Write(account)
+}
+
+fn taken(seat: Option<&Seat>, free_in: Duration) -> Step<Answer> {
+    let nobody = (Candidate { name: String::new(), term: 0 }, Token(0));
+    let (holder, token) = seat.map_or(nobody, |seat| (seat.holder.clone(), seat.token));
+    Step::Answer(Answer::Taken { holder, token, free_in })
+}

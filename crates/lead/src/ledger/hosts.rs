@@ -1,0 +1,188 @@
+//! What the candidates of one group have reported, and which of them leads next.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use headcount_state::Time;
+
+use super::{Account, Lag, Ledger, Member, Obstacle, Position, Report, Rule};
+
+/// Candidates report at least this often.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A report counts for this time.
+const FRESH: Duration = Duration::from_secs(3);
+
+/// A member that an operator has chosen is preferred for this time.
+const PREFERENCE: Duration = Duration::from_secs(10);
+
+/// A host that may be better, but is not needed, is awaited for this part of a lease.
+const GRACE: u32 = 2;
+
+/// The most offsets of the leader that are remembered. Older ones are thinned out.
+const TRAIL_MAX: usize = 256;
+
+#[derive(Clone, Debug)]
+struct Heard {
+    at: Time,
+    report: Report,
+    /// The last position, with the time of its measurement.
+    measured: Option<(Time, Position)>,
+}
+
+/// Only in the memory of the server that leads the others. The next one hears it all again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Hosts {
+    heard: BTreeMap<String, Heard>,
+    /// When the leader was first at each offset. Both grow.
+    trail: Vec<(Time, u64)>,
+    /// The last round in which a host was sealed, and when the first one was.
+    first_sealed: Option<(u64, Time)>,
+    preferred: Option<(String, Time)>,
+}
+
+impl Hosts {
+    pub(super) fn hear(&mut self, now: Time, report: &Report, account: &Account) {
+        let Account { ledger, .. } = account;
+        let is_named = |name| ledger.rule.as_ref().is_some_and(|rule| rule.hosts.contains(&name));
+        self.heard.retain(|name, heard| now.since(heard.at) < FRESH || is_named(name.clone()));
+        let measured = report.position.map(|position| (now - report.age, position));
+        if let Some((at, position)) = measured
+            && report.leads.is_some_and(|token| Some(token) == account.token())
+        {
+            self.extend_trail(at, position.offset);
+        }
+        if report.sealed == Some(ledger.round) && self.sealed_since(ledger).is_none() {
+            self.first_sealed = Some((ledger.round, now));
+        }
+        let measured = measured.or_else(|| self.heard.get(&report.member)?.measured);
+        let heard = Heard { at: now, report: report.clone(), measured };
+        self.heard.insert(report.member.clone(), heard);
+    }
+
+    fn extend_trail(&mut self, at: Time, offset: u64) {
+        // A new leader may lack the last writes of the one before.
+        self.trail.retain(|(_, earlier)| *earlier <= offset);
+        if self.trail.len() >= TRAIL_MAX {
+            self.trail = self.trail.iter().copied().step_by(2).collect();
+        }
+        if self.trail.last().is_none_or(|(_, last)| *last < offset) {
+            self.trail.push((at, offset));
+        }
+    }
+
+    /// The last reports of the candidates that run.
+    pub(super) fn reports(&self, now: Time) -> impl Iterator<Item = &Report> {
+        self.heard.values().filter(move |it| now.since(it.at) < FRESH).map(|it| &it.report)
+    }
+
+    /// When the first host was sealed in the present round.
+    pub(super) fn sealed_since(&self, ledger: &Ledger) -> Option<Time> {
+        self.first_sealed.filter(|(round, _)| *round == ledger.round).map(|(_, at)| at)
+    }
+
+    /// The leader has noticed by `noticed` that it must resign.
+    pub(super) fn prefer(&mut self, noticed: Time, member: &str) {
+        self.preferred = Some((member.to_owned(), noticed + PREFERENCE));
+    }
+
+    /// A preference is for one change of the leader.
+    pub(super) fn end_preference(&mut self) {
+        self.preferred = None;
+    }
+
+    /// The member that an operator has chosen, while it stands.
+    pub(super) fn preferred(&self, now: Time, ledger: &Ledger) -> Option<&str> {
+        let (member, until) = self.preferred.as_ref()?;
+        (now < *until && self.stands(now, member, ledger)).then_some(member)
+    }
+
+    pub(super) fn stands(&self, now: Time, member: &str, ledger: &Ledger) -> bool {
+        self.reports(now).filter(|it| it.member == member && it.stands).any(|report| {
+            let has_copy =
+                |rule: &Rule| rule.hosts.contains(&report.member) && report.position.is_some();
+            ledger.rule.as_ref().is_none_or(has_copy)
+        })
+    }
+
+    fn sealed(&self, now: Time, ledger: &Ledger, rule: &Rule) -> Vec<&Report> {
+        let is_sealed = |it: &&Report| it.sealed == Some(ledger.round) && it.position.is_some();
+        self.reports(now).filter(is_sealed).filter(|it| rule.hosts.contains(&it.member)).collect()
+    }
+
+    pub(super) fn unsealed(&self, now: Time, ledger: &Ledger, rule: &Rule) -> Vec<String> {
+        let sealed = self.sealed(now, ledger, rule);
+        let is_missing = |host: &&String| sealed.iter().all(|it| it.member != **host);
+        rule.hosts.iter().filter(is_missing).cloned().collect()
+    }
+
+    /// The candidate that gets the vacant seat.
+    pub(super) fn next(
+        &self,
+        now: Time,
+        ledger: &Ledger,
+        rule: &Rule,
+    ) -> Result<&Report, Obstacle> {
+        if ledger.is_new() {
+            let is_named = |it: &Report| it.rule.iter().any(|own| own.hosts.contains(&it.member));
+            let founders =
+                self.reports(now).filter(|it| it.is_founder && it.stands && is_named(it));
+            return founders.max_by_key(|it| it.position).ok_or(Obstacle::NoFounder);
+        }
+        let is_sync = rule.sync > 0 && !ledger.accepts_loss && !ledger.is_only_copy;
+        let needed = if is_sync { rule.hosts.len().saturating_sub(rule.sync) } else { 1 };
+        let (sealed, preferred) = (self.sealed(now, ledger, rule), self.preferred(now, ledger));
+        if sealed.len() < needed {
+            return Err(Obstacle::TooFew(needed - sealed.len()));
+        }
+        let best = sealed.iter().copied().filter(|it| it.stands);
+        let best =
+            best.max_by_key(|it| (it.position, preferred == Some(&it.member), Reverse(&it.member)));
+        let best = best.ok_or(Obstacle::NoneStands)?;
+        let covered = sealed.iter().filter(|it| it.position <= best.position).count();
+        let has_time = self.sealed_since(ledger).is_some_and(|at| now < at + best.lease / GRACE);
+        if covered < needed || has_time && !is_sync && covered < sealed.len() {
+            return Err(Obstacle::NoneStands);
+        }
+        let is_awaited = |host: &&String| {
+            let may_come = !ledger.accepts_loss || self.stands(now, host, ledger);
+            preferred == Some(host)
+                || !is_sync && may_come && ledger.last_leader.as_ref() != Some(host)
+        };
+        let awaited = self.unsealed(now, ledger, rule).iter().filter(is_awaited).count();
+        if has_time && awaited > 0 {
+            return Err(Obstacle::TooFew(awaited));
+        }
+        let Position { timeline, offset } = ledger.mark;
+        let least = rule.max_lag.map(|lag| Position::new(timeline, offset.saturating_sub(lag)));
+        if best.position < least && !ledger.accepts_loss { Err(Obstacle::Behind) } else { Ok(best) }
+    }
+
+    pub(super) fn members(&self, now: Time, ledger: &Ledger) -> BTreeMap<String, Member> {
+        let member = |(name, heard): (&String, &Heard)| {
+            let position = heard.measured.map(|(_, position)| position);
+            let lag = heard.measured.and_then(|(at, position)| self.lag(now, at, position.offset));
+            (
+                name.clone(),
+                Member {
+                    runs: now.since(heard.at) < FRESH,
+                    stands: self.stands(now, name, ledger),
+                    position,
+                    lag,
+                },
+            )
+        };
+        self.heard.iter().map(member).collect()
+    }
+
+    /// Compares an offset with where the leader was when it was measured. A silent host falls further behind.
+    fn lag(&self, now: Time, measured: Time, offset: u64) -> Option<Lag> {
+        self.trail.first()?;
+        let at = if now.since(measured) < FRESH { measured } else { now };
+        let mut lacks = self.trail.iter().filter(|(since, it)| *since <= at && *it > offset);
+        let Some(oldest) = lacks.next() else { return Some(Lag::default()) };
+        let (_, newest) = lacks.next_back().unwrap_or(oldest);
+        Some(Lag { bytes: newest - offset, time: at.since(oldest.0) })
+    }
+}

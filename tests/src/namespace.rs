@@ -24,7 +24,7 @@ pub fn in_namespace(test: &str, body: impl FnOnce(&Namespace)) {
     let status = Command::new("ip")
         .args(["netns", "exec", &name])
         .arg(std::env::current_exe().expect("the test binary has a path"))
-        .args([test, "--nocapture"])
+        .args([test, "--nocapture", "--include-ignored"])
         .env(INSIDE, &ended)
         .status();
     let deleted = run("ip", &["netns", "delete", &name]);

@@ -17,6 +17,7 @@ mod manual;
 mod network;
 mod openapi;
 mod page;
+mod postgres;
 mod proxies;
 mod redis;
 mod released;

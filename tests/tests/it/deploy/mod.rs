@@ -19,7 +19,7 @@ fn deploy(path: &str) -> PathBuf {
 
 /// What a tool prints for these arguments and this standard input. `None` with a message if the tool, or a
 /// Python module that it needs, is missing. Panics if it finds a fault.
-fn check(tool: &str, arguments: &[&str], input: &str) -> Option<String> {
+pub(crate) fn check(tool: &str, arguments: &[&str], input: &str) -> Option<String> {
     let mut command = Command::new(tool);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = match command.spawn() {

@@ -1,0 +1,89 @@
+//! A new group, and the faults that must not cost it an acknowledged row.
+
+use super::group::{Group, NAMES, guide, others, until, with_hosts};
+
+#[test]
+fn a_new_group_keeps_every_acknowledged_row() {
+    with_hosts("a_new_group_keeps_every_acknowledged_row", |group| {
+        group.install("");
+        the_servers_are_fit_for_use(group);
+        the_primary_moves_to_a_named_host(group);
+        a_former_primary_rewinds_and_keeps_its_wal(group);
+        one_of_three_hosts_does_not_lead(group);
+        older_data_that_starts_first_does_not_lead(group);
+    });
+}
+
+fn the_servers_are_fit_for_use(group: &Group) {
+    let primary = group.primary();
+    group.run(primary, &guide("create role shop"));
+    for condition in [
+        "current_setting('data_checksums') = 'on'",
+        "count(*) = 2 from pg_replication_slots where active and safe_wal_size is not null",
+        "bool_and(ssl and sync_state = 'quorum') from pg_stat_replication join pg_stat_ssl using (pid)",
+    ] {
+        until(condition, || group.holds(primary, condition));
+    }
+    let refused = group.attempt(1, "$BIN/psql -w -h pg1 -U headcount postgres -c ''");
+    assert!(refused.expect_err("it needs a password").contains("password"));
+}
+
+fn the_primary_moves_to_a_named_host(group: &Group) {
+    let old = group.write("before the switchover");
+    group.run(old, &guide("resign"));
+    assert_eq!(group.write("after the switchover"), 1);
+    until("the old primary follows", || group.has(old, "after the switchover"));
+    until("it has no slots", || group.holds(old, "count(*) = 0 from pg_replication_slots"));
+}
+
+fn a_former_primary_rewinds_and_keeps_its_wal(group: &mut Group) {
+    group.sql(group.write("acknowledged"), "checkpoint");
+    let old = group.diverge("diverged");
+    let new = group.write("after the failover");
+    assert!(group.has(new, "acknowledged"));
+
+    group.boot(old);
+    until("the old primary follows", || group.has(old, "after the failover"));
+    assert!(group.holds(old, "'diverged' not in (table rows)"));
+    group.await_log(old, "DIVERGED");
+    group.await_log(old, "has rewound");
+    assert!(group.run(old, "$BIN/pg_waldump -r Heap $(ls $DATA.diverged-*/* | grep -v history | tail -n 1) || true").contains("INSERT"));
+}
+
+/// Writes a row that one replica lacks. Returns the primary, the other replica and that one.
+fn write_past_a_replica(group: &Group, row: &str) -> [usize; 3] {
+    let primary = group.await_replicas();
+    let [ahead, behind] = others(primary);
+    let name = NAMES[behind];
+    let sender = format!("select pid from pg_stat_replication where application_name = '{name}'");
+    group.run(primary, &format!("kill -STOP {}", group.sql(primary, &sender)));
+    assert_eq!(group.write(row), primary);
+    assert!(!group.has(behind, row));
+    [primary, ahead, behind]
+}
+
+fn one_of_three_hosts_does_not_lead(group: &mut Group) {
+    let [primary, ahead, behind] = write_past_a_replica(group, "before two died");
+    group.kill(primary);
+    group.kill(ahead);
+    // With a majority of the voters, only the missing position holds the survivor back.
+    group.boot_agent(ahead);
+    group.assert_waits(behind, ahead);
+
+    group.run(ahead, "systemctl start headcount-postgres");
+    assert!(group.has(group.write("after two died"), "before two died"));
+    group.boot(primary);
+}
+
+fn older_data_that_starts_first_does_not_lead(group: &mut Group) {
+    let [primary, ahead, behind] = write_past_a_replica(group, "before all died");
+    for host in [primary, ahead, behind] {
+        group.kill(host);
+    }
+    group.boot(behind);
+    group.boot_agent(primary);
+    group.assert_waits(behind, primary);
+
+    group.run(primary, "systemctl start headcount-postgres");
+    assert!(group.has(group.write("after all died"), "before all died"));
+}

@@ -1,0 +1,7 @@
+//! Follows docs/postgres.md on three hosts, with Debian's PostgreSQL.
+
+mod files;
+mod group;
+mod guide;
+mod repairs;
+mod take_over;

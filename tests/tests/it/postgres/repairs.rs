@@ -1,0 +1,192 @@
+//! Rarer faults, which take minutes together.
+
+use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
+
+const STOP: &str = "systemctl stop headcount-postgres; pg_ctlcluster $VERSION main stop";
+const START: &str = "systemctl start headcount-postgres";
+
+fn await_row(group: &Group, host: usize, row: &str) {
+    group.write(row);
+    until(&format!("{} has {row}", NAMES[host]), || group.has(host, row));
+}
+
+fn kill_when_exists(group: &mut Group, host: usize, file: &str) {
+    group.run(host, &format!("timeout 90 sh -c 'until [ -e {file} ]; do sleep 0.01; done'"));
+    group.kill(host);
+}
+
+fn configure(group: &Group, settings: &str) {
+    for host in 0..3 {
+        let reload = "[ ! -e $DATA/postmaster.pid ] || pg_ctlcluster $VERSION main reload";
+        group.run(host, &format!("echo \"{settings}\" >>$ETC/conf.d/test.conf; {reload}"));
+    }
+}
+
+/// Makes the primary write more WAL than it keeps.
+fn outrun_the_slots(group: &Group) {
+    configure(group, "max_slot_wal_keep_size = 4MB\nwal_keep_size = 0");
+    for _ in 0..12 {
+        group.sql(group.write("filler"), "select pg_switch_wal(); checkpoint");
+    }
+    assert!(
+        group.holds(group.primary(), "'lost' in (select wal_status from pg_replication_slots)")
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_interrupted_rewind_or_copy_recovers() {
+    with_hosts("an_interrupted_rewind_or_copy_recovers", |group| {
+        group.install("");
+        for host in 0..3 {
+            group.run(host, "$AS_POSTGRES mkdir /var/lib/postgresql/space");
+        }
+        group.sql(0, "create tablespace space location '/var/lib/postgresql/space'");
+        group.sql(0, "alter table rows set tablespace space");
+        group.sql(0, "create table large tablespace space as select generate_series(1, 1000000)");
+        let old = group.diverge("diverged");
+        group.write("after the failover");
+        group.boot(old);
+        kill_when_exists(group, old, "$DATA.headcount/rewinding");
+
+        group.boot_agent(old);
+        let used = "$(df -k --output=used /var/lib | tail -n 1)";
+        group.run(old, &format!("mount -o remount,size=$(({used} + 20000))k /var/lib; {START}"));
+        group.await_log(old, "NO ROOM");
+        assert!(!group.stands(old, old));
+        group.run(old, "test -e $DATA/PG_VERSION; mount -o remount,size=2g /var/lib");
+        kill_when_exists(group, old, "$DATA.copy/pg_wal");
+
+        group.boot(old);
+        await_row(group, old, "after the repair");
+        group.await_log(old, "discards an unfinished copy");
+        assert!(group.run(old, "realpath -e $DATA.old-*/pg_tblspc/*").contains("space.old-"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_host_begins_a_second_database() {
+    with_hosts("no_host_begins_a_second_database", |group| {
+        group.install("");
+        group.write("first");
+        (0..3).for_each(|host| group.kill(host));
+        (0..3).for_each(|host| group.boot_agent(host));
+        group.run(0, &format!("rm -r $DATA*; $AS_POSTGRES $BIN/initdb $DATA; {START}"));
+        group.await_log(0, "but the group db has");
+
+        group.run(0, &format!("rm -r $DATA*; {START}"));
+        std::thread::sleep(LEASE * 2);
+        group.run(0, "test ! -e $DATA");
+        group.run(1, START);
+        group.run(2, START);
+        until("the empty host has copied", || group.has(0, "first"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
+    with_hosts("a_replica_gets_lost_wal_from_the_archive_or_copies", |group| {
+        group.install("");
+        group.run(2, &format!("{STOP}; mv $DATA/pg_wal $DATA-wal; ln -s $DATA-wal $DATA/pg_wal"));
+        outrun_the_slots(group);
+        group.run(2, START);
+        await_row(group, 2, "after the copy");
+        group.await_log(2, "nor the archive has the WAL");
+        group.run(2, "test $DATA/pg_wal -ef $DATA-wal");
+
+        let folder = tempfile::tempdir_in("/tmp").expect("a folder");
+        let archive = folder.path().display();
+        group.run(0, &format!("chown postgres {archive}"));
+        let save = format!("archive_command = 'cp %p {archive}/%f && hostname >>{archive}/hosts'");
+        configure(
+            group,
+            &format!("archive_mode = on\n{save}\nrestore_command = 'cp {archive}/%f %p'"),
+        );
+        group.run(1, "pg_ctlcluster $VERSION main stop");
+        until("pg2 has restarted", || group.holds(1, "current_setting('archive_mode') = 'on'"));
+        group.run(group.await_replicas(), &guide("resign"));
+        group.await_replicas();
+        group.run(0, STOP);
+        outrun_the_slots(group);
+        group.run(0, START);
+        await_row(group, 0, "after the restore");
+        assert!(!group.log(0).contains("copies"));
+        assert_eq!(group.run(0, &format!("uniq {archive}/hosts")), "pg2");
+
+        // The archive offers the new timeline to the old primary before that is rewound.
+        configure(group, "wal_keep_size = 64MB");
+        group.run(2, STOP);
+        group.run(
+            2,
+            &format!(
+                "mv $DATA $DATA.lost; $AS_POSTGRES $BIN/pg_basebackup -D $DATA -X none -c fast \\
+            -d \"host=pg2 user=headcount passfile=$ETC/headcount.pgpass\"; {START}"
+            ),
+        );
+        await_row(group, 2, "after a backup was restored");
+        group.await_replicas();
+        let old = group.diverge("diverged");
+        group.sql(group.write("after the failover"), "select pg_switch_wal()");
+        group.boot(old);
+        await_row(group, old, "after the rewind");
+        group.await_log(old, "has rewound");
+        assert!(group.holds(old, "'diverged' not in (table rows)"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replicas_take_higher_limits_and_replace_a_crashed_server() {
+    with_hosts("replicas_take_higher_limits_and_replace_a_crashed_server", |group| {
+        group.install("");
+        group.sql(0, "alter system set max_connections = 150");
+        group
+            .run(0, "headcount pause db; pg_ctlcluster $VERSION main restart; headcount resume db");
+        for host in others(0) {
+            await_row(group, host, "raised");
+            assert_eq!(group.sql(host, "show max_connections"), "150");
+        }
+        group.await_replicas();
+
+        // A query on each replica holds up the replay of the lock.
+        for host in others(0) {
+            group.run(
+                host,
+                "$AS_POSTGRES $BIN/psql -c 'select pg_sleep(600) from rows' &>/dev/null &",
+            );
+            until("it runs", || {
+                group.holds(host, "'PgSleep' in (select wait_event from pg_stat_activity)")
+            });
+        }
+        configure(group, "max_standby_streaming_delay = -1");
+        group.sql(0, "lock rows; insert into rows values ('received')");
+        let writer =
+            group.sql(0, "select pid from pg_stat_activity where backend_type = 'walwriter'");
+        group.run(0, &format!("kill -KILL {writer}"));
+        assert!(group.has(group.write("after the crash"), "received"));
+        group.await_replicas();
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_asynchronous_replica_too_far_behind_does_not_lead() {
+    with_hosts("an_asynchronous_replica_too_far_behind_does_not_lead", |group| {
+        group.install("SYNC=0 MAX_LAG=100000");
+        others(0).into_iter().for_each(|host| await_row(group, host, "first"));
+        let senders = group.sql(0, "select string_agg(pid::text, ' ') from pg_stat_replication");
+        group.run(0, &format!("kill -STOP {senders}"));
+        group.sql(0, "insert into rows select generate_series(1, 10000)");
+        until("the lag is seen", || {
+            group.view(1)["members"][1]["lag_bytes"].as_u64() > Some(100_000)
+        });
+        std::thread::sleep(LEASE);
+        group.kill(0);
+        std::thread::sleep(LEASE * 3);
+        assert_eq!(group.find_primary(), None);
+        group.run(1, &guide("--accept-loss"));
+        assert!(group.has(group.write("second"), "first"));
+    });
+}

@@ -1,0 +1,1 @@
+"""Measures how soon a cluster knows that a process was killed."""

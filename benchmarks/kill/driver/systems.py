@@ -1,0 +1,104 @@
+"""How a member of each system starts, and how it tells its program about the others."""
+
+import asyncio
+import base64
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import closing
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Protocol
+
+MEMBERS = Path(__file__).resolve().parents[1] / "members"
+DEBIAN_GOPATH = "/usr/share/gocode"
+NAMES = ("headcount", "headcount-encrypted", "headcount-will-off", "memberlist", "kinship")
+LIVE = ("alive", "suspect")
+
+# A member's name, and whether it is up.
+News = tuple[str, bool]
+
+
+class System(Protocol):
+    def command(self, name: str, port: int, seed: str) -> list[str]: ...
+
+    def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]: ...
+
+
+class Printing:
+    """One of the programs in `members`."""
+
+    def __init__(self, *program: str) -> None:
+        self.program = program
+
+    def command(self, name: str, port: int, seed: str) -> list[str]:
+        return [*self.program, name, str(port), seed]
+
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+        async for line in output:
+            status, member = line.decode().split()
+            yield member, status == "up"
+
+
+class Agents:
+    """Their event streams use Unix sockets, so that they do not count as traffic."""
+
+    def __init__(self, program: Path, folder: Path, *options: str) -> None:
+        self.folder = folder
+        self.program = (str(program), "agent", "--http=off", "--log-level=error", *options)
+
+    def command(self, name: str, port: int, seed: str) -> list[str]:
+        addresses = (f"--bind=127.0.0.1:{port}", f"--seed={seed}", f"--socket={self.folder / name}")
+        return [*self.program, f"--name={name}", *addresses]
+
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+        while True:
+            try:
+                stream, request = await asyncio.open_unix_connection(self.folder / name, limit=1 << 24)
+                break
+            except (FileNotFoundError, ConnectionRefusedError):
+                await asyncio.sleep(0.02)
+        request.write(b"GET /v1/events HTTP/1.0\r\nHost: localhost\r\n\r\n")
+        with closing(request):
+            async for line in stream:
+                if line.startswith(b"data:"):
+                    event = json.loads(line.removeprefix(b"data:"))
+                    for member in event["view"]["members"] if "view" in event else ():
+                        if member["status"] in LIVE:
+                            yield member["name"], True
+                    if event.get("event") == "failed":
+                        yield event["member"]["name"], False
+                    elif (member := event.get("member")) and member["status"] in LIVE:
+                        yield member["name"], True
+
+
+def memberlist(folder: Path) -> System:
+    if not shutil.which("go") or not Path(DEBIAN_GOPATH, "src/github.com/hashicorp/memberlist").is_dir():
+        sys.exit("memberlist is missing: apt install golang-go golang-github-hashicorp-memberlist-dev")
+    variables = {**os.environ, "GO111MODULE": "off", "GOPATH": DEBIAN_GOPATH}
+    subprocess.run(["go", "build", "-o", folder / "member", MEMBERS / "memberlist.go"], env=variables, check=True)
+    return Printing(str(folder / "member"))
+
+
+def kinship() -> System:
+    if not find_spec("kinship"):
+        sys.exit(f"kinship is missing: pip install -r {MEMBERS.parent}/requirements.txt")
+    return Printing(sys.executable, str(MEMBERS / "kinship_member.py"), base64.b64encode(os.urandom(32)).decode())
+
+
+def prepare(name: str, headcount: Path, folder: Path) -> System:
+    folder.mkdir()
+    if name == "memberlist":
+        return memberlist(folder)
+    if name == "kinship":
+        return kinship()
+    if not headcount.is_file():
+        sys.exit(f"{headcount} is missing: cargo build --release")
+    if name == "headcount-encrypted":
+        (folder / "keys").touch(mode=0o600)
+        (folder / "keys").write_bytes(subprocess.check_output([headcount, "keygen"]))
+        return Agents(headcount, folder, f"--key-file={folder / 'keys'}")
+    return Agents(headcount, folder, "--plain", *(["--will=off"] if name == "headcount-will-off" else []))

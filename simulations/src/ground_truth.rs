@@ -8,6 +8,9 @@ use headcount_state::{Instance, MemberId, Time};
 use crate::network::Sides;
 use crate::util::id_map::IdMap;
 
+/// The key of the troubles in which a proxy refuses everything for a node.
+const CLOSED_PORTS: u64 = u64::MAX / 2;
+
 /// One process. Every start of a node makes a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -97,6 +100,21 @@ impl GroundTruth {
         let begin = |node: &usize| Trouble { node: *node, from: at, to: Time::MAX };
         self.troubles.entry(key).or_default().extend(nodes.iter().map(begin));
         self.changed(at);
+    }
+
+    /// A proxy refuses everything for a node in this time.
+    pub(crate) fn ports_close(&mut self, node: usize, from: Time, to: Time) {
+        self.troubles.entry(CLOSED_PORTS).or_default().push(Trouble { node, from, to });
+        self.changed(from);
+    }
+
+    /// Whether a proxy has done that since then.
+    pub(crate) fn had_closed_ports(&self, node: usize, since: Time) -> bool {
+        self.troubles
+            .get(&CLOSED_PORTS)
+            .into_iter()
+            .flatten()
+            .any(|it| it.node == node && it.to >= since)
     }
 
     /// A fault ends. Returns the nodes that it affected.

@@ -55,6 +55,25 @@ test("the page shows the verdict of the agent, and marks a view that is in doubt
     await page.locator('body.doubtful[data-tone="failed"] #verdict').getByText(verdict.text).waitFor();
   }));
 
+test("a quick restart is one piece of news, and a death without one is shown", () =>
+  visit({}, async (page) => {
+    const dead = await (await page.request.get(`${PAGE}/v1/members/n5`)).json();
+    const event = ([name, event], id) => {
+      const member = { ...dead, name, accusation: { ...dead.accusation, reason: "refused" } };
+      const data = JSON.stringify({ at_ms: Date.now(), event, text: `${name} has ${event}`, member });
+      return `id: ${id}\nevent: ${event}\ndata: ${data}\n\n`;
+    };
+    const events = ["n2 failed", "n3 failed", "n2 restarted"].map((words) => words.split(" "));
+    const body = `retry: 600000\n\n${events.map(event).join("")}`;
+    await page.route("**/v1/events", async (route) => {
+      await page.getByText("n5 is down", { exact: true }).waitFor();
+      await route.fulfill({ contentType: "text/event-stream", body });
+    });
+    await page.reload();
+    const news = () => page.locator("#event-list li > span", { hasText: /n[23] has / }).allInnerTexts();
+    await becomes(news, ["n3 has failed", "n2 has restarted"]);
+  }));
+
 test("the ring shows each member with its status", () =>
   visit({}, async (page) => {
     const marks = page.locator("#ring svg a");

@@ -95,6 +95,17 @@ impl Namespace {
         self.filter(&["meta l4proto tcp drop".to_owned()]);
     }
 
+    /// Sends the TCP connections for one port to another port of 127.0.0.1, as a service mesh does. Exempts those from
+    /// the address of the proxy.
+    pub fn redirect_tcp(&self, port: u16, to: u16, proxy: &str) {
+        nft(&[
+            "add table ip mesh; add chain ip mesh output { type nat hook output priority -100; }",
+        ]);
+        nft(&[&format!(
+            "add rule ip mesh output ip saddr != {proxy} tcp dport {port} redirect to :{to}"
+        )]);
+    }
+
     /// Removes all faults.
     pub fn heal(&self) {
         nft(&["delete", "table", "inet", "faults"]);

@@ -101,6 +101,7 @@ async fn measure(nodes: usize, over: Over) -> [f64; 6] {
 }
 
 async fn started(builder: Builder, number: usize, over: &Over) -> Node {
+    let builder = builder.will(false);
     let started = match over {
         Over::Udp => builder.start().await,
         Over::Tcp => builder.tcp_only().start().await,

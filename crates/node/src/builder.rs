@@ -35,6 +35,7 @@ pub struct Builder {
     pub(crate) state_file: Option<PathBuf>,
     pub(crate) keys: KeySettings,
     pub(crate) tcp_only: bool,
+    pub(crate) will: bool,
     pub(crate) quiet: bool,
     pub(crate) config: Config,
 }
@@ -72,6 +73,7 @@ impl Builder {
             state_file: None,
             keys: KeySettings::default(),
             tcp_only: false,
+            will: true,
             quiet: false,
         }
     }
@@ -93,6 +95,14 @@ impl Builder {
     /// Uses TCP alone, for networks that block UDP. All members of the cluster must do the same.
     pub fn tcp_only(mut self) -> Builder {
         self.tcp_only = true;
+        self
+    }
+
+    /// Whether this node gives its will to three members and keeps those of others, so that all know within milliseconds
+    /// when a process is killed. Default true. Switch it off if a proxy carries all traffic between the members: while
+    /// that restarts, the living look dead.
+    pub fn will(mut self, will: bool) -> Builder {
+        self.will = will;
         self
     }
 

@@ -17,9 +17,10 @@ use crate::answers::Answers;
 use crate::clock::Clock;
 use crate::command::Command;
 use crate::connection::{Connection, ConnectionError, StreamKeys};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, lacks_descriptors};
 use crate::event_log::EventLog;
 use crate::join_attempts::{JoinAttempts, SeedAnswer};
+use crate::problem::Problem;
 use crate::publisher::Publisher;
 use crate::sealing::Sealing;
 use crate::seeds::{ResolvedSeeds, Seeds};
@@ -27,6 +28,7 @@ use crate::shared::DriverReport;
 use crate::stats::{NodeStats, Parameters, SocketStats};
 use crate::streams::{StreamInput, Streams};
 use crate::transport::Transport;
+use crate::wills::{WillInput, Wills};
 
 /// At most this many datagrams are handled per wake-up, so that other inputs get their turn.
 const DATAGRAMS_PER_WAKE_MAX: usize = 64;
@@ -46,6 +48,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) endpoint: Endpoint<T>,
     pub(crate) sealing: Sealing,
     pub(crate) streams: Streams<T::Stream>,
+    pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) engine: Engine,
@@ -77,6 +80,7 @@ enum Wake<T: Transport> {
     Datagrams,
     Connection(io::Result<(T::Incoming, SocketAddr)>),
     Stream(StreamInput<T::Stream>),
+    Will(WillInput),
     Seeds(ResolvedSeeds),
     Command(Option<Command>),
     Timer,
@@ -101,6 +105,7 @@ impl<T: Transport> Driver<T> {
                 command = self.commands.recv() => Wake::Command(command),
                 Some(resolved) = self.seeds.next() => Wake::Seeds(resolved),
                 Some(input) = self.streams.next() => Wake::Stream(input),
+                Some(input) = self.wills.next() => Wake::Will(input),
                 accepted = self.endpoint.accept() => Wake::Connection(accepted),
                 () = self.endpoint.readable() => Wake::Datagrams,
                 () = timer.as_mut() => Wake::Timer,
@@ -109,6 +114,7 @@ impl<T: Transport> Driver<T> {
                 Wake::Datagrams => self.receive_datagrams(&mut buffer),
                 Wake::Connection(accepted) => self.handle_connection(accepted),
                 Wake::Stream(input) => self.handle_stream_input(input),
+                Wake::Will(input) => self.handle_will_input(input, &mut buffer),
                 Wake::Seeds(resolved) => self.handle_resolved_seeds(resolved),
                 Wake::Command(None | Some(Command::Shutdown)) => break,
                 #[cfg(feature = "testing")]
@@ -162,7 +168,10 @@ impl<T: Transport> Driver<T> {
     }
 
     fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
-        if let Some(datagram) = self.sealing.open(from, datagram) {
+        // An empty one is the knock of an executor.
+        if !datagram.is_empty()
+            && let Some(datagram) = self.sealing.open(from, datagram)
+        {
             self.engine.receive(self.clock.now(), from, datagram);
             self.transmit();
         }
@@ -174,7 +183,12 @@ impl<T: Transport> Driver<T> {
                 self.endpoint.accept_succeeded();
                 self.streams.accept(from, stream, StreamKeys::of(self.sealing.sealer()));
             }
-            Err(error) => self.endpoint.accept_failed(&error),
+            Err(error) => {
+                self.endpoint.accept_failed(&error);
+                if lacks_descriptors(&error) {
+                    self.engine.suspend_wills(self.clock.now());
+                }
+            }
         }
     }
 
@@ -197,6 +211,12 @@ impl<T: Transport> Driver<T> {
             StreamInput::Requested(connection) => {
                 return self.streams.answer(connection, self.answers.clone());
             }
+            StreamInput::Will(will, connection) => {
+                if let Some(id) = self.engine.will_received(now, will) {
+                    self.wills.keep(id, connection);
+                }
+                return;
+            }
             StreamInput::Rejected { from, error: ConnectionError::Keys(problem) } => {
                 return self.sealing.refused_stream(from, &problem);
             }
@@ -213,6 +233,16 @@ impl<T: Transport> Driver<T> {
         };
         // A stream task that has ended no longer waits for this reply.
         let _ = reply.send(self.engine.stream_next(now, id));
+    }
+
+    fn handle_will_input(&mut self, input: WillInput, buffer: &mut [u8]) {
+        // An ack or a goodbye may wait in the socket.
+        self.drain_datagrams(buffer);
+        let now = self.clock.now();
+        match input {
+            WillInput::Ended { id, in_order } => self.engine.will_stream_ended(now, id, in_order),
+            WillInput::KnockRefused(id) => self.engine.knock_refused(now, id),
+        }
     }
 
     fn handle_resolved_seeds(&mut self, mut resolved: ResolvedSeeds) {
@@ -327,6 +357,13 @@ impl<T: Transport> Driver<T> {
             }
         }
         self.transmit();
+        while let Some(step) = self.engine.poll_will() {
+            self.wills.carry_out(
+                step,
+                StreamKeys::of(self.sealing.sealer()),
+                &self.endpoint.transport,
+            );
+        }
         self.publisher.set_departed_acks(self.engine.departed_acks());
         let instance = self.engine.table().own_attributes().version.life.instance;
         self.engine.set_store_hash(self.answers.store.exchange(instance));
@@ -395,6 +432,10 @@ impl<T: Transport> Driver<T> {
                     // The caller may have stopped waiting.
                     let _ = waiting.send(census.clone());
                 }
+            }
+            Event::WillUsed => {
+                let problem = Problem::new("will_used", event.to_string());
+                self.answers.shared.problems.report_until_restart(problem);
             }
             Event::Departed { .. } => {
                 self.departure.acknowledged = true;

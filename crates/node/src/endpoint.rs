@@ -89,6 +89,13 @@ impl<T: Transport> Endpoint<T> {
     }
 }
 
+/// Whether the host or the process has run out of file descriptors.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    cfg!(unix) && matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
 /// Consecutive errors of one direction. Reports them, and pauses the socket
 /// after several in a row.
 #[derive(Debug)]

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 use tracing::Level;
 use tracing::field::display;
 
+use crate::restarts::Restarts;
+
 /// A burst of equal events ends when there was none for this long.
 const QUIET: Duration = Duration::from_millis(500);
 
@@ -26,6 +28,7 @@ pub(crate) struct EventLog {
     /// Events about members are logged at debug level only.
     quiet: bool,
     bursts: Vec<Burst>,
+    restarts: Restarts,
 }
 
 /// Events of one kind that follow each other closely. The first is already written.
@@ -54,14 +57,27 @@ macro_rules! log {
 impl EventLog {
     /// `quiet`: all events about members are logged at debug level.
     pub(crate) fn new(quiet: bool) -> EventLog {
-        EventLog { quiet, bursts: Vec::new() }
+        EventLog { quiet, bursts: Vec::new(), restarts: Restarts::default() }
     }
 
     pub(crate) fn log(&mut self, now: Instant, event: &Event) {
+        self.log_due_failures(now);
+        self.restarts.filter(now, event.clone()).for_each(|event| self.add(now, &event));
+    }
+
+    fn log_due_failures(&mut self, now: Instant) {
+        while self.restarts.due().is_some_and(|due| due <= now)
+            && let Some(failure) = self.restarts.pop()
+        {
+            self.add(now, &failure);
+        }
+    }
+
+    fn add(&mut self, now: Instant, event: &Event) {
         let Some(member) = event.member().filter(|_| plural(event).is_some()) else {
             if level(event) <= Level::INFO {
                 // Keeps the order in which things happened.
-                self.flush();
+                self.bursts.iter_mut().for_each(Burst::write);
             }
             return write(level(event), event);
         };
@@ -85,13 +101,14 @@ impl EventLog {
         }
     }
 
-    /// When the next burst ends.
+    /// When the next event that waits is due.
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.bursts.iter().map(Burst::due).min()
+        self.bursts.iter().map(Burst::due).chain(self.restarts.due()).min()
     }
 
     /// Writes the events of bursts that have ended.
     pub(crate) fn flush_due(&mut self, now: Instant) {
+        self.log_due_failures(now);
         self.bursts.retain_mut(|burst| {
             let lasts = burst.due() > now;
             if !lasts {
@@ -103,6 +120,9 @@ impl EventLog {
 
     /// Writes all events that wait.
     pub(crate) fn flush(&mut self) {
+        while let Some(failure) = self.restarts.pop() {
+            self.add(Instant::now(), &failure);
+        }
         self.bursts.iter_mut().for_each(Burst::write);
     }
 }
@@ -185,6 +205,8 @@ fn level(event: &Event) -> Level {
         // Without a configured quorum, a majority is only a hint.
         Event::QuorumChanged { quorum, .. } if quorum.basis == Basis::Learned => Level::DEBUG,
         Event::NearlyFull { .. }
+        // The driver logs it as a problem.
+        | Event::WillUsed
         // `JoinAttempts` logs repeated failures only once.
         | Event::Seed { .. }
         | Event::Forgotten(_)

@@ -90,6 +90,7 @@ pub mod quorum;
 mod random;
 mod remote_view;
 mod request;
+mod restarts;
 mod saved;
 mod sealing;
 mod seeds;
@@ -107,6 +108,7 @@ pub mod text;
 pub mod transport;
 #[cfg(feature = "serde")]
 pub mod view;
+mod wills;
 
 pub use builder::Builder;
 pub use earlier_names::*;

@@ -61,6 +61,7 @@ impl Problem {
         "seed_source",
         "old_peers_silent",
         "local_address",
+        "will_used",
         "refused_peer",
         "socket",
         "key_file",
@@ -150,7 +151,7 @@ impl ReportedProblems {
         ProblemReporter(report)
     }
 
-    /// Logs a problem of the settings, and lists it for as long as the node runs.
+    /// Logs a problem, and lists it for as long as the node runs.
     pub(crate) fn report_until_restart(&self, problem: Problem) {
         problem.log(LogFields::default());
         lock(&self.0).until_restart.push(problem);

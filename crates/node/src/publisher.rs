@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{Summary, Time};
-use headcount_swim::{ClusterHealth, Engine, Event, HealthLevel};
+use headcount_swim::{ClusterHealth, Engine, Event};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
@@ -140,7 +140,7 @@ impl Publisher {
     /// Publishes counters, contacts, parts, quorum and agreement, which change even without events. The
     /// contacts and the parts once a period, because they take the most time.
     pub(crate) fn publish_report(&mut self, engine: &Engine, time: Time, report: DriverReport) {
-        self.publish_health(engine, report);
+        self.publish_health(engine, time, report);
         if time >= self.next_contacts {
             self.next_contacts = time + engine.config().period;
             self.shared.contacts.store(Arc::new(contact::collect(engine, time)));
@@ -152,9 +152,9 @@ impl Publisher {
 
     /// Publishes a report with the present health. The engine lowers its level once a period, and readers must not
     /// find a level that is better than its numbers meanwhile.
-    fn publish_health(&self, engine: &Engine, report: DriverReport) {
+    fn publish_health(&self, engine: &Engine, time: Time, report: DriverReport) {
         let health = engine.cluster_health();
-        let by_numbers = HealthLevel::of(health.present, health.present + health.missing);
+        let by_numbers = engine.current_health_level(time);
         let health = ClusterHealth { level: health.level.max(by_numbers), ..health };
         let isolated = engine.is_isolated();
         self.shared.report.store(Arc::new(DriverReport { health, isolated, ..report }));
@@ -190,7 +190,7 @@ impl Publisher {
         self.next_snapshot = now + SNAPSHOT_INTERVAL_PER_MEMBER * count;
         self.dirty = false;
         // The snapshot comes last: a reader that finds a failure in it finds the failure in the others, too.
-        self.publish_health(engine, **self.shared.report.load());
+        self.publish_health(engine, time, **self.shared.report.load());
         self.shared.missing.store(Arc::new(missing));
         self.shared.snapshot.store(Arc::new(members));
     }

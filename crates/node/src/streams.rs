@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use headcount_seal::stream::Preamble;
 use headcount_swim::{StreamEnd, StreamId, StreamOpen, StreamStep};
-use headcount_wire::{frame_length, is_request};
+use headcount_wire::{Will, frame_length, is_request};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
@@ -41,6 +41,8 @@ pub(crate) enum StreamInput<S> {
     Accepted { from: SocketAddr, connection: Connection<S> },
     /// A member has a request.
     Requested(Connection<S>),
+    /// A member gives its will.
+    Will(Will, Connection<S>),
     /// A peer opened a stream, and cannot use it.
     Rejected { from: SocketAddr, error: ConnectionError },
     /// The task is ready for the next step.
@@ -242,7 +244,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
     /// Answers the requests of a member.
     pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Answers) {
         let (total, room) = (self.limits.total, self.answered.room.clone());
-        self.answered.spawn(async move { answers.answer_all(connection, total, &room).await });
+        let to_driver = self.to_driver.clone();
+        self.answered.spawn(async move {
+            if let Some((will, connection)) = answers.answer_all(connection, total, &room).await {
+                // Fails only if the driver has ended.
+                let _ = to_driver.send(StreamInput::Will(will, connection));
+            }
+        });
     }
 }
 

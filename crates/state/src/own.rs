@@ -176,6 +176,14 @@ impl Table {
         self.return_from(Standing::BackingOff, now)
     }
 
+    /// Goes on under another instance, as if the owner had restarted. `None` if it is no member.
+    pub fn take_new_instance(&mut self, now: Time) -> Option<OwnChange> {
+        let mine = self.get(self.own.id).filter(|_| self.is_member())?.claim;
+        self.own.life.instance = self.next_instance(self.own.life);
+        self.take_new_generation(now, None, mine.over);
+        Some(OwnChange::NewGeneration)
+    }
+
     /// Merges a claim about the owner, unless the owner is displaced.
     pub(crate) fn merge_own(&mut self, now: Time, update: &Update) -> Outcome {
         let received = update.claim;

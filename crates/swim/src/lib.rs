@@ -25,6 +25,7 @@ mod store_news;
 mod timers;
 mod transport;
 mod view;
+mod will;
 
 pub use config::electorate::{Electorate, VOTERS_MAX};
 pub use config::{Config, ConfigError, Detector, Exchange};
@@ -40,10 +41,11 @@ pub use headcount_health::{
 pub use headcount_heartbeat::LinkCondition;
 #[cfg(feature = "planted-bugs")]
 pub use headcount_state::Rules;
-pub use headcount_wire::{AttributesPool, Ban, Parameters};
+pub use headcount_wire::{AttributesPool, Ban, Parameters, Will};
 pub use lifecycle::Part;
-pub use member::{Accusation, Member, Members};
+pub use member::{Accusation, Member, Members, RESTART_GRACE};
 pub use settings::bans::BanError;
 pub use stats::{RoundTrips, Stats};
 pub use store_news::{StoreInput, follow_members};
 pub use transport::{StreamEnd, StreamId, StreamOpen, StreamStep, Transmit};
+pub use will::{WillId, WillStep};

@@ -36,6 +36,10 @@ pub struct Stats {
     pub refutations: u64,
     /// Members that this node itself declared failed.
     pub failures_declared: u64,
+    /// Failures that this node accepted at once, because a will proved them.
+    pub failures_proven: u64,
+    /// Wills of other members that this node took.
+    pub wills_taken: u64,
     /// Investigations of silent members. Only with the detector `observers`.
     pub investigations: u64,
     /// Queries sent to other observers about a member.

@@ -35,12 +35,14 @@ pub(crate) enum Timer {
     Leave,
     /// Pings voters to renew their leases, or the quorum verdict expires.
     Quorum,
+    /// An executor knocks at the ports of a process again, or gives up.
+    Knock,
     /// Dead records, graveyard entries or roster entries expire.
     Expire,
 }
 
 impl Timer {
-    const ALL: [Timer; 16] = [
+    const ALL: [Timer; 17] = [
         Timer::Ping,
         Timer::Period,
         Timer::Look,
@@ -56,6 +58,7 @@ impl Timer {
         Timer::Census,
         Timer::Leave,
         Timer::Quorum,
+        Timer::Knock,
         Timer::Expire,
     ];
 }

@@ -98,8 +98,8 @@ impl<E: Clone + PartialEq> Selection<E> {
 
     fn update_candidate(&mut self, member: &Member, now: Instant) {
         let id = member.id();
-        if member.is_unreachable() {
-            // The fault may be on this node, so the member gets no penalty.
+        if member.is_unreachable() || member.is_proven_dead() {
+            // No penalty: the fault may be on this node, or the process cannot return. A crash loop shows as recovering.
             self.candidates.remove(&id);
             self.retries.remove(&id);
             return;

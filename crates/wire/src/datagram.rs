@@ -13,6 +13,7 @@ use crate::pool::AttributesPool;
 use crate::proto::datagram::Body as ProtoBody;
 use crate::sketch::{self, SketchPart};
 use crate::target::{Process, Target};
+use crate::will::Will;
 use crate::{proto, update};
 
 /// The default datagram budget. Fits an Ethernet frame, with room for tunnel headers.
@@ -177,7 +178,13 @@ impl DatagramBuilder {
 
     /// Adds `update` if it fits, and returns whether it did. No more than [`MAX_UPDATES`] fit.
     pub fn push(&mut self, update: &Update) -> bool {
-        let fits = self.updates < MAX_UPDATES && self.writer.push(update, self.budget);
+        self.push_with_proof(update, None)
+    }
+
+    /// Like [`DatagramBuilder::push`], with the will that proves a failure.
+    pub fn push_with_proof(&mut self, update: &Update, proof: Option<&Will>) -> bool {
+        let secret = proof.map_or(&[][..], |will| &will.secret);
+        let fits = self.updates < MAX_UPDATES && self.writer.push(update, secret, self.budget);
         self.updates += usize::from(fits);
         fits
     }
@@ -224,25 +231,45 @@ pub fn decode_datagram_with(
     bytes: &[u8],
     pool: &AttributesPool,
 ) -> Result<Datagram, DecodeError> {
+    decode_datagram_with_proofs(cluster, bytes, pool).map(|(datagram, _)| datagram)
+}
+
+/// Like [`decode_datagram_with`]. Also returns the wills that came with the updates, which may be forged.
+///
+/// # Errors
+/// As [`decode_datagram`].
+pub fn decode_datagram_with_proofs(
+    cluster: ClusterId,
+    bytes: &[u8],
+    pool: &AttributesPool,
+) -> Result<(Datagram, Vec<Will>), DecodeError> {
     if bytes.len() > MAX_BUDGET {
         return Err(DecodeError::TooLong);
     }
     let payload = header::open(cluster, bytes)?;
-    let datagram = read_fast(payload, pool).map_or_else(|| read(payload), Ok)?;
+    let (datagram, proofs) = match read_fast(payload, pool) {
+        Some(datagram) => (datagram, Vec::new()),
+        None => read(payload)?,
+    };
     match datagram.updates.len() > MAX_UPDATES {
         true => Err(DecodeError::invalid("updates")),
-        false => Ok(datagram),
+        false => Ok((datagram, proofs)),
     }
 }
 
 /// Decodes any payload.
-pub(crate) fn read(payload: &[u8]) -> Result<Datagram, DecodeError> {
+pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>), DecodeError> {
     let datagram = proto::Datagram::decode(payload)?;
-    Ok(Datagram {
-        heartbeat: Heartbeat::from_proto(datagram.heartbeat)?,
-        body: Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?,
-        updates: update::all_from_proto(datagram.updates)?,
-    })
+    let heartbeat = Heartbeat::from_proto(datagram.heartbeat)?;
+    let body = Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?;
+    let (mut updates, mut proofs) = (Vec::with_capacity(datagram.updates.len()), Vec::new());
+    for update in datagram.updates {
+        let secret = update.secret.as_slice().try_into().ok();
+        let update = update::from_proto(update)?;
+        proofs.extend(secret.map(|secret| Will::new(update.claim.id, secret)));
+        updates.push(update);
+    }
+    Ok((Datagram { heartbeat, body, updates }, proofs))
 }
 
 /// Decodes a frequent message that a Headcount node encoded. Same result as [`read`], in less time.

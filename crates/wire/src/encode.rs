@@ -101,7 +101,15 @@ impl Message<'_> {
 
     /// One of the updates of a datagram or a stream frame.
     pub(crate) fn update_element(&mut self, update: &Update) {
-        self.nested(UPDATES, |m| m.update(update));
+        self.proven_update_element(update, &[]);
+    }
+
+    /// The same with the secret that proves it, unless that is empty.
+    pub(crate) fn proven_update_element(&mut self, update: &Update, secret: &[u8]) {
+        self.nested(UPDATES, |m| {
+            m.update(update);
+            m.bytes(13, secret);
+        });
     }
 
     fn heartbeat(&mut self, heartbeat: &Heartbeat) {

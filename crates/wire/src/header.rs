@@ -92,10 +92,10 @@ impl FrameWriter {
         Message(&mut self.bytes)
     }
 
-    /// Appends `update` if the frame stays within `limit` bytes. Returns whether it fits.
-    pub(crate) fn push(&mut self, update: &Update, limit: usize) -> bool {
+    /// Appends `update` and its secret if the frame stays within `limit` bytes. Returns whether it fits.
+    pub(crate) fn push(&mut self, update: &Update, secret: &[u8], limit: usize) -> bool {
         let before = self.bytes.len();
-        self.payload().update_element(update);
+        self.payload().proven_update_element(update, secret);
         let fits = self.len() <= limit;
         if !fits {
             self.bytes.truncate(before);

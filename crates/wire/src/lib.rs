@@ -28,6 +28,7 @@ mod stream;
 mod target;
 mod update;
 mod view;
+mod will;
 
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 mod proto {
@@ -39,7 +40,7 @@ pub use cluster::ClusterId;
 pub use compact::{from_compact, to_compact};
 pub use datagram::{
     Body, DEFAULT_BUDGET, Datagram, DatagramBuilder, Finding, MAX_BUDGET, MAX_UPDATES, MIN_BUDGET,
-    TablePart, decode_datagram, decode_datagram_with,
+    TablePart, decode_datagram, decode_datagram_with, decode_datagram_with_proofs,
 };
 pub use error::DecodeError;
 pub use header::MAGIC;
@@ -61,6 +62,7 @@ pub use stream::{
 pub use target::{Process, Target};
 pub use update::update_bytes;
 pub use view::{LinkReport, ViewReply, decode_view_reply, encode_view_reply};
+pub use will::Will;
 
 use headcount_state::ProtocolRange;
 

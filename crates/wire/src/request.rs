@@ -65,7 +65,11 @@ pub fn encode_request_from(
             Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
         }
     };
-    let request = proto::Request { kind: Some(kind), caller }.encode_to_vec();
+    with_head(cluster, &proto::Request { kind: Some(kind), caller })
+}
+
+pub(crate) fn with_head(cluster: ClusterId, request: &proto::Request) -> Vec<u8> {
+    let request = request.encode_to_vec();
     let mut bytes = PREFIX.to_vec();
     bytes.put_u64_le(cluster.as_u64());
     bytes.put_u32(u32::try_from(request.len()).unwrap_or(u32::MAX));
@@ -102,6 +106,7 @@ pub fn decode_request_from(bytes: &[u8]) -> Result<(Option<Name>, Request), Deco
 fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
     match kind {
         Kind::View(proto::ViewRequest {}) => Ok(Request::View),
+        Kind::Will(_) => Err(DecodeError::invalid("request.kind")),
         Kind::Store(message) if !message.deltas.is_empty() || !message.entries.is_empty() => {
             Err(DecodeError::invalid("request.store"))
         }

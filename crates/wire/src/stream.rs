@@ -143,7 +143,7 @@ impl ChunkBuilder {
 
     /// Adds `update` if it fits, and returns whether it did. The first update always fits.
     pub fn push(&mut self, update: &Update) -> bool {
-        self.writer.push(update, self.budget - CHUNK_BODY_BYTES)
+        self.writer.push(update, &[], self.budget - CHUNK_BODY_BYTES)
     }
 
     /// The bytes to send, including the length. `last` marks the last chunk of the table.
@@ -169,7 +169,7 @@ pub fn encode_frame(cluster: ClusterId, frame: &StreamFrame) -> Bytes {
     writer.payload().frame(frame);
     if let Frame::Refuse(Refuse { others, .. }) = frame {
         for other in others.iter().take(MAX_REFUSE_OTHERS) {
-            writer.push(other, MAX_FRAME_BYTES);
+            writer.push(other, &[], MAX_FRAME_BYTES);
         }
     }
     writer.finish()

@@ -21,6 +21,7 @@ pub(crate) struct FalseFailures {
     trust: Duration,
     required: bool,
     violations: Violations,
+    false_proofs: Violations,
     /// Those at healthy observers: FP- of the Lifeguard paper, section V.
     at_healthy: u64,
     suspected: u64,
@@ -29,8 +30,16 @@ pub(crate) struct FalseFailures {
 
 impl FalseFailures {
     pub(crate) fn new(trust: Duration, required: bool) -> FalseFailures {
-        let violations = Violations::default();
-        FalseFailures { trust, required, violations, at_healthy: 0, suspected: 0, failed: 0 }
+        let (violations, false_proofs) = Default::default();
+        FalseFailures {
+            trust,
+            required,
+            violations,
+            false_proofs,
+            at_healthy: 0,
+            suspected: 0,
+            failed: 0,
+        }
     }
 
     pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
@@ -61,6 +70,23 @@ impl FalseFailures {
                 format!("{at}: node {observer} reports a failure of a process that never existed")
             }
         });
+    }
+
+    /// A will proved this failure. No pause, loss or partition excuses that for a process that runs.
+    pub(crate) fn proven(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
+        let ObservedEvent { at, observer, life, .. } = *event;
+        let process = life.and_then(|life| truth.process(truth.only_process(life.instance)?));
+        if let Some(node) = process.filter(|it| it.ended.is_none()).map(|it| it.node)
+            && !truth.had_closed_ports(node, at - self.trust)
+        {
+            self.false_proofs.add(|| {
+                format!("{at}: node {observer} has the will of node {node} as proof; it runs")
+            });
+        }
+    }
+
+    pub(crate) fn check_proofs(&self) -> Check {
+        self.false_proofs.check("no_false_proofs", "no will failed a process whose ports were open")
     }
 
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Option<Check> {

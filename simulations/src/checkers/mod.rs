@@ -115,7 +115,7 @@ pub(crate) struct Checkers {
     /// Only if the scenario asserts a majority.
     pub(crate) quorums: Option<Quorums>,
     idle: Option<Idle>,
-    false_failures: FalseFailures,
+    pub(crate) false_failures: FalseFailures,
     announcements: Announcements,
     versions: Versions,
     events: EventRules,
@@ -181,6 +181,7 @@ impl Checkers {
         let mut checks = Vec::new();
         checks.extend(self.convergence.finish(truth, end, metrics));
         checks.extend(self.false_failures.finish(metrics));
+        checks.extend(scenario.wills.enabled.then(|| self.false_failures.check_proofs()));
         checks.extend(self.detection.finish(truth, end, metrics));
         checks.extend(self.traffic.finish(end, metrics));
         self.fault_traffic.finish(metrics);

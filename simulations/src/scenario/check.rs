@@ -91,7 +91,26 @@ impl Scenario {
         for (i, fault) in self.faults.iter().enumerate() {
             self.validate_fault(i, fault)?;
         }
+        self.validate_hang_ups()?;
         self.validate_expect()
+    }
+
+    fn validate_hang_ups(&self) -> Result<(), Wrong> {
+        let list = [PathStep::Key("wills"), PathStep::Key("hang_ups")];
+        for (i, hang_up) in self.wills.hang_ups.iter().enumerate() {
+            let path = |field| [&list[..], &[PathStep::Item(i), PathStep::Key(field)]].concat();
+            if !self.wills.enabled {
+                let problem = "need wills; set `wills.enabled = true`".to_owned();
+                return Err(Wrong { path: list.to_vec(), problem });
+            }
+            within_time(path("at"), hang_up.at, Duration::ZERO, self.duration)?;
+            within_time(path("down"), hang_up.down, Duration::ZERO, LONGEST)?;
+            for label in &hang_up.nodes {
+                self.validate_label(label)
+                    .map_err(|problem| Wrong { path: path("nodes"), problem })?;
+            }
+        }
+        Ok(())
     }
 
     fn validate_fault(&self, i: usize, fault: &Fault) -> Result<(), Wrong> {

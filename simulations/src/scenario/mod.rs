@@ -10,6 +10,7 @@ mod read;
 mod regression;
 mod settings;
 pub(crate) mod shrink;
+mod wills;
 mod write;
 
 use std::time::Duration;
@@ -32,6 +33,7 @@ pub use fault::{
 use labels::names_of;
 pub(crate) use labels::{members_of, nodes_of, only_label};
 pub use regression::Regression;
+pub use wills::{HangUp, WillSettings};
 use write::is_default;
 
 /// A test of a whole cluster, read from a TOML file or built in Rust. `docs/simulation.md`
@@ -73,6 +75,9 @@ pub struct Scenario {
     /// The faults, in any order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
+    /// The wills of the processes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wills: WillSettings,
     /// What is expected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Expect,
@@ -306,6 +311,7 @@ impl Scenario {
             network: NetworkSettings::default(),
             start: Start::default(),
             faults: Vec::new(),
+            wills: WillSettings::default(),
             expect: Expect::default(),
             regression: None,
             file: None,
@@ -332,6 +338,12 @@ impl Scenario {
     /// Sets the network.
     pub fn network(self, latency: Latency, loss: f64) -> Scenario {
         Scenario { network: NetworkSettings { latency, loss }, ..self }
+    }
+
+    /// Sets whether processes give wills.
+    pub fn wills(mut self, enabled: bool) -> Scenario {
+        self.wills.enabled = enabled;
+        self
     }
 
     /// Sets what is expected.

@@ -182,9 +182,9 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
         worked
     }
 
-    /// Removes settings of engine, network and start, so that defaults apply.
+    /// Removes settings of engine, network, start and wills, so that defaults apply.
     fn fewer_settings(&mut self) -> bool {
-        ["engine", "network", "start"]
+        ["engine", "network", "start", "wills"]
             .into_iter()
             .fold(false, |worked, part| self.fewer_keys(part) | worked)
     }

@@ -1,10 +1,12 @@
 //! What waits in the event queue: timers, faults, and messages on their way.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_lead::{Answer, ArbiterError, Claim, GrantedSeat, Token};
 use headcount_state::MemberId;
+use headcount_swim::{Will, WillId};
 
 use crate::network::SegmentKind;
 
@@ -18,6 +20,8 @@ pub(crate) enum Action {
     Datagram(Arriving),
     Stream(usize, Box<StreamAction>),
     Call(Box<Call>),
+    Will(usize, Box<WillInput>),
+    HangUp(usize),
     /// Between candidates and voters.
     SeatMessage(Box<SeatMessage>),
     StepCampaigns,
@@ -90,6 +94,21 @@ pub(crate) enum StreamAction {
         stream: u64,
         side: Side,
     },
+}
+
+/// One end of the stream of a will.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WillEnd {
+    pub(crate) node: usize,
+    pub(crate) process: usize,
+    pub(crate) id: WillId,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WillInput {
+    Will { from: WillEnd, to: SocketAddr, will: Will },
+    Ended { end: WillEnd, in_order: bool },
+    KnockRefused(WillEnd),
 }
 
 /// The most bytes in a TCP segment.

@@ -34,6 +34,8 @@ impl Counters {
             ("probes_failed", stats.probes_failed),
             ("refutations", stats.refutations),
             ("failures_declared", stats.failures_declared),
+            ("failures_proven", stats.failures_proven),
+            ("wills_taken", stats.wills_taken),
             ("failures_checked", stats.verifications),
             ("exchanges_datagram", stats.exchanges_datagram),
             ("exchanges_stream", stats.exchanges_stream),

@@ -25,6 +25,7 @@ mod stores;
 mod streams;
 mod trace_hash;
 mod view_sampler;
+mod wills;
 pub(crate) mod world;
 
 pub use cluster::Simulation;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use headcount_seal::{Key, KeyList, Keyring, Sealer};
 use headcount_state::{Instance, KeyIds, Life, MemberId, Name, Serving, Tags, Time};
 use headcount_store::Store;
-use headcount_swim::{Config, Engine, Identity};
+use headcount_swim::{Config, Engine, Identity, Will};
 
 use crate::simulation::clock::ProcessClock;
 use crate::simulation::frozen_processes::Freeze;
@@ -30,6 +30,8 @@ pub(crate) struct Node {
     pub(crate) freeze: Option<Box<Freeze>>,
     pub(crate) slowness: Option<Box<Slowness>>,
     pub(crate) address: SocketAddr,
+    /// Until then a proxy in front of it refuses datagrams.
+    pub(crate) closed_until: Time,
     pub(crate) running: Option<Running>,
     /// Its label in scenarios.
     pub(crate) label: String,
@@ -44,10 +46,10 @@ pub(crate) struct Node {
     pub(crate) jumped_us: i64,
     /// Drift of the monotonic clock in parts per million; positive is fast.
     pub(crate) fast_ppm: i64,
-    /// The life of the latest process when it started.
-    pub(crate) life: Option<Life>,
-    /// The next process resumes from a snapshot with this life.
-    pub(crate) resumes: Option<Life>,
+    /// The life and the will of the latest process when it started.
+    pub(crate) life: Option<(Life, Will)>,
+    /// The next process resumes from a snapshot with this life and will.
+    pub(crate) resumes: Option<(Life, Will)>,
     /// Its own seeds, if they differ from the common ones.
     pub(crate) seeds: Option<Vec<SocketAddr>>,
     /// Addresses of live members that the last process knew.
@@ -119,6 +121,7 @@ impl Node {
             config,
             address,
             running: None,
+            closed_until: Time::ZERO,
             starts: 0,
             clock_behind: Duration::ZERO,
             jumped_us: 0,
@@ -140,16 +143,19 @@ impl Node {
         index: usize,
         seed: u64,
         now: Time,
+        with_will: bool,
     ) -> Result<(Engine, Instance), String> {
         self.starts += 1;
         let number = ((index as u64) << 32) | self.starts;
         let drawn = derive(seed, "instance", number);
-        let instance = Instance::from_u64(drawn).ok_or("it drew no instance; use another seed")?;
+        let will = Will::new(self.name.id(), u128::from(drawn).to_le_bytes());
+        let instance = if with_will { will.instance() } else { Instance::from_u64(drawn) };
+        let instance = instance.ok_or("it drew no instance; use another seed")?;
         let behind_ms = u64::try_from(self.clock_behind.as_millis()).unwrap_or(u64::MAX);
         let right = (EPOCH_MS + now.as_millis()).saturating_sub(behind_ms);
         let generation = right.saturating_add_signed(self.jumped_us / 1_000);
-        let life = self.resumes.take().unwrap_or(Life { generation, instance });
-        self.life = Some(life);
+        let (life, will) = self.resumes.take().unwrap_or((Life { generation, instance }, will));
+        self.life = Some((life, will));
         let own = Identity {
             name: self.name.clone(),
             address: self.address,
@@ -161,7 +167,16 @@ impl Node {
         };
         let engine =
             Engine::new(Arc::clone(&self.config), own, derive(seed, "engine", number), now);
-        engine.map(|engine| (engine, life.instance)).map_err(|error| error.to_string())
+        let mut engine = engine.map_err(|error| error.to_string())?;
+        if with_will {
+            engine.enable_wills(will);
+        }
+        Ok((engine, life.instance))
+    }
+
+    /// Whether datagrams to this address reach its process, if one runs.
+    pub(crate) fn is_open(&self, address: SocketAddr, now: Time) -> bool {
+        self.address == address && now >= self.closed_until
     }
 
     /// What the node sends on the network instead of `datagram`. `None`: nothing.

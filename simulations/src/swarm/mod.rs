@@ -14,7 +14,7 @@ use headcount_swim::Detector;
 
 use crate::report::{Check, Report};
 use crate::scenario::{
-    Fault, MetricRule, PartitionFault, Scenario, ScenarioError, SeedsFault, WriteFault,
+    Fault, HangUp, MetricRule, PartitionFault, Scenario, ScenarioError, SeedsFault, WriteFault,
 };
 use dice::Dice;
 use faults::FAULTS;
@@ -75,17 +75,41 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     bound_traffic(&mut scenario);
     add_writes(&mut scenario, &mut dice);
     scenario.lease = choose_lease(&scenario, dice.below(6));
+    add_wills(&mut scenario, &mut dice);
     Ok(scenario)
+}
+
+/// In most scenarios, processes give wills. Proxies end their streams at the worst time: just after a fault has begun.
+fn add_wills(scenario: &mut Scenario, dice: &mut Dice) {
+    scenario.wills.enabled = dice.below(5) > 0;
+    if !scenario.wills.enabled {
+        return;
+    }
+    for fault in &scenario.faults {
+        let at = fault.at() + Duration::from_millis([0, 1, 30, 700][dice.below(4)]);
+        let (nodes, down) = match dice.below(8) {
+            0..=3 => (vec![format!("n0-n{}", scenario.nodes - 1)], Duration::ZERO),
+            4 if !fault.targets().0.is_empty() && !spares_members(fault) => {
+                (fault.targets().0[..1].to_vec(), Duration::from_millis(200))
+            }
+            _ => continue,
+        };
+        scenario.wills.hang_ups.push(HangUp { at, nodes, down });
+    }
+}
+
+/// Whether no member is to come or go because of this fault.
+fn spares_members(fault: &Fault) -> bool {
+    match fault {
+        Fault::Partition(_) | Fault::Cut { .. } => false,
+        Fault::Seeds(_) | Fault::Streams(_) | Fault::Write(_) => true,
+        _ => fault.affects_messages() && fault.targets() == (&[], 0),
+    }
 }
 
 /// Bounds the traffic while faults last. Where members may come and go, their news is exempt, and probes
 /// may reach the rate of a node that tests the links to all eight subjects, with two pings a period each.
 fn bound_traffic(scenario: &mut Scenario) {
-    let spares_members = |fault: &Fault| match fault {
-        Fault::Partition(_) | Fault::Cut { .. } => false,
-        Fault::Seeds(_) | Fault::Streams(_) => true,
-        _ => fault.affects_messages() && fault.targets() == (&[], 0),
-    };
     let (name, most) = match scenario.faults.iter().all(spares_members) {
         true => ("fault_traffic", 3.0),
         false => ("fault_probes", 16.0),

@@ -1,4 +1,4 @@
-//! Failure detection with agent processes that are killed or paused.
+//! Failure detection with agent processes that are killed or paused, and have no wills.
 //!
 //! The tests print detection times but do not check them. To measure with a release build and more
 //! agents:
@@ -18,6 +18,8 @@ use std::time::{Duration, SystemTime};
 
 use headcount_tests::{Agent, eventually, request};
 
+const NO_WILL: &[&str] = &["--will", "off"];
+
 /// Reads a number from the environment.
 fn number(variable: &str, default: usize) -> usize {
     std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
@@ -26,10 +28,10 @@ fn number(variable: &str, default: usize) -> usize {
 /// Starts agents with the default detection time of 5 s, and waits until each knows all others.
 fn cluster() -> Vec<Agent> {
     let count = number("HEADCOUNT_AGENTS", 8);
-    let mut agents = vec![Agent::start_with("n0", &[], &[])];
+    let mut agents = vec![Agent::start_with("n0", &[], NO_WILL)];
     for index in 1..count {
         let seed = agents[0].gossip.clone();
-        agents.push(Agent::start_with(&format!("n{index}"), &[&seed], &[]));
+        agents.push(Agent::start_with(&format!("n{index}"), &[&seed], NO_WILL));
     }
     for agent in &agents {
         eventually("all are members everywhere", || agent.members().len() == count);
@@ -72,7 +74,7 @@ fn kill_last(agents: &mut Vec<Agent>) -> Duration {
 /// Starts the killed agent again, and waits until all agents know it.
 fn restart_last(agents: &mut Vec<Agent>) {
     let seed = agents[0].gossip.clone();
-    agents.push(Agent::start_with(&format!("n{}", agents.len()), &[&seed], &[]));
+    agents.push(Agent::start_with(&format!("n{}", agents.len()), &[&seed], NO_WILL));
     let alive = |agent: &Agent| agent.members().iter().filter(|m| m.1 == "alive").count();
     eventually("it is back", || agents.iter().all(|agent| alive(agent) == agents.len()));
     std::thread::sleep(Duration::from_secs(6));

@@ -24,3 +24,4 @@ mod released;
 mod testing_guide;
 mod tonic;
 mod upgrade;
+mod wills;

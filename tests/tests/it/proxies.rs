@@ -10,7 +10,7 @@ use headcount_tests::{Agent, eventually};
 use tempfile::TempDir;
 
 /// A proxy that ends with the test.
-struct Proxy {
+pub(crate) struct Proxy {
     process: Child,
     _folder: TempDir,
 }
@@ -25,7 +25,7 @@ impl Drop for Proxy {
 
 /// Starts a proxy with this configuration, after the arguments that name it. `FOLDER` stands for a folder of its own.
 /// `None`: it is not installed.
-fn start(program: &str, arguments: &[&str], configuration: &str) -> Option<Proxy> {
+pub(crate) fn start(program: &str, arguments: &[&str], configuration: &str) -> Option<Proxy> {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("conf");
     let configuration = configuration.replace("FOLDER", &folder.path().display().to_string());

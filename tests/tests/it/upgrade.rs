@@ -143,7 +143,7 @@ fn no_false_failure(agent: &Agent) {
 }
 
 /// The older program, if there is one.
-fn older() -> Option<PathBuf> {
+pub(crate) fn older() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os("HEADCOUNT_OLDER") {
         return Some(path.into());
     }

@@ -86,8 +86,8 @@ fn a_member_is_listed_only_while_it_is_missing() {
 }
 
 #[test]
-fn health_falls_together_with_the_member() {
-    let ([a, _b], _) = after_a_failure(&[]);
+fn health_falls_together_with_a_member_that_has_no_will() {
+    let ([a, _b], _) = after_a_failure(&["--will", "off"]);
     let health = get(&a, "/v1/health");
     assert!(health["missing"] != 0 && health["level"] != "HEALTHY", "{health}");
     assert_eq!(headcount(&["health", "--agent", &a.http]).code, Some(1));

@@ -79,6 +79,7 @@ fn every_line_fits_the_terminal_with_and_without_colours() {
     b.kill();
     eventually("one is down", || headcount(&["doctor", "--agent", &a.http]).code == Some(1));
     eventually("it has failed", || a.view()["failed_lately"] == 1);
+    eventually("the level falls", || headcount(&["health", "--agent", &a.http]).code == Some(1));
     let commands: [&[&str]; 13] = [
         &["members"],
         &["members", "--wide"],

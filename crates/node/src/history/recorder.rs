@@ -3,13 +3,14 @@ use std::time::Duration;
 use headcount_analytics::{Presence, What};
 use headcount_state::{Instance, MemberId, Name, Status};
 use headcount_swim::{Event, Member, Members};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::line::{Line, ObserverEvent};
 use super::writer::Writer;
 use super::{OpenedHistory, SharedHistory};
 use crate::events::Events;
 use crate::problem::ProblemReporter;
+use crate::restarts::Restarts;
 
 /// The recorder wakes at this interval even without events.
 const WAKE_INTERVAL: Duration = Duration::from_secs(10);
@@ -27,6 +28,7 @@ pub(crate) struct Recorder {
     shared: SharedHistory,
     own: MemberId,
     writer: Option<Writer>,
+    restarts: Restarts,
     last_wake_ms: u64,
     last_watching_ms: u64,
 }
@@ -42,8 +44,14 @@ impl Recorder {
         let (shared, file) = (opened.shared.clone(), opened.file.take());
         let now = shared.with(|_, timeline| timeline.now());
         let writer = file.map(|file| Writer::new(file, reporter));
-        let mut recorder =
-            Recorder { shared, own, writer, last_wake_ms: now, last_watching_ms: now };
+        let mut recorder = Recorder {
+            shared,
+            own,
+            writer,
+            restarts: Restarts::default(),
+            last_wake_ms: now,
+            last_watching_ms: now,
+        };
         for (at_ms, event) in opened.observer_events.drain(..) {
             recorder.write(&Line::Observer { at_ms, event });
         }
@@ -55,31 +63,43 @@ impl Recorder {
         let mut wakes = interval(WAKE_INTERVAL);
         wakes.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let writer = &mut self.writer;
-            let event = tokio::select! {
-                event = events.next() => event,
+            let due = self.restarts.due();
+            tokio::select! {
+                event = events.next() => match event {
+                    Some(event) => self.receive(event),
+                    None => break,
+                },
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
+                    self.record_held_failure();
+                }
                 _ = wakes.tick() => {
                     self.check_clock();
-                    self.start_write();
-                    continue;
                 }
-                () = written(writer) => {
-                    self.start_write();
-                    continue;
-                }
-            };
-            let now = self.check_clock();
-            match event {
-                Some(event) => self.handle(now, &event),
-                None => break,
+                () = written(&mut self.writer) => {}
             }
             self.start_write();
         }
+        while self.record_held_failure() {}
         let now = self.check_clock();
         self.record_observer(now, ObserverEvent::Stopped);
         if let Some(writer) = self.writer.take() {
             writer.finish(&self.shared).await;
         }
+    }
+
+    fn receive(&mut self, event: Event) {
+        // A restart may be among the events that were missed.
+        while matches!(event, Event::Gap { .. }) && self.record_held_failure() {}
+        let now = self.check_clock();
+        self.restarts.filter(Instant::now(), event).for_each(|event| self.handle(now, &event));
+    }
+
+    /// Records the failure that has waited longest for a restart. False if none waits.
+    fn record_held_failure(&mut self) -> bool {
+        let Some(failure) = self.restarts.pop() else { return false };
+        let now = self.check_clock();
+        self.handle(now, &failure);
+        true
     }
 
     /// Returns the current time. Records a gap if the process was paused.

@@ -62,7 +62,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 31] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 33] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -96,6 +96,8 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 31] {
         ),
         ("refutations", "Suspicions about this node that it refuted", p.refutations),
         ("failures_declared", "Members that this node itself declared failed", p.failures_declared),
+        ("failures_proven", "Failures accepted at once because of a will", p.failures_proven),
+        ("wills_taken", "Wills of other members that this node took", p.wills_taken),
         (
             "verifications",
             "Death claims that this node first verified with the member itself",

@@ -35,6 +35,7 @@ use crate::stats::SocketStats;
 use crate::store::{Link, Store, StoreTask};
 use crate::streams::{StreamLimits, Streams};
 use crate::transport::Transport;
+use crate::wills::Wills;
 
 /// A node without seeds looks for the peers of its last run for this many periods.
 const OLD_PEERS_PERIODS: u32 = 5;
@@ -61,12 +62,14 @@ impl Prepared {
         let link = Link { cluster, commands: commands.downgrade() };
         let store = Store::new(self.store, instance, clock, Arc::clone(&shared), link);
         let answers = Answers { cluster, name, shared, store, services: Services::default() };
+        let limits = StreamLimits::for_period(period);
         let driver = Driver {
             store_inputs: spawn_store_task(&answers.store, &answers.shared),
             endpoint: Endpoint::new(transport, &answers.shared.problems),
             answers: answers.clone(),
             sealing,
-            streams: Streams::new(StreamLimits::for_period(period)),
+            streams: Streams::new(limits),
+            wills: Wills::new(cluster, limits.dial),
             seeds,
             commands: command_queue,
             engine: self.engine,

@@ -6,7 +6,8 @@ mod prepare;
 
 use std::net::SocketAddr;
 
-use headcount_state::{Instance, Life, Name};
+use headcount_state::Name;
+use headcount_wire::Will;
 use tokio::net::lookup_host;
 use tracing::Instrument;
 
@@ -64,17 +65,19 @@ fn host_name() -> String {
 
 /// What distinguishes a new process from all others.
 pub(crate) struct NewProcess {
-    pub(crate) life: Life,
+    pub(crate) generation: u64,
+    /// Determines its will, and so its instance.
+    pub(crate) secret: [u8; Will::SECRET_BYTES],
     /// Determines all random choices of the protocol.
     pub(crate) seed: u64,
 }
 
 impl NewProcess {
     pub(crate) fn now() -> Result<NewProcess, NodeError> {
-        let instance = Instance::from_u64(u64::from_ne_bytes(random()?)).ok_or_else(|| {
-            NodeError::Randomness("the instance id was zero; start the node again".to_owned())
-        })?;
-        let life = Life { generation: unix_millis(), instance };
-        Ok(NewProcess { life, seed: u64::from_ne_bytes(random()?) })
+        Ok(NewProcess {
+            generation: unix_millis(),
+            secret: random()?,
+            seed: u64::from_ne_bytes(random()?),
+        })
     }
 }

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use headcount_seal::{KeyList, SEAL_BYTES_MAX};
-use headcount_state::{Instance, Name, Time};
+use headcount_state::{Instance, Life, Name, Time};
 use headcount_swim::{Electorate, Engine, Identity};
-use headcount_wire::{MIN_BUDGET, store_room};
+use headcount_wire::{MIN_BUDGET, Will, store_room};
 
 use super::NewProcess;
 use crate::advertise;
@@ -62,7 +62,7 @@ impl Builder {
         mut self,
         name: Name,
         transport: TransportFacts,
-        mut process: NewProcess,
+        process: NewProcess,
     ) -> Result<Prepared, NodeError> {
         if let Some(voters) = self.voters.take() {
             self.config.electorate = electorate(&voters)?;
@@ -90,17 +90,17 @@ impl Builder {
             Some(path) => Saved::read(path, &self.cluster, &name).await?,
             None => Saved::default(),
         };
-        // The clock may have been set back.
-        process.life.generation = process.life.generation.max(saved.generation.saturating_add(1));
+        let will = Will::new(name.id(), process.secret);
+        let life = first_life(&will, process.generation, &saved)?;
 
         let clock = Clock::start();
-        let identity = self.identity(&name, address, &process, &keys);
-        let engine = self.engine(identity, process.seed, &saved, clock.now())?;
-        let store = self.store(&name, &process, clock.now())?;
+        let identity = self.identity(&name, address, life, &keys);
+        let engine = self.engine(identity, will, process.seed, &saved, clock.now())?;
+        let store = self.store(&name, life, process.seed, clock.now())?;
         Ok(Prepared {
             settings: self,
             name,
-            instance: process.life.instance,
+            instance: life.instance,
             bound,
             address,
             seeds,
@@ -134,17 +134,11 @@ impl Builder {
         Ok(())
     }
 
-    fn identity(
-        &self,
-        name: &Name,
-        address: SocketAddr,
-        process: &NewProcess,
-        keys: &KeyList,
-    ) -> Identity {
+    fn identity(&self, name: &Name, address: SocketAddr, life: Life, keys: &KeyList) -> Identity {
         Identity {
             name: name.clone(),
             address,
-            life: process.life,
+            life,
             tags: self.tags.clone(),
             zone: self.zone.clone(),
             serving: self.serving,
@@ -155,12 +149,16 @@ impl Builder {
     fn engine(
         &self,
         identity: Identity,
+        will: Will,
         seed: u64,
         saved: &Saved,
         now: Time,
     ) -> Result<Engine, NodeError> {
         let mut engine = Engine::new(self.config.clone(), identity, seed, now)?;
         engine.set_load(self.load);
+        if self.will {
+            engine.enable_wills(will);
+        }
         if self.state_file.is_some() {
             engine.restore_bans(now, saved.bans(), saved.epoch);
             engine.restore_ended_lives(now, saved.ended());
@@ -171,7 +169,8 @@ impl Builder {
     fn store(
         &mut self,
         name: &Name,
-        &NewProcess { life, seed }: &NewProcess,
+        life: Life,
+        seed: u64,
         now: Time,
     ) -> Result<headcount_store::Store, NodeError> {
         let datagram_bytes = store_room(self.config.datagram_budget);
@@ -196,6 +195,14 @@ impl Builder {
         }
         check_seeds(&self.seeds)
     }
+}
+
+fn first_life(will: &Will, generation: u64, saved: &Saved) -> Result<Life, NodeError> {
+    let instance = will.instance().ok_or_else(|| {
+        NodeError::Randomness("the instance id was zero; start the node again".to_owned())
+    })?;
+    // The clock may have been set back.
+    Ok(Life { generation: generation.max(saved.generation.saturating_add(1)), instance })
 }
 
 fn electorate(voters: &[String]) -> Result<Electorate, NodeError> {

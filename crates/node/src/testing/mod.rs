@@ -26,7 +26,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount_state::{Instance, Life};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
@@ -120,12 +119,8 @@ impl Cluster {
         let running = self.hosts.values().filter(|host| host.runs());
         let seeds: Vec<SocketAddr> = running.map(|host| host.address).take(SEEDS_MAX).collect();
         let elapsed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let instance = Instance::from_u64(self.rng.random_range(1..=u64::MAX));
-        let life = Life {
-            generation: START_MS.saturating_add(elapsed),
-            instance: instance.expect("the range has no zero"),
-        };
-        let process = NewProcess { life, seed: self.rng.random() };
+        let generation = START_MS.saturating_add(elapsed);
+        let process = NewProcess { generation, secret: self.rng.random(), seed: self.rng.random() };
         let builder = configure(Node::builder("testing").name(name).seeds(seeds));
         let started = builder.start_as(self.network.bind(address), process).await;
         let node = started.unwrap_or_else(|error| panic!("{name} does not start: {error}"));

@@ -208,6 +208,11 @@ impl Transport for Memory {
     ) -> impl Future<Output = io::Result<DuplexStream>> + Send + 'static {
         self.network.clone().connect(self.address, to)
     }
+
+    /// Datagrams and streams share one port.
+    fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
+        std::future::ready(true)
+    }
 }
 
 impl Drop for Memory {

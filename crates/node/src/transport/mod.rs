@@ -73,4 +73,12 @@ pub trait Transport: Send + Sync + 'static {
         &self,
         to: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send + 'static;
+
+    /// Whether the host at this address refuses datagrams, because nothing listens there. The future need not end otherwise.
+    ///
+    /// A [will](crate::Builder::will) proves a death only if this is true and [`Transport::connect`] is refused next. So a
+    /// transport that sends datagrams over its connections answers true. By default no death is proven.
+    fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
+        std::future::ready(false)
+    }
 }

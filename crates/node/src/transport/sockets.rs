@@ -64,4 +64,9 @@ impl Transport for Sockets {
     ) -> impl Future<Output = io::Result<TcpStream>> + Send + 'static {
         super::udp::connect(self.local().ip(), to)
     }
+
+    fn refuses_datagrams(&self, to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
+        let (is_tcp, source) = (matches!(self, Sockets::Tcp(_)), self.local().ip());
+        async move { is_tcp || super::udp::refuses_datagrams(source, to).await }
+    }
 }

@@ -148,6 +148,10 @@ impl Transport for Tcp {
     ) -> impl Future<Output = io::Result<TcpStream>> + Send + 'static {
         connect(self.local.ip(), to)
     }
+
+    fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
+        ready(true)
+    }
 }
 
 impl Shared {

@@ -3,8 +3,9 @@
 use std::future::{Ready, ready};
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
@@ -17,6 +18,9 @@ const PORT_ATTEMPTS: usize = 32;
 /// Requested UDP receive buffer, for the bursts of a large cluster. The operating system may grant
 /// less.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+
+/// A silent stream sends a probe at this interval. Some firewalls forget a stream after four minutes.
+const KEEPALIVE: Duration = Duration::from_secs(120);
 
 const ACCEPT_BACKLOG: i32 = 1_024;
 
@@ -107,6 +111,10 @@ impl Transport for Udp {
     ) -> impl Future<Output = io::Result<TcpStream>> + Send + 'static {
         connect(self.local.ip(), to)
     }
+
+    fn refuses_datagrams(&self, to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
+        refuses_datagrams(self.local.ip(), to)
+    }
 }
 
 pub(crate) async fn connect(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
@@ -114,7 +122,25 @@ pub(crate) async fn connect(source: IpAddr, to: SocketAddr) -> io::Result<TcpStr
     if !source.is_unspecified() && source.is_ipv4() == to.is_ipv4() {
         socket.bind((source, 0).into())?;
     }
+    // Best effort: without it, a will may get lost.
+    let _ = SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
     socket.connect(to).await.map(without_delay)
+}
+
+/// Sends an empty datagram, and waits for ICMP's "port unreachable". Only a connected socket is told of that.
+pub(crate) async fn refuses_datagrams(source: IpAddr, to: SocketAddr) -> bool {
+    let knock = async {
+        let source = if source.is_ipv4() == to.is_ipv4() { source } else { unspecified_for(to) };
+        let socket = UdpSocket::bind((source, 0)).await?;
+        socket.connect(to).await?;
+        socket.send(&[]).await?;
+        socket.recv(&mut [0]).await
+    };
+    knock.await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+fn unspecified_for(to: SocketAddr) -> IpAddr {
+    if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 /// Avoids delays of small frames (Nagle's algorithm), as far as the system allows it.
@@ -179,11 +205,7 @@ fn configure_and_bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
 
 /// The local address from which `to` is reached. No datagram is sent.
 pub(crate) async fn source_for(to: SocketAddr) -> io::Result<SocketAddr> {
-    let any: SocketAddr = match to {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
-    };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = UdpSocket::bind((unspecified_for(to), 0)).await?;
     socket.connect(to).await?;
     socket.local_addr()
 }
@@ -251,5 +273,18 @@ mod tests {
         assert_eq!(empty.kind(), io::ErrorKind::WouldBlock);
         let wait = std::time::Duration::from_millis(50);
         assert!(tokio::time::timeout(wait, udp.readable()).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn only_a_closed_port_refuses_datagrams() {
+        let udp = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
+        let peer = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+        let address = peer.local_addr().expect("bound");
+        let within = |millis| {
+            tokio::time::timeout(Duration::from_millis(millis), udp.refuses_datagrams(address))
+        };
+        assert!(within(50).await.is_err());
+        drop(peer);
+        assert_eq!(within(30_000).await, Ok(true));
     }
 }

@@ -8,6 +8,7 @@ mod own_writes;
 mod problems;
 mod restarts;
 mod transports;
+mod wills;
 
 /// Whether to repeat tests for longer, as CI does.
 fn thorough() -> bool {

@@ -12,8 +12,7 @@
 //! A host refuses streams for a process that has ended, but so does a firewall. Only *closed* is
 //! evidence. When a closed port turns out to be filtered, all open ones are unknown again.
 //!
-//! Nodes keep no streams open to notice a death sooner. A firewall that reloads its rules looks like a
-//! killed process, and only time tells them apart.
+//! A broken stream is no evidence: a firewall that reloads its rules resets the streams of the living.
 
 use std::net::SocketAddr;
 

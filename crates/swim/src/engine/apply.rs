@@ -265,6 +265,7 @@ impl Engine {
         if self.ground.table.is_member() || self.ground.leaving {
             self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
         }
+        self.follow_wills(now);
     }
 
     /// Keeps the peers for gossip and probes in step with the live members.

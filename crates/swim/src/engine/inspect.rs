@@ -1,13 +1,13 @@
 //! What users read. Each answer is put together from the table and the parts, and changes nothing.
 
-use headcount_health::{Agreement, ClusterHealth, PeerHeartbeat, QuorumCount};
+use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, QuorumCount};
 use headcount_state::{MemberId, Name, Reason, Record, Standing, Table, Time};
 
 use crate::config::Config;
 use crate::detector::facts::Link;
 use crate::engine::Engine;
 use crate::lifecycle::{LifeCycle, Part, Size};
-use crate::member::{Member, Members, Observed};
+use crate::member::{Member, Members, Observed, RESTART_GRACE};
 use crate::stats::Stats;
 
 impl Engine {
@@ -71,6 +71,14 @@ impl Engine {
     /// updated once per period.
     pub fn cluster_health(&self) -> ClusterHealth {
         self.view.health.cluster(&self.ground, self.detector.suspects())
+    }
+
+    /// The level that the members present at this moment amount to. Those proven dead count as present for
+    /// [`RESTART_GRACE`]. The level of [`Engine::cluster_health`] follows it once a period.
+    pub fn current_health_level(&self, now: Time) -> HealthLevel {
+        let ClusterHealth { present, missing, .. } = self.cluster_health();
+        let restarting = self.wills.proofs.dead_since(&self.ground.table, now - RESTART_GRACE);
+        HealthLevel::of(present + restarting.min(missing), present + missing)
     }
 
     /// The links to the members that this node has pinged lately, at most 64, in id order.
@@ -182,6 +190,7 @@ impl Engine {
     fn to_member(&self, record: Record<'_>) -> Member {
         let id = record.id();
         let observed = Observed {
+            proven_dead: self.wills.proofs.of(&record.claim).is_some(),
             recovering_until: self.view.recovery.until(id),
             namesake: self.view.strangers.namesake(id).filter(|_| record.is_live()),
             heard_from: self.view.strangers.failed(id).filter(|_| !record.is_live()),

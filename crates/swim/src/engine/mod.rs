@@ -32,6 +32,7 @@ mod store;
 mod streams;
 mod transmit;
 mod upkeep;
+mod wills;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -57,6 +58,7 @@ use crate::spread::Spread;
 use crate::store_news::StoreNews;
 use crate::timers::Timer;
 use crate::view::View;
+use crate::will::Wills;
 
 #[cfg(feature = "calibration")]
 use calibration::Calibration;
@@ -83,6 +85,7 @@ pub struct Engine {
     leaving: Leaving,
     store_news: StoreNews,
     view: View,
+    wills: Wills,
 
     events: VecDeque<Event>,
     attributes: AttributesPool,
@@ -96,7 +99,7 @@ pub struct Engine {
     calibration: Calibration,
 }
 
-life_cycle_of!(Engine: ground, detector, spread, view);
+life_cycle_of!(Engine: ground, detector, spread, view, wills);
 
 impl Engine {
     /// An engine that knows no other member. `seed` determines all its random choices. Several
@@ -142,6 +145,7 @@ impl Engine {
             sessions: Sessions::default(),
             spread: Spread::new(&config, now),
             store_news: StoreNews::default(),
+            wills: Wills::default(),
             view: View::new(table.summary().view_id, now),
             ground: Ground::new(config, table, seed, now),
         };
@@ -225,6 +229,7 @@ impl Engine {
             }
             Timer::Leave => self.ask_for_acks(now),
             Timer::Quorum => self.leases.ask_voters(&mut self.ground.at(now)),
+            Timer::Knock => self.wills.knocks_due(&self.ground.at(now)),
             Timer::Expire => self.expire(now),
         }
     }
@@ -264,6 +269,7 @@ impl Engine {
         self.detector.set_timers(&mut self.ground.timers);
         self.spread.set_timers(&mut self.ground.timers);
         self.view.set_timers(&mut self.ground.timers);
+        self.wills.set_timers(&mut self.ground.timers);
         self.leases.follow_members(&mut self.ground.at(now));
         let quorum = self.quorum(now);
         if self.leases.has_changed(&quorum, now) {

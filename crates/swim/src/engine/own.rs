@@ -131,6 +131,7 @@ impl Engine {
         self.ground.table.leave(now);
         self.detect(now, FailureDetector::stop_judging);
         self.ground.leaving = true;
+        self.follow_wills(now);
         self.leaving = Leaving::new(if was_member { self.ground.peers.len() } else { 0 });
         self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
         self.ask_for_acks(now);

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use headcount_health::PeerHeartbeat;
 use headcount_state::{MemberId, Standing, Status, Time};
 use headcount_wire::{
-    Body, Datagram, DecodeError, Heartbeat, Process, Target, decode_datagram_with,
+    Body, Datagram, DecodeError, Heartbeat, Process, Target, Will, decode_datagram_with_proofs,
 };
 
 use crate::detector::FailureDetector;
@@ -32,14 +32,20 @@ impl Engine {
         self.wake(now);
         self.ground.stats.datagrams_received += 1;
         self.ground.stats.bytes_received += bytes.len() as u64;
-        match decode_datagram_with(self.ground.config.cluster, bytes, &self.attributes) {
-            Ok(datagram) => self.receive_datagram(now, from, datagram),
+        match decode_datagram_with_proofs(self.ground.config.cluster, bytes, &self.attributes) {
+            Ok((datagram, proofs)) => self.receive_datagram(now, from, datagram, &proofs),
             Err(error) => self.count_refused(&error),
         }
         self.update_timers(now);
     }
 
-    fn receive_datagram(&mut self, now: Time, from: SocketAddr, datagram: Datagram) {
+    fn receive_datagram(
+        &mut self,
+        now: Time,
+        from: SocketAddr,
+        datagram: Datagram,
+        proofs: &[Will],
+    ) {
         let Datagram { heartbeat, body, updates } = datagram;
         let sender = heartbeat.sender.id;
         self.reconnect.heard(from, heartbeat.sender, self.ground.own);
@@ -59,6 +65,10 @@ impl Engine {
         let outdated = updates.iter().filter_map(|update| {
             if introduces && self.ground.at(now).owner_of_name(update).is_some() {
                 return Some(update.claim.id);
+            }
+            let proof = proofs.iter().find(|will| will.member() == update.claim.id);
+            if proof.is_some_and(|will| self.apply_proof(now, update, *will)) {
+                return None;
             }
             self.apply_update_from(now, heartbeat.sender, update)
         });
@@ -223,6 +233,7 @@ impl Engine {
     /// An ack arrived: hands it to the part of the engine that asked for the ping.
     pub(super) fn receive_ack(&mut self, now: Time, heartbeat: &Heartbeat, ack: &Ack) {
         let Some(ping) = self.ground.pings.answered(ack) else { return };
+        self.wills.executor.acked(ping.id, ping.sent);
         if !ack.not_me && ack.via != Via::Relay {
             self.leases.renew_lease(&self.ground.at(now), heartbeat, ping.sent);
             self.settings.follow_epoch(&mut self.ground.at(now), heartbeat);

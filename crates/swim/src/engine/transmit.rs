@@ -94,8 +94,10 @@ impl Engine {
         let budget = self.ground.config.datagram_budget;
         let mut datagram =
             DatagramBuilder::new(self.ground.config.cluster, budget, &heartbeat, body);
+        let proofs = &self.wills.proofs;
         let accusation = outgoing.peer.and_then(|peer| self.claim_about_recipient(now, peer));
-        let accusation = accusation.filter(|update| datagram.push(update));
+        let accusation =
+            accusation.filter(|update| datagram.push_with_proof(update, proofs.of(&update.claim)));
         let accused_recipient = accusation.map(|update| update.claim.id);
         let is_gossip = matches!(body, Body::Gossip { .. });
         let mut news_packed = outgoing.news.len();
@@ -103,7 +105,7 @@ impl Engine {
             let update =
                 self.ground.table.answer(*id, now).filter(|_| Some(*id) != accused_recipient);
             let Some(update) = update else { continue };
-            if datagram.push(&update) {
+            if datagram.push_with_proof(&update, proofs.of(&update.claim)) {
                 self.ground.stats.newer_claims_sent += 1;
             } else if packed > 0 || !is_gossip {
                 news_packed = packed;
@@ -157,7 +159,7 @@ impl Engine {
                 },
                 _ => record.bare_update(now),
             };
-            match datagram.push(&update) {
+            match datagram.push_with_proof(&update, self.wills.proofs.of(&update.claim)) {
                 true => PackResult::Packed,
                 // The member has a larger datagram budget. No datagram of this node has room.
                 false if datagram.len() <= OVERHEAD_BYTES_MAX => PackResult::Obsolete,

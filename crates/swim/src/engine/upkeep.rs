@@ -103,6 +103,7 @@ impl Engine {
         if !self.bans().is_empty() || self.ground.table.standing() == Standing::Evicted {
             self.enforce_bans(now);
         }
+        self.follow_wills(now);
         self.report_full_parts();
     }
 

@@ -165,6 +165,9 @@ pub enum Event {
         /// Whether this node's clock is behind.
         behind: bool,
     },
+    /// This node runs, but was declared dead with its own will. It goes on under another instance, which others see as a
+    /// restart, and gives no more wills.
+    WillUsed,
     /// No member reaches this node at its advertised address, though this node hears them. If they declare it
     /// failed, it rejoins once a ping arrives, or tries again after ten minutes.
     NotReached {
@@ -278,6 +281,7 @@ event_names! {
     Event::ClockDiffers { .. } => "clock_differs",
     Event::LargeDatagramsLost { .. } => "large_datagrams_lost",
     Event::NotReached { .. } => "not_reached",
+    Event::WillUsed => "will_used",
     Event::BackingOff { .. } => "backing_off",
     Event::ParametersChanged { .. } => "parameters_changed",
     Event::QuorumChanged { .. } => "quorum_changed",

@@ -154,7 +154,11 @@ impl Event {
                 "datagrams of up to {bytes} bytes get lost, and small ones arrive; correct the MTU of the \
                  network, or choose a smaller datagram budget"
             ),
-            Event::NotReached { address } => write!(
+            Event::WillUsed => f.write_str(
+                "this node was declared dead with its own will, and gives no more wills until it restarts; if a \
+                 proxy stands between the members, switch wills off",
+            ),
+Event::NotReached { address } => write!(
                 f,
                 "no member reaches this node at {address}, though it hears them; advertise another address, \
                  or open the port for UDP and TCP"

@@ -32,7 +32,7 @@ pub(crate) enum Purpose {
     Watch,
     /// The second scheduled probe, after one sent at this time was lost.
     Again(Time),
-    /// Evidence for an investigation, which judges it at its own time.
+    /// Evidence for an investigation or a will, which is judged at its own time.
     Evidence,
     /// Evidence for the query of another member.
     Query,

@@ -5,6 +5,7 @@ mod snapshot;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use headcount_state::{
     Attributes, Claim, Evidence, KeyIds, Life, MemberId, Name, Record, Serving, Status, Tags, Time,
@@ -13,6 +14,10 @@ use headcount_state::{
 
 pub use accusation::Accusation;
 pub use snapshot::Members;
+
+/// How long log, history and health level wait for a member that is [proven dead](Member::is_proven_dead). If it
+/// restarts meanwhile, they show only the restart.
+pub const RESTART_GRACE: Duration = Duration::from_secs(1);
 
 /// A member as one node sees it. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +38,7 @@ pub struct Member {
 pub(crate) struct Observed {
     /// A claim that the member is dead is being verified.
     pub(crate) verifying: bool,
+    pub(crate) proven_dead: bool,
     pub(crate) recovering_until: Option<Time>,
     pub(crate) unreachable: bool,
     pub(crate) datagrams_lost: bool,
@@ -110,6 +116,12 @@ impl Member {
     /// Whether the member is alive or suspect.
     pub fn is_live(&self) -> bool {
         self.status.is_live()
+    }
+
+    /// Whether the member has failed, and its will proved that to this node: the process has ended, and its host runs
+    /// on. Such a failure is known within milliseconds, so even the quickest restart begins with one.
+    pub fn is_proven_dead(&self) -> bool {
+        self.observed.proven_dead
     }
 
     /// Whether this node may send work to the member: it is live, its application is ready, it is

@@ -109,13 +109,13 @@ impl HealthState {
         &mut self,
         ground: &Ground,
         now: Time,
+        current: HealthLevel,
         usual_strain: f32,
     ) -> Option<HealthLevel> {
         self.usual_strain = usual_strain;
         self.lost_together = self.lost_together.min(ground.lost.len());
-        let ClusterHealth { present, missing, .. } = self.cluster(ground, 0);
         let hold = ground.config.detection_time * RISES_AFTER;
-        self.level.follow(now, HealthLevel::of(present, present + missing), hold)
+        self.level.follow(now, current, hold)
     }
 
     /// The members that have begun to degrade, with their warnings.

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount::{Node, Serving};
+use headcount::testing::Cluster;
+use headcount::{Builder, Node, Serving};
 use headcount_tower::{Damping, ServingMembers, address_in_tag};
 use tokio::time::{Instant, sleep, timeout};
 use tower::discover::Change;
@@ -129,4 +130,21 @@ async fn a_damped_member_is_used_if_no_other_is_left() {
         });
     }
     assert_eq!(changes, ["-steady", "+flapping"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_member_is_removed_at_once_and_its_successor_is_not_damped() {
+    let serve = |builder: Builder| builder.tag("http", "127.0.0.1:1").serving(Serving::Serving);
+    let mut cluster = Cluster::new(0);
+    let steady = cluster.add("steady", serve).await;
+    cluster.add("flapping", serve).await;
+    // One penalty would hold it back for a minute.
+    let members = ServingMembers::builder(&steady).damping(Damping::default().thresholds(1.0, 0.5));
+    let mut members = members.endpoint(address_in_tag("http"));
+    changes(&mut members, Duration::from_secs(5)).await;
+    let at_once = Duration::from_millis(10);
+    cluster.kill("flapping").await;
+    assert!(matches!(changes(&mut members, at_once).await[..], [(_, false)]));
+    cluster.add("flapping", serve).await;
+    assert!(matches!(changes(&mut members, at_once).await[..], [(_, true)]));
 }

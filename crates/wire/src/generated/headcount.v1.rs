@@ -125,10 +125,13 @@ pub struct Update {
     pub last_ack_age_ms: u32,
     /// The members that confirmed the accusation, at most 4, without duplicates. Each is the first 32
     /// bits of a member id: 4 bytes, little endian.
-    ///
-    /// 13 and 14 are reserved for later fields.
     #[prost(bytes = "vec", tag = "12")]
     pub witnesses: ::prost::alloc::vec::Vec<u8>,
+    /// The secret of the process, 16 bytes, which proves a failed claim: see Will. Only in datagrams. Other lengths are ignored.
+    ///
+    /// 14 is reserved for a later field.
+    #[prost(bytes = "vec", tag = "13")]
+    pub secret: ::prost::alloc::vec::Vec<u8>,
 }
 /// The status of a member in one life. The numbers follow the order of the merge rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -859,6 +862,18 @@ pub struct CallRequest {
     #[prost(bytes = "vec", tag = "2")]
     pub body: ::prost::alloc::vec::Vec<u8>,
 }
+/// The will of a process. It has no reply: a receiver that takes it keeps the stream open, and any other closes it. The
+/// caller takes it back by sending one more byte.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Will {
+    /// The id of the caller. Required.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// 16 bytes. The instance of the caller is the first 8 bytes of SHA-256 over "headcount will", the id and the secret.
+    /// Id and instance are little endian. Required.
+    #[prost(bytes = "vec", tag = "2")]
+    pub secret: ::prost::alloc::vec::Vec<u8>,
+}
 /// A request.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
@@ -866,7 +881,7 @@ pub struct Request {
     #[prost(string, tag = "4")]
     pub caller: ::prost::alloc::string::String,
     /// What is asked for. Required.
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 5")]
     pub kind: ::core::option::Option<request::Kind>,
 }
 /// Nested message and enum types in `Request`.
@@ -883,6 +898,9 @@ pub mod request {
         /// A call to a service.
         #[prost(message, tag = "3")]
         Call(super::CallRequest),
+        /// The will of the caller.
+        #[prost(message, tag = "5")]
+        Will(super::Will),
     }
 }
 /// Why a call has no reply. It stands in place of the reply, and the highest bit of its length is set.

@@ -208,6 +208,7 @@ pub fn scenario(experiment: Experiment, cell: Cell, tuning: Tuning, model: Model
     Scenario::new(experiment.as_str(), NODES, at + longest)
         .network(Latency::Uniform { from: MICROS * 100, to: MICROS * 500 }, 0.0)
         .engine(engine)
+        .wills(tuning.detector == Detector::Observers)
         .start(Start { known: true, ..Start::default() })
         .fault(fault)
         .expect(Expect { no_false_failures: false, ..Expect::default() })

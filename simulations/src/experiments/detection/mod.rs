@@ -215,7 +215,9 @@ mod tests {
             for_each_detector(name, |row| {
                 assert_eq!(row.runs, 10, "{row:?}");
                 assert_eq!(get(row, "fp_per_run"), 0.0, "{row:?}");
-                assert!(get(row, "first_median_s") > 0.5, "{row:?}");
+                let has_will = name == "kill-10" && row.detector == "observers";
+                let expected = if has_will { 0.001..0.02 } else { 0.5..30.0 };
+                assert!(expected.contains(&get(row, "first_median_s")), "{row:?}");
                 assert!(get(row, "full_median_s") >= get(row, "first_median_s"), "{row:?}");
                 assert!(get(row, "full_p99_s") >= get(row, "full_median_s"), "{row:?}");
                 assert!((1.0..10.0).contains(&get(row, "messages_per_node_s")), "{row:?}");

@@ -161,6 +161,7 @@ impl DetectionMeasurement {
         let engine = EngineSettings { detector: Some(detector), ..EngineSettings::default() };
         let scenario = Scenario::new(&self.name(), self.nodes, ends)
             .engine(engine)
+            .wills(detector == Detector::Observers)
             .start(Start { known: true, ..Start::default() })
             .expect(Expect { no_false_failures: false, ..Expect::default() });
         faults.into_iter().fold(scenario, Scenario::fault)

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   deliver_datagram ─> engine ─> drain_engine ─┬─> send_datagram ─> fate ─> queue, or dropped
-//!                                               ├─> streams to open
+//!                                               ├─> streams to open, steps of wills
 //!                                               ├─> events: checkers, trace, recorder
 //!                                               └─> schedule_wake
 //! ```
@@ -24,7 +24,7 @@ impl Simulation {
         let Arriving { from, to, bytes, corrupt } = arriving;
         let owners = (self.world.addresses.owner(*from), self.world.addresses.owner(*to));
         let (Some(sender), Some(node)) = owners else { return };
-        let listening = self.world.nodes[node].address == address(*to);
+        let listening = self.world.nodes[node].is_open(address(*to), self.world.now);
         let Some(running) = self.world.nodes[node].running.as_mut().filter(|_| listening) else {
             self.counters.dropped(DropReason::NobodyThere);
             return;
@@ -65,6 +65,9 @@ impl Simulation {
                 }
             } else if let Some(open) = may_open.then(|| running.engine.poll_stream()).flatten() {
                 self.streams.connect(&mut self.world, node, open);
+            } else if let Some(step) = may_open.then(|| running.engine.poll_will()).flatten() {
+                let process = running.process;
+                self.wills.carry_out(&mut self.world, node, process, step);
             } else if let Some(event) = running.engine.poll_event() {
                 departed |= matches!(event, Event::Departed { .. });
                 let observed =
@@ -72,6 +75,9 @@ impl Simulation {
                 self.world.recorder.event(now, node, &event);
                 self.world.recorder.attributes_seen(now, node, &event, running.engine.table());
                 self.record_event(observed);
+                if matches!(&event, Event::Failed(member) if member.is_proven_dead()) {
+                    self.world.checkers.false_failures.proven(&self.world.ground_truth, &observed);
+                }
                 stores::follow_member(&mut self.world, node, &event);
             } else if !may_open || !self.stores.drive(&mut self.world, node) {
                 break;

@@ -29,7 +29,7 @@ use crate::network::Sides;
 use crate::record::{Journal, ObservedEvent};
 use crate::report::Report;
 use crate::scenario::{Fault, Scenario, ScenarioError};
-use crate::simulation::action::Action;
+use crate::simulation::action::{Action, WillInput};
 use crate::simulation::addresses::address;
 use crate::simulation::campaigns::Seats;
 use crate::simulation::counters::Counters;
@@ -38,6 +38,7 @@ use crate::simulation::hooks::Hooks;
 use crate::simulation::stores::{self, Stores};
 use crate::simulation::streams::Streams;
 use crate::simulation::view_sampler::ViewSampler;
+use crate::simulation::wills::Wills;
 use crate::simulation::world::World;
 use crate::util::random::Random;
 use faults::{OngoingFault, uses_kept_addresses};
@@ -61,6 +62,7 @@ pub struct Simulation {
     attributes: AttributesPool,
     seeds: Vec<SocketAddr>,
     streams: Streams,
+    wills: Wills,
     stores: Stores,
     fault_log: FaultLog,
     fault_rng: Random,
@@ -95,6 +97,7 @@ impl Simulation {
         let mut simulation = Simulation {
             streams: Streams::new(world.config.period),
             world,
+            wills: Wills::default(),
             stores: Stores::default(),
             fault_log: FaultLog::default(),
             attributes: AttributesPool::new(POOLED_ATTRIBUTES),
@@ -142,6 +145,9 @@ impl Simulation {
             if let Some(until) = fault.until() {
                 self.world.queue.push(Time::ZERO + until, Action::FaultEnd(number));
             }
+        }
+        for (number, hang_up) in scenario.wills.hang_ups.iter().enumerate() {
+            self.world.queue.push(Time::ZERO + hang_up.at, Action::HangUp(number));
         }
         for (number, rule) in scenario.expect.statuses.iter().enumerate() {
             self.world.queue.push(Time::ZERO + rule.at, Action::CheckStatuses(number));
@@ -266,7 +272,7 @@ impl Simulation {
 
     fn dispatch(&mut self, action: Action) {
         let node = match &action {
-            Action::Wake(node) | Action::Stream(node, _) => Some(*node),
+            Action::Wake(node) | Action::Stream(node, _) | Action::Will(node, _) => Some(*node),
             Action::Datagram(arriving) => self.world.addresses.owner(arriving.to),
             Action::Call(call) => Some(call.at),
             Action::SeatMessage(message) => Some(message.to),
@@ -293,6 +299,8 @@ impl Simulation {
                 self.streams.handle(&mut self.world, *action);
                 self.drain_engine(node);
             }
+            Action::Will(node, input) => self.receive_will(node, *input),
+            Action::HangUp(number) => self.wills.hang_up(&mut self.world, number),
             Action::Call(call) => {
                 let node = call.at;
                 if stores::receive_call(&mut self.world, *call) {
@@ -338,6 +346,11 @@ impl Simulation {
             }
             Action::CheckStatuses(number) => self.check_statuses(number),
         }
+    }
+
+    fn receive_will(&mut self, node: usize, input: WillInput) {
+        self.wills.receive(&mut self.world, node, input);
+        self.drain_engine(node);
     }
 
     fn wake(&mut self, node: usize) {

@@ -68,13 +68,14 @@ impl Simulation {
             return false;
         };
         node.silent = false;
-        let (mut engine, instance) = match node.boot(index, self.world.seed, now) {
-            Ok(booted) => booted,
-            Err(error) => {
-                self.fault_log.had_no_effect(format!("node {index} cannot start: {error}"));
-                return false;
-            }
-        };
+        let (mut engine, instance) =
+            match node.boot(index, self.world.seed, now, self.world.scenario.wills.enabled) {
+                Ok(booted) => booted,
+                Err(error) => {
+                    self.fault_log.had_no_effect(format!("node {index} cannot start: {error}"));
+                    return false;
+                }
+            };
         #[cfg(feature = "planted-bugs")]
         engine.set_rules(self.rules);
         engine.share_attributes(self.attributes.clone());
@@ -163,5 +164,6 @@ impl Simulation {
             slowness.clear_queue();
         }
         self.streams.reset_all(&mut self.world, index);
+        self.wills.process_ended(&mut self.world, index);
     }
 }

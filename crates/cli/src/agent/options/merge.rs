@@ -24,6 +24,7 @@ impl Options {
             cluster: self.cluster.or(lower.cluster),
             bind: self.bind.or(lower.bind),
             tcp_only: self.tcp_only.or(lower.tcp_only),
+            will: self.will.or(lower.will),
             advertise: self.advertise.or(lower.advertise),
             seed: if self.seed.is_empty() { lower.seed } else { self.seed },
             seed_file: self.seed_file.or(lower.seed_file),

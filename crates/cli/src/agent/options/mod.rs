@@ -48,6 +48,11 @@ pub(crate) struct Options {
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
     tcp_only: Option<bool>,
 
+    /// Whether wills make a killed process known within milliseconds. Switch them off if a proxy carries all traffic
+    /// between the members. Default: on
+    #[arg(long, value_name = "on|off", value_parser = input::boolean)]
+    will: Option<bool>,
+
     /// Address at which other members reach this one. Default: derived from --bind and the seeds
     #[arg(long, value_name = "HOST[:PORT]")]
     advertise: Option<String>,

@@ -49,6 +49,9 @@ impl Options {
         if let Some(bind) = self.bind {
             builder = builder.bind(bind);
         }
+        if let Some(will) = self.will {
+            builder = builder.will(will);
+        }
         if self.tcp_only == Some(true) {
             builder = builder.tcp_only();
         }

@@ -8,7 +8,7 @@ export const TONES = {};
 for (const [tone, kinds] of Object.entries({
   failed: "failed isolated cut_off displaced evicted backing_off not_reached",
   suspect: `suspected unreachable degrading diverged name_wanted name_taken datagrams_lost nearly_full still_heard
-    clock_differs large_datagrams_lost reachability_changed`,
+    clock_differs large_datagrams_lost reachability_changed will_used`,
   alive: `joined recovered refuted restarted recovery_ended reachable steady reconnected healed returned agreed
     datagrams_pass`,
   left: "left forgotten",

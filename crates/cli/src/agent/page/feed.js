@@ -13,6 +13,11 @@ const BUSY = 6_000;
 /** Events that come together cause one request. */
 const SETTLE = 150;
 const EVENTS_MAX = 200;
+/** A process that was killed has this long to restart. The page then shows only the restart. */
+const RESTART_GRACE = 1_000;
+
+/** The failures that wait for a restart, by member. */
+const held = new Map();
 
 const collator = new Intl.Collator("en", { numeric: true });
 const inOrder = (a, b) => collator.compare(a.zone, b.zone) || collator.compare(a.name, b.name);
@@ -55,7 +60,9 @@ async function ask() {
   due = Infinity;
   const started = performance.now();
   try {
-    receive(await get("/page/view", 3_000));
+    const view = await get("/page/view", 3_000);
+    // However many members die in a row, the view waits only once.
+    if (held.size === 0 || Date.now() - state.at > VIEW_EVERY + RESTART_GRACE) receive(view);
   } catch {
     set({ lost: true });
   }
@@ -68,6 +75,25 @@ async function ask() {
 
 function add(event) {
   set({ events: [event, ...state.events].slice(0, EVENTS_MAX) });
+}
+
+function show(event) {
+  add(event);
+  refresh(SETTLE);
+}
+
+/** Ends the wait for a member's restart. */
+function release(name, hasRestarted) {
+  const failure = held.get(name);
+  if (!held.delete(name)) return;
+  clearTimeout(failure.timer);
+  if (!hasRestarted) show(failure.event);
+}
+
+function showOrHold(event, reason) {
+  release(event.member, event.event === "restarted");
+  if (event.event !== "failed" || reason !== "refused") return show(event);
+  held.set(event.member, { event, timer: setTimeout(release, RESTART_GRACE, event.member, false) });
 }
 
 /** The clock of this browser less that of the agent, in milliseconds. */
@@ -87,8 +113,7 @@ function listen() {
   for (const kind of Object.keys(TONES)) {
     source.addEventListener(kind, ({ data, lastEventId }) => {
       const { at_ms, event, text, member } = JSON.parse(data);
-      add({ key: lastEventId, at: at_ms + ahead, event, text, member: member?.name });
-      refresh(SETTLE);
+      showOrHold({ key: lastEventId, at: at_ms + ahead, event, text, member: member?.name }, member?.accusation?.reason);
     });
   }
   source.addEventListener("error", () => {

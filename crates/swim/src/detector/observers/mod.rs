@@ -19,6 +19,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod clock;
+mod closed_ports;
 pub(crate) mod inbound;
 pub(crate) mod investigation;
 pub(crate) mod link_test;

@@ -5,6 +5,7 @@ mod false_claims;
 mod inbound;
 mod invented;
 mod replaced;
+mod wills;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,0 +1,138 @@
+//! Wills: a killed process is known to be dead as soon as its kernel has closed its sockets.
+//!
+//! ```text
+//!   testator.rs   gives the secret of this process to three observers, over a silent stream each
+//!   executor.rs   keeps the wills of others; when a stream ends in order, it knocks at the ports
+//!   proofs.rs     the secrets of the dead, which travel with the claims of their failure
+//! ```
+//! The verdict is the detector's: `detector/observers/closed_ports.rs`.
+
+mod executor;
+mod proofs;
+mod testator;
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_state::Time;
+use headcount_wire::Will;
+
+use crate::ground::context::Context;
+use crate::lifecycle::life_cycle_of;
+pub(crate) use executor::Execution;
+use executor::Executor;
+use proofs::Proofs;
+use testator::Testator;
+
+/// How long a node does without wills after it ran out of file descriptors.
+const SUSPENSION: Duration = Duration::from_secs(60);
+
+/// Identifies the stream of a will between the engine and its driver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct WillId(u64);
+
+/// What the driver must do about a will.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WillStep {
+    /// Open a stream to this address, send the will, and keep the stream open. Report its end to
+    /// [`Engine::will_stream_ended`](crate::Engine::will_stream_ended).
+    Give(WillId, SocketAddr, Will),
+    /// Close the stream. If this node gave the will, send one byte first, which takes it back.
+    Close(WillId),
+    /// Call [`Engine::knock_refused`](crate::Engine::knock_refused) if this address refuses a datagram and then a
+    /// stream.
+    Knock(WillId, SocketAddr),
+}
+
+/// The steps that wait for the driver.
+#[derive(Debug, Default)]
+struct Steps {
+    waiting: VecDeque<WillStep>,
+    last_id: u64,
+}
+
+impl Steps {
+    fn next_id(&mut self) -> WillId {
+        self.last_id += 1;
+        WillId(self.last_id)
+    }
+
+    fn push(&mut self, step: WillStep) {
+        self.waiting.push_back(step);
+    }
+}
+
+/// The will of this process, and those of others.
+#[derive(Debug, Default)]
+pub(crate) struct Wills {
+    /// `None`: this node neither gives nor takes wills.
+    testator: Option<Box<Testator>>,
+    pub(crate) executor: Executor,
+    pub(crate) proofs: Proofs,
+    steps: Steps,
+    suspended_until: Time,
+}
+
+life_cycle_of!(Wills: executor, proofs);
+
+impl Wills {
+    pub(crate) fn enable(&mut self, will: Will) {
+        self.testator.get_or_insert_with(|| Box::new(Testator::new(will)));
+    }
+
+    pub(crate) fn next_step(&mut self) -> Option<WillStep> {
+        self.steps.waiting.pop_front()
+    }
+
+    /// Opens and closes streams as the member table demands.
+    pub(crate) fn follow_members(&mut self, cx: &Context<'_>) {
+        let is_active = self.is_active(cx);
+        let Some(testator) = &mut self.testator else { return };
+        testator.follow_members(cx, is_active, &mut self.steps);
+        self.executor.follow_members(cx, is_active, &mut self.steps);
+    }
+
+    pub(crate) fn suspend(&mut self, cx: &Context<'_>) {
+        self.suspended_until = cx.now + SUSPENSION;
+        self.follow_members(cx);
+    }
+
+    /// Takes the will of another member, or declines it.
+    pub(crate) fn take(&mut self, cx: &Context<'_>, will: Will) -> Option<WillId> {
+        self.is_active(cx).then(|| self.executor.take(cx, will, &mut self.steps))?
+    }
+
+    /// A stream has ended. Returns the execution that begins with that.
+    pub(crate) fn stream_ended(
+        &mut self,
+        cx: &Context<'_>,
+        id: WillId,
+        in_order: bool,
+    ) -> Option<Execution> {
+        self.testator.as_mut()?.stream_ended(cx, id);
+        let execution = self.executor.stream_ended(cx, id, in_order);
+        self.knocks_due(cx);
+        execution
+    }
+
+    pub(crate) fn knocks_due(&mut self, cx: &Context<'_>) {
+        self.executor.knocks_due(cx, &mut self.steps);
+    }
+
+    /// Another member sent this will as a proof. True if it is that of this process, for the first time.
+    pub(crate) fn exposes_own(&mut self, will: &Will) -> bool {
+        self.testator.as_mut().is_some_and(|testator| testator.expose(will))
+    }
+
+    /// Whether the secret behind the present instance of this process is known to all.
+    pub(crate) fn needs_new_instance(&self, cx: &Context<'_>) -> bool {
+        self.testator.as_ref().is_some_and(|testator| testator.needs_new_instance(cx))
+    }
+
+    fn is_active(&self, cx: &Context<'_>) -> bool {
+        let is_enabled = self.testator.is_some() && cx.now >= self.suspended_until;
+        is_enabled && cx.has_observers() && cx.table.is_member()
+    }
+}

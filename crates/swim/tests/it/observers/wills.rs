@@ -1,0 +1,245 @@
+//! Wills: what an executor needs for a verdict, and what a member that knows a secret can do with it.
+
+use std::time::Duration;
+
+use headcount_state::{Claim, Life, Status, Time, Update, Version};
+use headcount_swim::{Engine, Event, Will, WillId, WillStep};
+use headcount_wire::{Body, DatagramBuilder, decode_datagram};
+
+use crate::net::{self, LATENCY, Net, address, config, id, identity, name};
+use crate::observers::{count, is_failed, secs, times};
+
+const NODES: usize = 6;
+const TESTATOR: usize = 1;
+const EXECUTOR: usize = 2;
+
+fn will(node: usize) -> Will {
+    Will::new(id(node), [node as u8; Will::SECRET_BYTES])
+}
+
+fn made_up_will() -> Will {
+    Will::new(id(TESTATOR), [99; Will::SECRET_BYTES])
+}
+
+/// A cluster with wills. The tests stand in for their streams.
+fn cluster() -> Net {
+    let mut net = Net::new(NODES, &config());
+    for node in 0..NODES {
+        let instance = will(node).instance().expect("not zero").as_u64();
+        let own = identity(&name(node), address(node), 1_000, instance);
+        net.engines[node] = Engine::new(config(), own, node as u64, Time::ZERO).ok();
+        net.engine(node).enable_wills(will(node));
+    }
+    (1..NODES).for_each(|node| net.join(node, 0));
+    net.run(secs(20));
+    net
+}
+
+fn steps(net: &mut Net, node: usize) -> Vec<WillStep> {
+    std::iter::from_fn(|| net.engine(node).poll_will()).collect()
+}
+
+/// The streams that the testator has wanted since the last call.
+fn given(net: &mut Net) -> Vec<WillId> {
+    let stream = |step| if let WillStep::Give(id, ..) = step { Some(id) } else { None };
+    steps(net, TESTATOR).into_iter().filter_map(stream).collect()
+}
+
+/// The executor takes the will, and its stream ends.
+fn end_stream(net: &mut Net, in_order: bool) -> WillId {
+    let now = net.now;
+    steps(net, EXECUTOR);
+    let stream = net.engine(EXECUTOR).will_received(now, will(TESTATOR)).expect("it is taken");
+    net.engine(EXECUTOR).will_stream_ended(now, stream, in_order);
+    stream
+}
+
+fn refuse_knock(net: &mut Net, stream: WillId) {
+    let now = net.now;
+    net.engine(EXECUTOR).knock_refused(now, stream);
+    net.deliver();
+}
+
+fn failure(life: Life) -> Update {
+    Update::claim(Claim {
+        id: id(TESTATOR),
+        version: Version::new(life, 0, Status::Failed),
+        over: None,
+    })
+}
+
+fn life(net: &mut Net) -> Life {
+    net.engine(TESTATOR).table().own_life()
+}
+
+/// The executor sends a claim to one node.
+fn send(net: &mut Net, to: usize, update: &Update, proof: Option<&Will>) {
+    let (cluster, body, now) = (config().cluster, Body::Gossip { table: None }, net.now);
+    let empty = net::datagram(net.engine(EXECUTOR), cluster, &body, &[]);
+    let heartbeat = decode_datagram(cluster, &empty).expect("valid").heartbeat;
+    let mut datagram = DatagramBuilder::new(cluster, 1_400, &heartbeat, &body);
+    assert!(datagram.push_with_proof(update, proof));
+    net.engine(to).receive(now, address(EXECUTOR), &datagram.finish());
+}
+
+/// The number of failures that node 0 reports after this claim.
+fn failures_after(net: &mut Net, update: &Update, proof: Will) -> usize {
+    net.events.clear();
+    send(net, 0, update, Some(&proof));
+    net.run(secs(15));
+    assert_eq!(net.count(0, Status::Alive), NODES);
+    count(net, 0, is_failed)
+}
+
+#[test]
+fn an_orderly_end_and_closed_ports_fail_a_process_everywhere_at_once() {
+    let mut net = cluster();
+    net.kill(TESTATOR);
+    let (killed, stream) = (net.now, end_stream(&mut net, true));
+    assert_eq!(steps(&mut net, EXECUTOR), [WillStep::Knock(stream, address(TESTATOR))]);
+    refuse_knock(&mut net, stream);
+    let failed = times(&net, TESTATOR, is_failed);
+    assert_eq!((failed.len(), failed.into_values().max()), (NODES - 1, Some(killed + LATENCY)));
+    assert!(net.engine(0).member(id(TESTATOR)).expect("known").is_proven_dead());
+}
+
+#[test]
+fn a_reset_is_no_reason_to_knock() {
+    let mut net = cluster();
+    let stream = end_stream(&mut net, false);
+    assert_eq!(steps(&mut net, EXECUTOR), []);
+    refuse_knock(&mut net, stream);
+    assert_eq!(count(&net, EXECUTOR, is_failed), 0);
+}
+
+#[test]
+fn an_ack_ends_an_execution() {
+    let mut net = cluster();
+    let stream = end_stream(&mut net, true);
+    net.deliver();
+    refuse_knock(&mut net, stream);
+    assert_eq!(count(&net, EXECUTOR, is_failed), 0);
+}
+
+#[test]
+fn silence_proves_nothing() {
+    let mut net = cluster();
+    net.streams_hang = true;
+    net.kill(TESTATOR);
+    end_stream(&mut net, true);
+    net.run(secs(3));
+    assert_eq!((steps(&mut net, EXECUTOR).len(), count(&net, EXECUTOR, is_failed)), (5, 0));
+}
+
+#[test]
+fn an_executor_that_stood_still_does_nothing() {
+    let mut net = cluster();
+    net.kill(TESTATOR);
+    let stream = end_stream(&mut net, true);
+    net.now += Duration::from_millis(700);
+    refuse_knock(&mut net, stream);
+    assert_eq!(count(&net, EXECUTOR, is_failed), 0);
+}
+
+#[test]
+fn only_the_will_of_a_live_peer_is_taken() {
+    let mut net = cluster();
+    let now = net.now;
+    for will in [made_up_will(), will(EXECUTOR), will(NODES)] {
+        assert_eq!(net.engine(EXECUTOR).will_received(now, will), None, "{will:?}");
+    }
+}
+
+#[test]
+fn wills_are_taken_back_at_a_goodbye_and_when_descriptors_run_short() {
+    for end in [Engine::leave, Engine::suspend_wills] {
+        let mut net = cluster();
+        let (now, streams) = (net.now, given(&mut net));
+        end(net.engine(TESTATOR), now);
+        let closed = steps(&mut net, TESTATOR);
+        assert_eq!((streams.len(), closed.len()), (3, 3));
+        assert!(streams.into_iter().all(|id| closed.contains(&WillStep::Close(id))));
+        net.run(secs(30));
+        assert_eq!(given(&mut net), []);
+    }
+}
+
+#[test]
+fn members_that_decline_are_asked_ever_more_rarely() {
+    let mut net = cluster();
+    let mut asked = 0;
+    for _ in 0..500 {
+        let now = net.now;
+        for stream in given(&mut net) {
+            net.engine(TESTATOR).will_stream_ended(now, stream, false);
+            asked += 1;
+        }
+        net.run(secs(1));
+    }
+    // The first three streams had lasted. Then at once, and after 1, 8 and 64 periods.
+    assert_eq!(asked, 3 + 4 * (NODES - 1));
+}
+
+#[test]
+fn a_forged_secret_fails_nobody() {
+    let mut net = cluster();
+    let claim = failure(life(&mut net));
+    assert_eq!(failures_after(&mut net, &claim, made_up_will()), 0);
+}
+
+#[test]
+fn a_made_up_instance_with_its_own_secret_and_a_larger_generation_fails_nobody() {
+    let life = Life { generation: 2_000, instance: made_up_will().instance().expect("not zero") };
+    assert_eq!(failures_after(&mut cluster(), &failure(life), made_up_will()), 0);
+}
+
+#[test]
+fn the_true_secret_proves_no_claim_with_an_old_number() {
+    for refuted in [Status::Suspect, Status::Failed] {
+        let mut net = cluster();
+        let old = failure(life(&mut net));
+        send(&mut net, TESTATOR, &Update::claim(old.claim.with_status(refuted)), None);
+        net.run(secs(5));
+        assert_eq!(failures_after(&mut net, &old, will(TESTATOR)), 0, "{refuted}");
+    }
+}
+
+#[test]
+fn a_proof_is_verified_if_the_process_was_heard_later() {
+    let mut net = cluster();
+    let ping = Body::Ping { nonce: 1, target: None };
+    let (now, ping) = (net.now, net::datagram(net.engine(TESTATOR), config().cluster, &ping, &[]));
+    net.engine(0).receive(now, address(TESTATOR), &ping);
+    let claim = Update { age: LATENCY, ..failure(life(&mut net)) };
+    assert_eq!(failures_after(&mut net, &claim, will(TESTATOR)), 0);
+}
+
+#[test]
+fn a_lying_executor_fails_its_charge_once() {
+    let mut net = cluster();
+    let first = life(&mut net);
+    given(&mut net);
+    assert_eq!(failures_after(&mut net, &failure(first), will(TESTATOR)), 1);
+    assert_eq!(count(&net, TESTATOR, |event| matches!(event, Event::WillUsed)), 1);
+    let second = life(&mut net);
+    assert_ne!(second.instance, first.instance);
+    assert_eq!(given(&mut net), []);
+    assert_eq!(failures_after(&mut net, &failure(second), will(TESTATOR)), 0);
+}
+
+#[test]
+fn a_secret_serves_once_even_if_its_process_never_hears_it() {
+    let mut net = cluster();
+    let first = life(&mut net);
+    send(&mut net, 0, &failure(first), Some(&will(TESTATOR)));
+    assert_eq!(net.status(0, TESTATOR), Some(Status::Failed));
+    // As if a member without wills had passed the claim on, and the refutation back.
+    send(&mut net, TESTATOR, &failure(first), None);
+    let now = net.now;
+    let refutation = net.engine(TESTATOR).table().answer(id(TESTATOR), now).expect("its record");
+    send(&mut net, 0, &refutation, None);
+    net.run(secs(5));
+    let second = life(&mut net);
+    assert_eq!(second.instance, first.instance);
+    assert_eq!(failures_after(&mut net, &failure(second), will(TESTATOR)), 0);
+}

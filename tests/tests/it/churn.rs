@@ -37,6 +37,9 @@ const CONVERGENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Connections, and as many threads, that may be in use for a moment.
 const USAGE_MARGIN: usize = 8;
+
+/// An agent gives up to three wills, and keeps those of up to eight subjects.
+const WILLS_MAX: usize = 11;
 const MEMORY_KIB_MAX: usize = 64 * 1024;
 
 /// A process of an agent. All times are steps.
@@ -295,7 +298,7 @@ impl Churn {
             let seconds = (self.step - started) / STEPS_PER_SECOND;
             if let Some(early) = early.filter(|_| seconds >= 60) {
                 eprintln!("{name} after {seconds} s: {late:?}");
-                let descriptors = late.descriptors <= early.descriptors + USAGE_MARGIN;
+                let descriptors = late.descriptors <= early.descriptors + USAGE_MARGIN + WILLS_MAX;
                 let threads = late.threads <= early.threads + USAGE_MARGIN;
                 assert!(descriptors && threads, "{name}: {early:?} became {late:?}");
             }

@@ -12,6 +12,9 @@ use crate::failure::Failure;
 use crate::local::observations::Observations;
 use crate::local::snapshot::Snapshot;
 
+/// Larger clusters do without wills. Those take six file descriptors a node, and a process often has only 1,024.
+const WILLS_UP_TO: usize = 50;
+
 const CLUSTER: &str = "local";
 
 /// Real nodes. The first one is the seed of the others.
@@ -54,7 +57,7 @@ impl Cluster {
         let seed = self.first().map(Node::address);
         let name = self.slots[slot].name.clone();
         let node = self.template().name(&name).bind("127.0.0.1:0").seeds(seed);
-        let node = node.start().await.map_err(not_started)?;
+        let node = node.will(self.slots.len() <= WILLS_UP_TO).start().await.map_err(not_started)?;
         tokio::spawn(self.observations.clone().record(name, node.events()));
         self.slots[slot].node = Some(node);
         Ok(())

@@ -51,6 +51,7 @@ fn documents(agent: &Agent) -> Vec<Value> {
 fn a_member_without_a_record_keeps_its_status_reason_accusers_and_time_everywhere() {
     let ([a, _b], event) = after_a_failure(&["--tombstone-ttl", "1s"]);
     eventually("its record expires", || printed(&a, "doctor --json").contains("\"missing\""));
+    eventually("its failure is recorded", || printed(&a, "events --json").contains("c failed"));
     let age = |member: &Value| member["since_s"].as_f64().expect("an age");
     let (before, documents, after) =
         (get(&a, "/v1/members/c"), documents(&a), get(&a, "/v1/members/c"));

@@ -132,6 +132,8 @@ impl Sessions {
             .bind(SocketAddr::new(agent.bound().ip(), 0))
             .advertise(agent.address().ip())
             .seeds([agent.address()])
+            // Wills would take four times the file descriptors, and say nothing of the session's own process.
+            .will(false)
             .event_buffer(EVENT_BUFFER);
         let inner = Inner {
             agent,

@@ -186,6 +186,9 @@ fn a_demoted_primary_waits_for_its_replicas() {
             let info = || replica.ask(&["info", "replication"]);
             eventually("it is in sync", || info().contains("master_link_status:up"));
         }
+        // After a copy, a primary sends nothing until the replica's next report, up to a second later.
+        eventually("it takes a write", || primary.ask(&["set", "first", "1"]) == "OK\n");
+        eventually("both have it", || replicas.iter().all(|it| it.ask(&["get", "first"]) == "1\n"));
         // A primary asks its replicas what they have received only if somebody waits for that.
         let asked =
             || replicas.each_ref().map(|it| it.ask(&["info", "commandstats"]).contains("replconf"));

@@ -53,5 +53,6 @@ fn newest_source(dir: &Path) -> Option<SystemTime> {
         true => newest_source(&path),
         false => path.metadata().and_then(|file| file.modified()).ok(),
     };
-    entries.filter_map(newest).max()
+    // The Python package is no part of the program.
+    entries.filter(|path| !path.ends_with("crates/python")).filter_map(newest).max()
 }

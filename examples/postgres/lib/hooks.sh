@@ -1,4 +1,4 @@
-# The hooks of `headcount lead`, except --on-follow.
+# The hooks of `headcount lead`, except --on-follow, and those of systemd and the archiver.
 
 # Sets MODE to primary, streaming or waiting, and OFFSET.
 ask_server() {
@@ -54,8 +54,9 @@ on_check() {
     else
         was_just streaming && return
         ask_server
+        [[ $MODE == waiting ]] || return 0
         # A replica whose primary is gone is healthy, and needed.
-        if [[ $MODE == waiting ]] && is_attached && "$BIN/pg_isready" -q -t 2 -h "$UPSTREAM" -U headcount -d postgres; then
+        if is_attached && "$BIN/pg_isready" -q -t 2 -h "$UPSTREAM" -U headcount -d postgres; then
             fail "the server does not stream from $UPSTREAM"
         fi
     fi
@@ -119,5 +120,25 @@ is_standby() { [[ -e $DATA/standby.signal && ! -e $STATE/promoting ]]; }
 
 # The server is no primary even if somebody starts it by hand. A broken disk must not fail the demotion.
 mark_as_standby() {
-    if has_data; then touch "$DATA/standby.signal" && rm -f "$STATE/promoting"; fi || true
+    has_data || return 0
+    if [[ ! -e $DATA/standby.signal ]] && is_attached; then
+        # Its timeline would win an election, without the last commits of the real primary.
+        say "this replica was promoted by hand, and cannot lead until it is in sync again"
+        rm -f "$STATE/in-sync" || true
+    fi
+    if touch "$DATA/standby.signal"; then rm -f "$STATE/promoting" || true; fi
+}
+
+# For archive_command, which runs in the data folder. A host that stood still may have lost its seat unawares. A clean
+# shutdown ends within the lease, and must archive the last WAL.
+may_archive() {
+    local status
+    DATA=$(pwd -P)
+    grep -qs ^active "$DATA.headcount/lead" || return 0
+    if is_running && [[ $STATUS == stopping* ]]; then return; fi
+    read_config
+    exec 3<>/dev/tcp/127.0.0.1/7947
+    printf 'GET /leads/%s HTTP/1.0\r\nHost: 127.0.0.1:7947\r\n\r\n' "$GROUP" >&3
+    read -r -t 5 _ status _ <&3
+    [[ $status == 200 ]] || fail "$NAME does not lead $GROUP, so it archives nothing"
 }

@@ -2,7 +2,7 @@
 
 INSTALLED=/usr/local/lib/headcount-postgres
 
-answers() { runuser -u postgres -- "$BIN/pg_isready" -q; }
+answers() { runuser -u postgres -- "$BIN/pg_isready" -q -t 60; }
 
 command_new() {
     (($# >= 4)) || refuse "name a folder and at least three hosts: headcount-postgres new kit pg1 pg2 pg3"
@@ -24,7 +24,8 @@ command_new() {
 s|^HOSTS="[^"]*"|HOSTS="${hosts[*]}"|
 s|^PASSWORD="" *|PASSWORD="$password" |
 END
-    echo "Review $kit/postgres.conf. Copy $kit, which has secrets, to each host. Run its 'headcount-postgres join' there."
+    echo "Review $kit/postgres.conf."
+    echo "Then copy $kit, which has secrets, to each host, and run its 'headcount-postgres join'."
 }
 
 command_join() {

@@ -51,7 +51,7 @@ inspect() {
     for setting in ssl hot_standby; do
         [[ $(configured $setting) == on ]] || refuse "set $setting = on in $ETC/postgresql.conf"
     done
-    if "$BIN/pg_isready" -q; then
+    if "$BIN/pg_isready" -q -t 60; then
         is_running || refuse "the server at port $PGPORT does not run in $DATA as this user"
         sql '' || refuse "begin $ETC/pg_hba.conf with: local all postgres peer"
         [[ $(sql 'show listen_addresses') != localhost ]] ||
@@ -98,7 +98,7 @@ may_create() {
     [[ $NAME == "${MEMBERS[0]}" ]] || return 1
     for host in "${MEMBERS[@]:1}"; do
         status=0
-        "$BIN/pg_isready" -q -h "$host" || status=$?
+        "$BIN/pg_isready" -q -t 15 -h "$host" || status=$?
         ((status == 2)) || return 1
     done
 }

@@ -47,7 +47,9 @@ fn a_former_primary_rewinds_and_keeps_its_wal(group: &mut Group) {
     assert!(group.holds(old, "'diverged' not in (table rows)"));
     group.await_log(old, "DIVERGED");
     group.await_log(old, "has rewound");
-    assert!(group.run(old, "$BIN/pg_waldump -r Heap $(ls $DATA.diverged-*/* | grep -v history | tail -n 1) || true").contains("INSERT"));
+    // It ends with an error where the WAL ends.
+    let dump = "$BIN/pg_waldump -r Heap $(ls $DATA.diverged-*/*[0-9A-F] | tail -n 1) || true";
+    assert!(group.run(old, dump).contains("INSERT"));
 }
 
 /// Writes a row that one replica lacks. Returns the primary, the other replica and that one.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# host.sh SOURCE PROGRAM: turns a mount namespace with an empty /run into a fresh Debian host, whose disks are in memory.
+# host.sh SOURCE PROGRAM: turns a mount namespace with an empty /run into a fresh Debian host with disks in memory.
 set -eu
 mkdir /run/home /run/source /run/tools /run/etc /run/etc.work
 mount --bind -o ro "$1" /run/source

@@ -3,6 +3,7 @@
 use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
 
 const STOP: &str = "systemctl stop headcount-postgres; pg_ctlcluster $VERSION main stop";
+const MAY_ARCHIVE: &str = "/usr/local/bin/headcount-postgres may-archive";
 const START: &str = "systemctl start headcount-postgres";
 
 fn await_row(group: &Group, host: usize, row: &str) {
@@ -99,7 +100,9 @@ fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
         let folder = tempfile::tempdir_in("/tmp").expect("a folder");
         let archive = folder.path().display();
         group.run(0, &format!("chown postgres {archive}"));
-        let save = format!("archive_command = 'cp %p {archive}/%f && hostname >>{archive}/hosts'");
+        let save = format!(
+            "archive_command = '{MAY_ARCHIVE} && cp %p {archive}/%f && hostname >>{archive}/hosts'"
+        );
         configure(
             group,
             &format!("archive_mode = on\n{save}\nrestore_command = 'cp {archive}/%f %p'"),
@@ -188,5 +191,53 @@ fn an_asynchronous_replica_too_far_behind_does_not_lead() {
         assert_eq!(group.find_primary(), None);
         group.run(1, &guide("--accept-loss"));
         assert!(group.has(group.write("second"), "first"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_second_primary_acknowledges_a_row() {
+    with_hosts("no_second_primary_acknowledges_a_row", |group| {
+        group.install("");
+        group.sql(2, "select pg_promote()");
+        group.await_log(2, "promoted by hand");
+        await_row(group, 2, "after the promotion by hand");
+
+        // Nobody demotes this primary, and it still reaches its replicas.
+        let old = group.await_replicas();
+        let lead = "$(cat /run/headcount-postgres.pid)";
+        let both = format!("{lead} $(cat /proc/{lead}/task/*/children)");
+        let may_archive = || group.attempt(old, &format!("cd $DATA; $AS_POSTGRES {MAY_ARCHIVE}"));
+        assert_eq!(may_archive(), Ok(String::new()));
+        group.run(old, &format!("kill -STOP {both}"));
+        until("another leads", || {
+            others(old).iter().any(|it| group.holds(*it, "not pg_is_in_recovery()"))
+        });
+        group.run(old, "$AS_POSTGRES $BIN/psql -c \"insert into rows values ('late')\" &>answer &");
+        until("the commit waits", || {
+            group.holds(old, "'SyncRep' in (select wait_event from pg_stat_activity)")
+        });
+        assert!(may_archive().expect_err("its lease is over").contains("does not lead"));
+        group.run(old, &format!("kill -CONT {both}"));
+        group.await_log(old, "has rewound");
+        assert!(!group.run(old, "cat answer").contains("INSERT"));
+        await_row(group, old, "after the rewind");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_timeline_that_nobody_received_is_not_used_again() {
+    with_hosts("a_timeline_that_nobody_received_is_not_used_again", |group| {
+        group.install("");
+        group.write("first");
+        group.run(1, "sed -i /^hostssl/d $ETC/pg_hba.conf");
+        group.run(0, &guide("resign"));
+        assert_eq!(group.diverge("unseen"), 1);
+        let new = group.write("second");
+        group.await_log(new, "SKIPS TIMELINE 2");
+        group.boot(1);
+        await_row(group, 1, "third");
+        assert_eq!(group.sql(1, "table rows order by 1"), "first\nsecond\nthird");
     });
 }

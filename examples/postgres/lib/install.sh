@@ -2,7 +2,8 @@
 
 INSTALLED=/usr/local/lib/headcount-postgres
 
-answers() { runuser -u postgres -- "$BIN/pg_isready" -q -t 60; }
+as_postgres() { runuser -u postgres -- "$BIN/$1" "${@:2}"; }
+answers() { as_postgres pg_isready -q -t 60; }
 
 command_new() {
     (($# >= 4)) || refuse "name a folder and at least three hosts: headcount-postgres new kit pg1 pg2 pg3"
@@ -73,19 +74,18 @@ create_cluster() {
     [[ ${existing[*]} == *"$CLUSTER/postgresql.conf"* ]] || pg_createcluster "${cluster%/*}" "${cluster#*/}" >/dev/null
 }
 
-# Debian's package creates another database on each host. The first object that a user creates gets the id 16384.
+# Debian's package creates another database on each host. Objects of users have ids from 16384 on.
 set_unused_data_aside() {
-    if ! has_data || [[ -e $STATE || -e $DATA/standby.signal ]]; then return; fi
-    local psql=(runuser -u postgres -- "$BIN/psql" "${PSQL[@]}") next
-    if answers; then
-        [[ $("${psql[@]}" -c 'show listen_addresses') == localhost ]] || return 0
-        "${psql[@]}" -c checkpoint
-    else
-        [[ $(control 'Database cluster state') == 'shut down' ]] || return 0
-    fi
-    next=$(control "Latest checkpoint's NextOID")
-    ((next < 16384)) || return 0
-    if answers; then pg_ctlcluster "$CLUSTER" stop; fi
+    if ! has_data || [[ -e $STATE || -e $DATA/standby.signal || -e $DATA/backup_label ]]; then return; fi
+    local database objects
+    [[ $(as_postgres postgres -C listen_addresses --config-file="$ETC/postgresql.conf") == localhost ]] || return 0
+    answers || pg_ctlcluster "$CLUSTER" start
+    printf -v objects ' union select oid from pg_%s' authid database namespace proc type largeobject_metadata
+    objects="select max(oid) < 16384 from (select oid from pg_class $objects) objects"
+    for database in postgres template1; do
+        [[ $(as_postgres psql "${PSQL[@]}" -c "$objects" $database) == t ]] || return 0
+    done
+    pg_ctlcluster "$CLUSTER" stop
     mv -T --backup=numbered "$DATA" "$DATA.unused"
     say "$DATA had no tables or roles, and is kept in $DATA.unused"
 }

@@ -23,7 +23,12 @@ const INIT: &str = "mount -t tmpfs tmpfs /dev/shm && ip link set eth0 up && echo
 const TOOLS: &str = r#"
 ssh() { local host=${1#root@}; nsenter -t "${!host}" -n -u -m -p env -C /run/home bash -ec "${*:2}"; }
 scp() { local host=${3%:}; host=${host#root@}; cp "$1" "$2" "/proc/${!host}/root/run/home/"; }
-apt-get() { pg_createcluster $VERSION main && $AS_POSTGRES $BIN/pg_ctl -D $ETC -l $LOG start; }
+apt-get() {
+    pg_createcluster $VERSION main
+    $AS_POSTGRES $BIN/pg_ctl -D $ETC -l $LOG start
+    # This uses up object ids, as autovacuum does within a minute.
+    $AS_POSTGRES $BIN/psql -c 'analyze pg_rewrite'
+}
 export -f apt-get
 "#;
 

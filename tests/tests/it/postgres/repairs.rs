@@ -241,3 +241,19 @@ fn a_timeline_that_nobody_received_is_not_used_again() {
         assert_eq!(group.sql(1, "table rows order by 1"), "first\nsecond\nthird");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn join_sets_aside_only_data_that_nobody_has_used() {
+    with_hosts("join_sets_aside_only_data_that_nobody_has_used", |group| {
+        group.hand_out_kit("");
+        group.run(1, "apt-get install postgresql");
+        group.sql(1, "create table rows as select 'mine'");
+        let refused = group.attempt(1, "kit/headcount-postgres join");
+        assert!(refused.expect_err("replicas cannot reach it").contains("listen_addresses"));
+        assert!(group.has(1, "mine"));
+
+        // Here the package has created no cluster.
+        group.run(2, "kit/headcount-postgres join; test ! -e $DATA; test -e $DATA.unused");
+    });
+}

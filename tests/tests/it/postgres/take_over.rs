@@ -3,7 +3,7 @@
 use super::group::{Group, guide, until, with_hosts};
 
 const PRIMARY: &str = r#"
-pg_createcluster $VERSION main -o "listen_addresses=*" -- --wal-segsize=1
+pg_createcluster $VERSION main -o "listen_addresses=*" -o wal_keep_size=64MB -- --wal-segsize=1
 $AS_POSTGRES $BIN/pg_checksums --disable $DATA || true
 echo 'host replication postgres samenet trust' >>$ETC/pg_hba.conf
 pg_ctlcluster $VERSION main start"#;

@@ -6,7 +6,18 @@ use pyo3::prelude::*;
 
 /// The fields of `headcount.Member`, in their order.
 #[derive(IntoPyObject)]
-pub(crate) struct Row(String, String, &'static str, &'static str, Tags, String, u64, bool, bool);
+pub(crate) struct Row(
+    String,
+    String,
+    &'static str,
+    &'static str,
+    Tags,
+    String,
+    u64,
+    bool,
+    bool,
+    bool,
+);
 
 impl Row {
     pub(crate) fn of(member: &Member) -> Row {
@@ -20,6 +31,7 @@ impl Row {
             member.life().generation,
             member.is_recovering(),
             member.is_unreachable(),
+            member.is_proven_dead(),
         )
     }
 }

@@ -24,6 +24,7 @@ pub(crate) struct Options {
     key_file: Option<PathBuf>,
     pub(crate) plain: bool,
     tcp_only: bool,
+    will: bool,
     detection_time: Option<f64>,
     missing_ttl: Option<f64>,
     pub(crate) voters: Vec<String>,
@@ -62,6 +63,7 @@ impl Options {
             .seeds(&self.seeds)
             .tags(&self.tags)
             .zone(&self.zone)
+            .will(self.will)
             .serving(serving(&self.serving)?)
             .bootstrap_expect(self.bootstrap_expect)
             .event_buffer(self.event_buffer);

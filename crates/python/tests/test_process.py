@@ -128,11 +128,12 @@ def test_a_child_has_the_sockets_of_the_application_and_none_of_a_node(script, t
     assert subject.stdout.readlines() == ["[] 127.0.0.1\n"] * 20
 
 
-def test_an_orphan_keeps_neither_port_nor_directory_from_a_successor(script, observer, tmp_path):
-    options = {"bind": free_address(), "voters": ["subject"], "arbiter": str(tmp_path)}
+def death_of_a_parent(script, observer, seconds, **options):
+    """Return how the observer sees a process that ran for some time, forked, and was killed."""
     stream = observer.events()
     subject = script(f"""
-        headcount.blocking.Node(**OPTIONS, **{options}).start().wait_for(2)
+        headcount.blocking.Node(**OPTIONS | {options}).start().wait_for(2)
+        time.sleep({seconds})
         if os.fork() == 0:
             print("forked")
         time.sleep(600)
@@ -141,7 +142,18 @@ def test_an_orphan_keeps_neither_port_nor_directory_from_a_successor(script, obs
     observer.wait_for(2)
     subject.kill()
     subject.wait()
-    assert fate(stream) == "failed"
+    return next(event.member for event in stream if isinstance(event, events.Failed))
+
+
+def test_an_orphan_does_not_hold_back_the_will_of_its_parent(script, observer):
+    # Nothing shows when a will has been given, and a busy executor does nothing. So it gets several chances.
+    deaths = (death_of_a_parent(script, observer, seconds, name=f"n{seconds}") for seconds in range(2, 12))
+    assert any(member.is_proven_dead for member in deaths)
+
+
+def test_an_orphan_keeps_neither_port_nor_directory_from_a_successor(script, observer, tmp_path):
+    options = {"bind": free_address(), "voters": ["subject"], "arbiter": str(tmp_path)}
+    assert not death_of_a_parent(script, observer, 2, will=False, **options).is_proven_dead
     with headcount.blocking.Node(cluster="other", name="subject", **options) as successor:
         assert successor.address == options["bind"]
 

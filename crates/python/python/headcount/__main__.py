@@ -34,6 +34,7 @@ def _members(arguments: argparse.Namespace, ticket: str | None) -> Members:
         bind="0.0.0.0:0" if ticket or arguments.plain else "127.0.0.1:0",
         plain=arguments.plain,
         tcp_only=arguments.tcp_only,
+        will=False,
         serving=Serving.NOT_SERVING,
         tags={"headcount": "visitor"},
     ) as node:

@@ -36,6 +36,7 @@ class BaseNode:
         key_file: str | os.PathLike[str] | None = None,
         plain: bool = False,
         tcp_only: bool = False,
+        will: bool = True,
         detection_time: float | None = None,
         missing_ttl: float | None = None,
         voters: Iterable[str] = (),
@@ -62,6 +63,8 @@ class BaseNode:
             key_file: Keys that replace those of the ticket. The file is read again when it changes.
             plain: Talk to other hosts without encryption.
             tcp_only: Use no UDP. The same on all members.
+            will: Keep about six silent connections, by whose end all know of a killed process within milliseconds.
+                Switch it off if a proxy carries all traffic between the members.
             detection_time: Seconds of silence after which a member fails: 1 to 60, default 5. The same on all.
             missing_ttl: Seconds for which a failed member lowers the cluster's health. Default: a day.
             voters: The members whose majority counts for `quorum` and `lead`. The same on all.

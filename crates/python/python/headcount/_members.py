@@ -56,6 +56,7 @@ class Member:
         generation: Grows when it restarts, or returns after it was declared failed.
         is_recovering: It is back after a failure, and gets no work yet.
         is_unreachable: It is live, but this node cannot reach it.
+        is_proven_dead: It has failed, and its will proves that its process has ended.
     """
 
     name: str
@@ -67,6 +68,7 @@ class Member:
     generation: int = 0
     is_recovering: bool = False
     is_unreachable: bool = False
+    is_proven_dead: bool = False
 
     @property
     def host(self) -> str:

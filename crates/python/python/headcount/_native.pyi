@@ -24,7 +24,7 @@ __all__ = [
 
 _T_co = TypeVar("_T_co", covariant=True)
 
-_Row: TypeAlias = tuple[str, str, str, str, dict[str, str], str, int, bool, bool]
+_Row: TypeAlias = tuple[str, str, str, str, dict[str, str], str, int, bool, bool, bool]
 _EventRow: TypeAlias = tuple[str, str, _Row | None, Members | None, str]
 _LogRecord: TypeAlias = tuple[int, dict[str, str], int]
 _Figure: TypeAlias = float | None

@@ -283,7 +283,7 @@ impl Group {
     }
 
     /// Shows that `host` has told its position, and does not lead without `absent`.
-    pub(super) fn assert_waits(&self, host: usize, absent: usize) {
+    pub(super) fn assert_waits(&self, host: usize, absent: usize, lease: Duration) {
         until("the group says whom it waits for", || {
             let view = self.view(host);
             let names = |host: usize| {
@@ -292,7 +292,7 @@ impl Group {
             names(absent) && !names(host)
         });
         // An asynchronous group would go on after half a lease.
-        sleep(LEASE * 3 / 5);
+        sleep(lease * 3 / 5);
         assert_eq!(self.find_primary(), None);
     }
 

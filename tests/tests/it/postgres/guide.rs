@@ -1,6 +1,6 @@
 //! A new group, and the faults that must not cost it an acknowledged row.
 
-use super::group::{Group, NAMES, guide, others, until, with_hosts};
+use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
 
 #[test]
 fn a_new_group_keeps_every_acknowledged_row() {
@@ -70,7 +70,7 @@ fn one_of_three_hosts_does_not_lead(group: &mut Group) {
     group.kill(ahead);
     // With a majority of the voters, only the missing position holds the survivor back.
     group.boot_agent(ahead);
-    group.assert_waits(behind, ahead);
+    group.assert_waits(behind, ahead, LEASE);
 
     group.run(ahead, "systemctl start headcount-postgres");
     assert!(group.has(group.write("after two died"), "before two died"));
@@ -84,7 +84,7 @@ fn older_data_that_starts_first_does_not_lead(group: &mut Group) {
     }
     group.boot(behind);
     group.boot_agent(primary);
-    group.assert_waits(behind, primary);
+    group.assert_waits(behind, primary, LEASE);
 
     group.run(primary, "systemctl start headcount-postgres");
     assert!(group.has(group.write("after all died"), "before all died"));

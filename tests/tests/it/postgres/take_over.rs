@@ -1,6 +1,6 @@
 //! Servers that ran before Headcount, and run on after it.
 
-use super::group::{Group, guide, until, with_hosts};
+use super::group::{Group, LEASE, guide, until, with_hosts};
 
 const PRIMARY: &str = r#"
 pg_createcluster $VERSION main -o "listen_addresses=*" -o wal_keep_size=64MB -- --wal-segsize=1
@@ -21,7 +21,8 @@ fn running_servers_are_taken_over_and_given_back() {
         group.sql(1, "create table rows (name text primary key)");
         group.run(0, REPLICA);
         group.run(2, REPLICA);
-        group.hand_out_kit("");
+        // A lease that a busy machine lets lapse would restart the primary.
+        group.hand_out_kit(&format!("LEASE={}s", 2 * LEASE.as_secs()));
         // With this, pg3 cannot catch up.
         group.run(2, "echo PASSWORD=wrong >>kit/postgres.conf");
 
@@ -51,7 +52,7 @@ fn no_server_restarts_for_the_take_over(group: &Group) {
 
 fn a_replica_that_was_never_in_sync_does_not_count(group: &mut Group) {
     group.diverge("diverged");
-    group.assert_waits(0, 2);
+    group.assert_waits(0, 2, 2 * LEASE);
     assert!(!group.stands(2, 2));
     group.run(2, &guide("--accept-loss"));
     assert_eq!(group.primary(), 0);

@@ -108,7 +108,11 @@ impl<N: Network> Voter<N> {
         let limit = ask.limit(voters);
         let request = Request::Ask(ask.clone());
         let call = async |voter: &str| match voter == name {
-            true => Ok(self.0.serve(ask.clone(), true).await),
+            true => match self.0.serve(ask.clone(), true).await {
+                // As from any other voter: it may only be changing its heartbeat.
+                Reply::Failed(reason) => Err(reason),
+                reply => Ok(reply),
+            },
             false => peers.call(voter, &request, limit).await,
         };
         Ok(ask_voters(voters, own, limit, call).await?.1)

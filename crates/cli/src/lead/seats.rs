@@ -113,5 +113,9 @@ impl Seats {
 }
 
 fn error(failure: &Failure) -> ArbiterError {
-    ArbiterError::Unreachable(failure.message().unwrap_or_default().to_owned())
+    // The agent's text may begin with the same words.
+    let prefix = ArbiterError::Unreachable(String::new()).to_string();
+    ArbiterError::Unreachable(
+        failure.message().unwrap_or_default().trim_start_matches(&prefix).to_owned(),
+    )
 }

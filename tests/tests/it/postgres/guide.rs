@@ -1,13 +1,17 @@
 //! A new group, and the faults that must not cost it an acknowledged row.
 
+use super::clients::{self, Clients};
 use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
 
 #[test]
 fn a_new_group_keeps_every_acknowledged_row() {
     with_hosts("a_new_group_keeps_every_acknowledged_row", |group| {
-        group.install("");
+        group.install(clients::SETTING);
         the_servers_are_fit_for_use(group);
+        let clients = Clients::start(group);
+        clients.reach_the_primary(group);
         the_primary_moves_to_a_named_host(group);
+        clients.reach_the_primary(group);
         a_former_primary_rewinds_and_keeps_its_wal(group);
         one_of_three_hosts_does_not_lead(group);
         older_data_that_starts_first_does_not_lead(group);

@@ -1,5 +1,6 @@
 //! Follows docs/postgres.md on three hosts, with Debian's PostgreSQL.
 
+mod clients;
 mod files;
 mod group;
 mod guide;

@@ -1,0 +1,1 @@
+"""Measures the failover of PostgreSQL under Headcount and under Patroni."""

@@ -242,5 +242,5 @@ impl<N: Network> Inner<N> {
 }
 
 fn stopped(error: &impl fmt::Display) -> Reply {
-    Reply::Failed(format!("it has stopped and must be restarted: {error}"))
+    Reply::Failed(format!("it has stopped: {error}; restart it if that lasts"))
 }

@@ -16,7 +16,7 @@ use crate::service::{Call, Service};
 
 impl Node {
     /// Answers the calls of other members to a service. Another service of this name is replaced. The answer must come
-    /// within ten periods, and at least five seconds are left for it. It is dropped if the caller gives up.
+    /// within ten periods, and at least five seconds are left for it. It may go on after its caller has given up.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -63,6 +63,10 @@ impl Testator {
             }
         }
 
+        // One that was not heard may be invented, to direct streams at somebody. Observers ping a newcomer at once.
+        observers.retain(|((id, instance), _)| {
+            cx.heartbeats.get(*id).is_some_and(|heard| heard.life.instance == *instance)
+        });
         // Other hosts first: what kills this process may kill its neighbours too.
         let host = cx.table.own_attributes().address.ip();
         observers.sort_by_key(|(_, address)| address.ip() == host);

@@ -165,6 +165,20 @@ fn wills_are_taken_back_at_a_goodbye_and_when_descriptors_run_short() {
 }
 
 #[test]
+fn a_member_that_was_never_heard_gets_no_will() {
+    let mut net = cluster();
+    let (life, third_party) = (life(&mut net), address(NODES));
+    for number in 0..100 {
+        let invented = net::attributes(&format!("invented-{number}"), third_party, life, 0);
+        send(&mut net, TESTATOR, &net::update(invented, 0, Status::Alive), None);
+    }
+    net.run(secs(2));
+    assert!(net.count(TESTATOR, Status::Alive) > 100);
+    let is_given_away = |step: &_| matches!(step, WillStep::Give(_, to, _) if *to == third_party);
+    assert_eq!(steps(&mut net, TESTATOR).into_iter().find(is_given_away), None);
+}
+
+#[test]
 fn members_that_decline_are_asked_ever_more_rarely() {
     let mut net = cluster();
     let mut asked = 0;

@@ -75,10 +75,13 @@ fn children(process: u32) -> Vec<u32> {
     children.split_whitespace().map(|id| id.parse().expect("a process id")).collect()
 }
 
-fn signal(name: &str, processes: &[u32]) {
+fn try_signal(name: &str, processes: &[u32]) -> bool {
     let ids = processes.iter().map(ToString::to_string);
-    let sent = Command::new("kill").args(["-s", name]).args(ids).status();
-    assert!(sent.expect("kill runs").success());
+    Command::new("kill").args(["-s", name]).args(ids).output().is_ok_and(|it| it.status.success())
+}
+
+fn signal(name: &str, processes: &[u32]) {
+    assert!(try_signal(name, processes), "{processes:?} do not all run");
 }
 
 /// A process that is told to stop when its test ends.
@@ -99,7 +102,8 @@ impl Drop for Running {
     fn drop(&mut self) {
         if self.0.try_wait().is_ok_and(|status| status.is_none()) {
             let id = self.0.id();
-            signal("TERM", &[&[id][..], &children(id)].concat());
+            // A child may end before its signal comes.
+            try_signal("TERM", &[&[id][..], &children(id)].concat());
             let _ = self.0.wait();
         }
     }
@@ -122,11 +126,12 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
     let mut lead = Running::start(&mut host.command("ExecStart"));
     eventually("the service leads", || host.role() == "primary\n");
     // When the main process is killed, systemd kills the rest at once.
-    let processes = [&[lead.0.id()][..], &children(lead.0.id())].concat();
-    assert_eq!(processes.len(), 2, "it has a guard");
-    // At once, so that the guard has no time.
-    signal("STOP", &processes);
-    signal("KILL", &processes);
+    signal("STOP", &[lead.0.id()]);
+    let rest = children(lead.0.id());
+    assert!(!rest.is_empty(), "it has a guard");
+    // These first, so that the guard has no time. A command among them may just have ended.
+    try_signal("KILL", &rest);
+    signal("KILL", &[lead.0.id()]);
     lead.ended();
     assert_eq!(host.role(), "primary\n", "nobody is left to demote it");
     assert!(host.command("ExecStopPost").status().expect("it runs").success());

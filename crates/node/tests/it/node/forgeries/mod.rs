@@ -229,8 +229,14 @@ async fn heartbeats_of_a_stranger_do_not_keep_a_dead_member_alive() {
 async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     const PLANTED: usize = 10;
     let nodes = cluster(&["a", "b", "c"]).await;
-    let (stranger, third_party) = (Stranger::new().await, Stranger::new().await);
-    let listener = TcpListener::bind(third_party.address()).await.expect("free");
+    let stranger = Stranger::new().await;
+    // A port that is free for one protocol may be taken for the other.
+    let (listener, third_party) = loop {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        if let Ok(socket) = UdpSocket::bind(listener.local_addr().expect("bound")).await {
+            break (listener, Stranger { socket });
+        }
+    };
     let planted = |number: usize| {
         let name = format!("planted-{number}");
         alive(&name, 1, 1, &attributes(&name, third_party.address(), 0))

@@ -1,5 +1,6 @@
 //! What operators and scripts ask of a group: `resign`, `pause`, `resume`, `value` and `lead --accept-loss`.
 
+use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use headcount_lead::ledger::{Order, Status};
@@ -14,7 +15,7 @@ use crate::failure::Failure;
 use crate::format::list;
 use crate::output;
 
-/// How long a command waits for its effect.
+/// How long a command waits for an answer, and then for its effect.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How often it looks meanwhile.
@@ -30,17 +31,30 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    /// Asks again while the agent or its voters restart. An order that arrives twice does no harm.
     async fn order(&self, order: Order) -> Result<Status, Failure> {
-        ask_keeper(&self.agent, &self.group, "order", &order, DEADLINE).await
+        let until = Instant::now() + PATIENCE;
+        // Scripts may read both outputs as the answer.
+        let mut must_tell = stderr().is_terminal();
+        loop {
+            match ask_keeper(&self.agent, &self.group, "order", &order, DEADLINE).await {
+                Err(Failure::NoAnswer(_)) if Instant::now() < until => {}
+                answer => return answer,
+            }
+            if std::mem::take(&mut must_tell) {
+                output::note(&format!("waits up to {PATIENCE:?} for the agent and its voters"));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
     }
 
     /// The first status that meets a condition, or the last one before patience ends.
     async fn wait(&self, is_met: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
         let until = Instant::now() + PATIENCE;
         loop {
-            let status = self.order(Order::Look).await;
-            if status.as_ref().is_ok_and(&is_met) || Instant::now() >= until {
-                return status;
+            let status = self.order(Order::Look).await?;
+            if is_met(&status) || Instant::now() >= until {
+                return Ok(status);
             }
             sleep(LOOK_INTERVAL).await;
         }

@@ -1,5 +1,7 @@
 //! Groups whose hosts tell their positions, and the orders of their operator.
 
+use std::os::unix::net::UnixListener;
+
 use crate::lead::Voter;
 use crate::support::{Agent, Running, assert_refused, eventually, headcount, signal, spawn};
 
@@ -85,6 +87,21 @@ fn a_replica_founds_a_group_only_by_order_and_is_given_back_as_it_is() {
     eventually("the log says it", || agent.log().contains("g is PAUSED"));
     until(agent, "resume g --forget", "forgotten");
     assert_eq!(run(agent, "value g id"), "");
+}
+
+#[test]
+fn an_order_waits_for_an_agent_that_restarts() {
+    let voter = Voter::start();
+    let socket = format!("{}/socket", voter.path());
+    let stopping = UnixListener::bind(&socket).expect("a socket");
+    let mut order = spawn(&[], &["value", "g", "id", "7", "--agent", &format!("unix:{socket}")]);
+    stopping.set_nonblocking(true).expect("a socket");
+    eventually("it asks", || stopping.accept().is_ok());
+    drop(stopping);
+    std::fs::remove_file(&socket).expect("a socket");
+    let agent =
+        Agent::start("b", &["--seed", &voter.agent.gossip, "--voter", "a", "--socket", &socket]);
+    assert_eq!((order.wait(), run(&agent, "value g id").as_str()), (Some(0), "7"));
 }
 
 #[test]

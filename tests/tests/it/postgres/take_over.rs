@@ -74,11 +74,8 @@ fn a_paused_primary_restarts_in_place(group: &Group) {
     let primary = group.await_replicas();
     let timeline = || group.sql(primary, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)");
     let before = timeline();
-    let commands = guide("pg_ctlcluster");
-    let (work, resume) = commands.trim().rsplit_once('\n').expect("several lines");
-    group.run(primary, work);
-    assert_eq!(group.write("paused"), primary);
-    until("the restarted agent resumes", || group.attempt(primary, resume).is_ok());
+    group.run(primary, &guide("pg_ctlcluster"));
+    assert_eq!(group.write("resumed"), primary);
     assert_eq!(group.await_replicas(), primary);
     assert_eq!(timeline(), before);
 }

@@ -244,3 +244,28 @@ impl<N: Network> Inner<N> {
 fn stopped(error: &impl fmt::Display) -> Reply {
     Reply::Failed(format!("it has stopped: {error}; restart it if that lasts"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    struct Alone;
+
+    impl Network for Alone {
+        async fn call(&self, _: &str, _: Vec<u8>) -> io::Result<Vec<u8>> {
+            Err(io::ErrorKind::NotFound.into())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_of_the_own_voter_is_no_refusal() {
+        let (voters, folder) = (Voters::new(["a"]).unwrap(), tempfile::tempdir().unwrap());
+        let voter = Voter::start("a", voters, folder.path(), Alone).await.unwrap();
+        voter.order("g", &Order::Look).await.unwrap();
+        voter.0.running().raft.shutdown().await.unwrap();
+        let answer = voter.order("g", &Order::Look).await;
+        assert!(matches!(answer, Err(ArbiterError::Unreachable(_))), "{answer:?}");
+    }
+}

@@ -179,6 +179,19 @@ fn a_group_without_positions_has_a_preferred_successor_and_no_ledger() {
 }
 
 #[test]
+fn a_preference_lasts_until_a_leader_with_a_long_lease_has_noticed_it() {
+    for (waited, has_ended) in [(LEASE + 9 * SECOND, false), (LEASE + 11 * SECOND, true)] {
+        let mut group = Group::with(None);
+        group.tell("c", 0, 0, None);
+        group.order(Order::Prefer("c".to_owned())).expect("it stands");
+        group.now += waited;
+        group.account.seat = None;
+        group.tell("c", 0, 0, None);
+        assert_eq!(group.wins("b"), has_ended);
+    }
+}
+
+#[test]
 fn lag_is_counted_at_the_measurement_and_grows_while_a_host_is_silent() {
     let mut group = Group::new(1, None);
     group.tell("c", 1, 0, None);

@@ -110,7 +110,9 @@ fn spares_members(fault: &Fault) -> bool {
 /// Bounds the traffic while faults last. Where members may come and go, their news is exempt, and probes
 /// may reach the rate of a node that tests the links to all eight subjects, with two pings a period each.
 fn bound_traffic(scenario: &mut Scenario) {
-    let (name, most) = match scenario.faults.iter().all(spares_members) {
+    let all_started = scenario.start.interval * scenario.nodes as u32;
+    let has_no_news = |fault: &Fault| spares_members(fault) && fault.at() >= all_started;
+    let (name, most) = match scenario.faults.iter().all(has_no_news) {
         true => ("fault_traffic", 3.0),
         false => ("fault_probes", 16.0),
     };
@@ -243,5 +245,18 @@ mod tests {
         let faults = drawn.iter().flat_map(|scenario| &scenario.faults);
         let kinds: BTreeSet<&str> = faults.map(Fault::kind).collect();
         assert_eq!(kinds.len(), 24, "{kinds:?}");
+    }
+
+    #[test]
+    fn the_news_of_members_that_still_start_is_exempt() {
+        for (interval, metric) in [("1s", "fault_traffic"), ("10s", "fault_probes")] {
+            let faults = "faults = [{ kind = 'loss', at = '20s', rate = 0.1 }]";
+            let text = format!(
+                "name = 'x'\nnodes = 5\nduration = '60s'\nstart.interval = '{interval}'\n{faults}"
+            );
+            let mut scenario = Scenario::from_toml(&text).expect("valid");
+            bound_traffic(&mut scenario);
+            assert_eq!(scenario.expect.metrics[0].name, metric);
+        }
     }
 }

@@ -129,9 +129,9 @@ catch_up() {
 
 # Removes what may keep the server from streaming at this offset, and fails, so that the hook runs again.
 unstick() {
-    local is_gone
-    is_gone=$(leader_sql "select min(substr(name, 9)) > substr(pg_walfile_name('$(lsn $(($1 + 1)))'), 9)
-                          from pg_ls_dir('pg_wal', false, false) name where name ~ '^[0-9A-F]{24}$'")
+    local segment is_gone=f
+    segment=$(segment_of "$1" "$LEADER_HISTORY" "$(control 'Bytes per WAL segment')")
+    [[ ! $segment ]] || is_gone=$(leader_sql "select size is null from pg_stat_file('pg_wal/$segment', true)")
     if [[ $is_gone == t ]]; then
         copy "neither $LEADER nor the archive has the WAL at $(lsn "$1")"
         exec "$SELF" follow

@@ -32,6 +32,7 @@ on_position() {
         require_sound_data
         start_standby
         ask_standby "$AWAIT_DETACHED"
+        forget_later_timelines
         echo "$POSTMASTER $OFFSET $OWN_LIMITS" >"$NOTES.final" || true
         MODE=waiting
     else

@@ -53,6 +53,22 @@ read_timeline() {
     TIMELINE=$((16#${SEGMENTS[-1]: -24:8}))
 }
 
+# A standby aims at a timeline once it has the history file. A promotion would name that timeline as its parent, even
+# without any of its WAL, and replicas could not follow such a history. Only a restart changes the aim.
+forget_later_timelines() {
+    local file later=()
+    read_timeline
+    for file in "$DATA"/pg_wal/????????.history; do
+        if ((16#${file: -16:8} > TIMELINE)); then later+=("$file"); fi
+    done
+    ((${#later[@]})) || return 0
+    say "restarts the server, which has no WAL of the timelines after $TIMELINE"
+    stop_server 60000
+    rm "${later[@]}"
+    start_standby
+    ask_standby "$AWAIT_DETACHED"
+}
+
 # Makes the next promotion begin this timeline: PostgreSQL takes the first one without a history file. Two hosts that
 # began the same timeline could not be told apart, neither by their positions nor by pg_rewind.
 skip_to_timeline() {
@@ -86,4 +102,20 @@ fork_of() {
         ends[timeline]=$end
     done <<<"$1"$'\n'"$2"
     echo "$fork"
+}
+
+# segment_of OFFSET HISTORY SEGMENT_BYTES: prints the file from which a server sends this offset, if it has written it.
+# The last segment of a timeline is sent from the file of the next.
+segment_of() {
+    local timeline end found='' segment=$(($1 / $3))
+    while read -r timeline end _; do
+        [[ $timeline == [0-9]* ]] || continue
+        end=$((16#${end%/*} << 32 | 16#${end#*/}))
+        if [[ $found ]] || ((end / $3 > segment)); then
+            found=$timeline
+            break
+        fi
+        ((end <= $1)) || found=$timeline
+    done <<<"$2"
+    [[ ! $found ]] || printf '%08X%08X%08X' "$found" $(($1 >> 32)) $((($1 & 0xFFFFFFFF) / $3))
 }

@@ -45,6 +45,22 @@ fn the_fork_is_the_earlier_end_of_the_last_common_timeline() {
 }
 
 #[test]
+fn the_last_segment_of_a_timeline_is_sent_from_the_file_of_the_next() {
+    let history = "1 0/3000000\n\n2 0/5000100\n4 0/5000100\n10 1/2000080";
+    for (offset, file) in [
+        (0x2FF_FFFF_u64, "000000010000000000000002"),
+        (0x300_0000, "000000020000000000000003"),
+        (0x500_0000, "000000040000000000000005"),
+        (0x500_0100, "0000000A0000000000000005"),
+        (0x1_0200_0000, "0000000A0000000100000002"),
+        (0x1_0200_0080, ""),
+    ] {
+        let command = format!("segment_of {offset} '{history}' {}", 16 << 20);
+        assert_eq!(call("lib/wal.sh", &command), file, "{offset:X}");
+    }
+}
+
+#[test]
 fn a_fault_in_the_configuration_is_named() {
     let shipped = fs::read_to_string(example("postgres.conf")).expect("the file");
     assert!(shipped.lines().count() < 15);

@@ -18,6 +18,19 @@ fn a_new_group_keeps_every_acknowledged_row() {
     });
 }
 
+#[test]
+fn a_timeline_that_a_replica_never_entered_is_no_part_of_its_history() {
+    with_hosts("a_timeline_that_a_replica_never_entered_is_no_part_of_its_history", |group| {
+        group.install("");
+        // As if a leader had died after it sent this file, and before the WAL up to the fork.
+        for host in others(group.await_replicas()) {
+            group.run(host, "echo 1 F/0 | $AS_POSTGRES tee $DATA/pg_wal/00000002.history");
+        }
+        a_former_primary_rewinds_and_keeps_its_wal(group);
+        group.run(group.primary(), "! grep F/0 $DATA/pg_wal/*.history");
+    });
+}
+
 fn the_servers_are_fit_for_use(group: &Group) {
     let primary = group.primary();
     group.run(primary, &guide("create role shop"));

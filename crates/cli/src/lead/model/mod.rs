@@ -533,3 +533,26 @@ fn a_service_that_was_left_alone_after_its_lease_is_soon_fenced() {
     let actions: Vec<_> = std::iter::from_fn(|| service.poll(later)).collect();
     assert!(actions.contains(&Action::Run(Hook::Fence)), "{actions:?}");
 }
+
+#[test]
+fn a_service_follows_however_late_its_demotion_has_succeeded() {
+    let (start, leader) = (Time::ZERO, Leader { member: "b".to_owned(), token: Token(2) });
+    let seat = Record {
+        term: 1,
+        token: Token(1),
+        until: start,
+        free_at: start + LEASE,
+        is_promoted: true,
+    };
+    for end in (0..=22).map(|step| start + LEASE * step / 20) {
+        let mut service = Service::new(start, rules(true), 2, Some(seat), false);
+        while service.poll(start).is_some() {}
+        service.ended(end, Ok(String::new()));
+        service.sees(end, Some(leader.clone()));
+        let actions: Vec<_> = std::iter::from_fn(|| service.poll(end)).collect();
+        assert!(
+            actions.contains(&Action::Run(Hook::Follow(leader.clone()))),
+            "{end:?}: {actions:?}"
+        );
+    }
+}

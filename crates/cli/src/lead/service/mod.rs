@@ -346,6 +346,7 @@ impl Service {
             Role::Demoting { token, free_at } => {
                 let fence_at = free_at - self.rules.lease / FENCE;
                 if self.rules.fences
+                    && !self.demotion.is_done
                     && self.demotion.fencing == Fencing::NotYet
                     && self.is_due(now, fence_at)
                 {

@@ -116,9 +116,9 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 fn modules_import_only_from_lower_floors() {
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let page = fs::read_to_string(project.join("docs/architecture.md")).expect("the page");
-    let table = page.lines().skip_while(|line| !line.starts_with("| folder | floors")).skip(2);
+    let table = page.lines().skip_while(|line| !line.starts_with("| folder | layers")).skip(2);
     let rows: Vec<_> = table.map_while(|row| row.split_once("` | ")).collect();
-    assert!(!rows.is_empty(), "docs/architecture.md has no table of floors");
+    assert!(!rows.is_empty(), "docs/architecture.md has no table of layers");
     let mut wrong = Vec::new();
     for (folder, floors) in rows {
         let folder = folder.trim_start_matches("| `");
@@ -132,7 +132,7 @@ fn modules_import_only_from_lower_floors() {
             wrong.extend(not_lower.map(|other| format!("{folder}: {module} imports {other}")));
         }
     }
-    assert!(wrong.is_empty(), "against the floors in docs/architecture.md: {wrong:#?}");
+    assert!(wrong.is_empty(), "against the layers in docs/architecture.md: {wrong:#?}");
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use headcount_tests::program;
 
-const FIRST_PAGES: &str =
-    concat!(include_str!("../../../README.md"), include_str!("../../../docs/run.md"));
+const FIRST_PAGES: [&str; 2] =
+    [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
 
 /// What other tests and `.ci/run` do, or what only builds.
 const ELSEWHERE: [&str; 2] = ["cargo test --workspace", "cargo install --path crates/cli"];
@@ -20,22 +20,29 @@ fn the_commands_of_the_first_pages_work_in_a_shell() {
         eprintln!("skipped: {taken} is in use, and the commands need it");
         return;
     }
-    let blocks = FIRST_PAGES.split("```sh\n").skip(1).filter_map(|text| text.split("```").next());
+    FIRST_PAGES.into_iter().for_each(run_commands);
+}
+
+/// Runs the commands of one page in one shell, in a directory that has the scenarios as a clone does.
+fn run_commands(page: &str) {
+    let blocks = page.split("```sh\n").skip(1).filter_map(|text| text.split("```").next());
     let lines = blocks.flat_map(str::lines).filter(|line| !ELSEWHERE.contains(line));
     let commands: Vec<String> =
-        lines.map(|line| line.replace("cargo run --release -- ", "headcount ")).collect();
+        lines.map(|line| line.replace("cargo run -- ", "headcount ")).collect();
     assert!(commands.len() >= 8, "only {commands:?}");
     let unknown = commands.iter().find(|line| line.starts_with("cargo"));
     assert_eq!(unknown, None, "nobody tests it");
 
     // The shell ends at the first failure, and ends the agents that it has started. Not all shells know
     // their jobs within $( ).
-    let end_agents = "trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true' EXIT";
+    let end_agents = "trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true; wait' EXIT";
     let script = format!("{end_agents}\n{}", commands.join("\n"));
     let folder = program().parent().expect("a file has a folder").to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths([folder].into_iter().chain(std::env::split_paths(&path)));
     let dir = tempfile::tempdir().expect("a directory");
+    std::os::unix::fs::symlink(project().join("simulations"), dir.path().join("simulations"))
+        .expect("a link");
     let mut shell = Command::new("sh");
     shell.args(["-ec", &script]).current_dir(dir.path()).env("PATH", path.expect("paths"));
     let ended = shell.output().expect("a shell");

@@ -24,11 +24,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Starts r1 with the configuration as a file, r2 with the same as environment variables, and r3 with flags.
     pub(super) fn start() -> Cluster {
-        let root = tempfile::tempdir().expect("a directory");
-        let logs = folder().join("files/arbiters.tar.gz");
-        let mut unpack = Command::new("tar");
-        unpack.arg("-xzf").arg(logs).arg("-C").arg(root.path());
-        assert!(unpack.status().expect("tar runs").success());
+        let root = unpack("files/arbiters.tar.gz");
         let options = options();
 
         let mut r2 = member(root.path(), "r2");
@@ -60,6 +56,15 @@ impl Cluster {
         let r1 = Agent::spawn("r1", r1);
         Cluster { members: [r1, r2, r3], _folder: root }
     }
+}
+
+/// A folder with the logs of the voters, each in `NAME/arbiter`.
+fn unpack(archive: &str) -> TempDir {
+    let root = tempfile::tempdir().expect("a directory");
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(folder().join(archive)).arg("-C").arg(root.path());
+    assert!(tar.status().expect("tar runs").success());
+    root
 }
 
 /// The keys and values of the configuration, as variables have them. It has every key, except `expected_size`,
@@ -113,22 +118,67 @@ fn a_cluster_goes_on_from_the_files_of_the_release() {
         members.map(|member| (member["name"].as_str(), member["failures"].as_u64())).collect();
     assert_eq!(failures, [(Some("r2"), Some(1)), (Some("r3"), Some(1))].into(), "{report}");
 
+    assert!(next_token(r1) > LAST_TOKEN);
+}
+
+#[test]
+fn a_pause_a_value_a_ban_and_a_failure_stored_by_3fb17be_are_read() {
+    let root = unpack("files/3fb17be/arbiters.tar.gz");
+    let files = folder().join("files/3fb17be");
+    for file in ["state", "history"] {
+        fs::copy(files.join(file), root.path().join("r1").join(file)).expect("copied");
+    }
+    let start = |name: &str, seeds: &[&str]| {
+        let mut command = Command::new(program());
+        let flags = "agent --cluster released --bind 127.0.0.1:0 --http 127.0.0.1:0 --state state \
+                     --history history --arbiter arbiter --voter r1 --voter r2 --voter r3";
+        command.args(flags.split(' ')).args(["--name", name]).current_dir(root.path().join(name));
+        command.arg("--key-file").arg(files.join("keys"));
+        command.args(seeds.iter().flat_map(|seed| ["--seed", seed]));
+        Agent::spawn(name, command)
+    };
+    let r1 = start("r1", &[]);
+    let _others = ["r2", "r3"].map(|name| start(name, &[&r1.gossip]));
+
+    assert!(next_token(&r1) > 1_798_204_605_195);
+    eventually("db is paused", || {
+        let groups = r1.get("/v1/groups");
+        groups[0]["group"] == "db" && groups[0]["paused"] == true
+    });
+    eventually("db has its value", || {
+        let mut value = Command::new(program());
+        value.args(["value", "db", "epoch", "--agent", &r1.http]);
+        value.output().expect("the program runs").stdout == b"120\n"
+    });
+    let ban = &r1.get("/v1/bans")[0];
+    assert_eq!(ban["name"], "r4", "{ban}");
+    // The agent converts the end of a ban to its own clock and back.
+    let until_ms = ban["until_ms"].as_u64().expect("a time");
+    assert!(until_ms.abs_diff(3_376_084_613_743) < 1_000, "{ban}");
+    let report = r1.get("/v1/report");
+    let r4 = report["members"].as_array().expect("a list").iter().find(|it| it["name"] == "r4");
+    assert_eq!(r4.map(|r4| &r4["failures"]), Some(&json!(1)), "{report}");
+    assert_eq!(r1.get("/v1/keys")["keys"][0]["id"], "ae");
+}
+
+/// Makes the agent the leader of the group `cache`, and returns its token.
+fn next_token(agent: &Agent) -> u64 {
     let mut token = None;
-    eventually("r1 leads", || {
+    eventually("the agent leads", || {
         let claim = json!({ "term": 7, "lease_ms": 2_000 }).to_string();
-        let (status, answer) = request(&r1.http, "POST", "/v1/leaders/cache/claim", &claim);
+        let (status, answer) = request(&agent.http, "POST", "/v1/leaders/cache/claim", &claim);
         let answer: Value = serde_json::from_str(&answer).expect("JSON");
         token = answer["token"].as_u64().filter(|_| answer["answer"] == "granted");
         status == 200 && token.is_some()
     });
-    assert!(token > Some(LAST_TOKEN), "{token:?}");
+    token.expect("granted")
 }
 
 #[test]
 fn the_configuration_has_every_flag_of_the_release() {
-    let flags = Surface::read("commands.txt").and_then(|mut all| all.0.remove("headcount agent"));
+    let flags = Surface::read("commands.txt").0.remove("headcount agent");
     let elsewhere = ["--config=", "--expected-size=", "--help", "-h"];
-    let flags = flags.expect("recorded by another test");
+    let flags = flags.expect("the flags of the agent");
     let keys = flags.iter().filter(|flag| !elsewhere.contains(&flag.as_str()));
     let keys: BTreeSet<String> =
         keys.map(|flag| flag.trim_matches(['-', '=']).replace('-', "_")).collect();

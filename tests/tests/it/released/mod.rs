@@ -6,6 +6,7 @@ mod documents;
 mod files;
 mod names;
 mod source;
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,34 +23,32 @@ impl Surface {
         self.0.entry(subject.to_owned()).or_default().insert(item.into());
     }
 
-    /// Adds declarations, without blanks. A subject without any has `()`.
-    fn add_all<'a>(&mut self, subject: &str, declarations: impl Iterator<Item = &'a str>) {
-        let mut declarations = declarations.peekable();
-        if declarations.peek().is_none() {
+    /// Adds several items. A subject without any has `()`.
+    fn add_all(&mut self, subject: &str, items: Vec<String>) {
+        if items.is_empty() {
             self.add(subject, "()");
         }
-        for text in declarations {
-            let text = text.trim_start_matches("pub ").trim_end_matches(',');
-            // Within variants: `Keys(#[from] KeyListError)`, and a comma at the end of a line.
-            let text = text.split("#[").map(|part| part.rsplit("] ").next().unwrap_or(part));
-            self.add(subject, text.collect::<String>().replace(' ', "").replace(",}", "}"));
-        }
+        items.into_iter().for_each(|item| self.add(subject, item));
     }
 
-    /// Reads a list of the release.
-    fn read(list: &str) -> Option<Surface> {
-        let text = fs::read_to_string(folder().join(list)).ok()?;
+    /// Reads a list of the releases.
+    fn read(list: &str) -> Surface {
+        let text = fs::read_to_string(folder().join(list)).expect("a list in tests/released");
         let lines = text.lines().filter_map(|line| line.split_once(": "));
         let items = |items: &str| items.split(' ').map(str::to_owned).collect();
-        Some(Surface(lines.map(|(subject, list)| (subject.to_owned(), items(list))).collect()))
+        Surface(lines.map(|(subject, list)| (subject.to_owned(), items(list))).collect())
     }
 
-    /// Reads a list of the release. If there is none, records this surface as the list, and fails.
+    /// Reads a list of the releases. With `HEADCOUNT_RECORD`, first adds this surface to the list.
     fn released(&self, list: &str) -> Surface {
-        Surface::read(list).unwrap_or_else(|| {
-            fs::write(folder().join(list), self.to_string()).expect("written");
-            panic!("recorded tests/released/{list}; look at `git diff`, and run the test again");
-        })
+        let mut released = Surface::read(list);
+        if std::env::var_os("HEADCOUNT_RECORD").is_some() {
+            for (subject, items) in &self.0 {
+                items.iter().for_each(|item| released.add(subject, item));
+            }
+            fs::write(folder().join(list), released.to_string()).expect("written");
+        }
+        released
     }
 
     /// What this surface has and `other` lacks, as pairs of subject and item.

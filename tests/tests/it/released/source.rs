@@ -1,16 +1,25 @@
-//! The public names of the libraries, read from their source as rustfmt writes it.
+//! The public names and signatures of the libraries, read from their source.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
+use quote::{ToTokens, quote};
+use syn::{Attribute, Fields, ImplItem, Item, TraitItem, Visibility};
+
+use super::types::{Scope, imports};
 use super::{Surface, assert_none, folder};
 
-/// What programs name, and what they construct, match or implement as a whole.
+static LIBRARIES: LazyLock<Libraries> = LazyLock::new(Libraries::read);
+
+/// What programs name and call, and what they construct, match or implement as a whole.
 #[derive(Default)]
 struct Libraries {
     /// Public names by library, module and type, and the public parts of types that may grow.
     names: Surface,
+    /// The types of functions, constants and aliases, and the parameters of generic types.
+    signatures: Surface,
     /// Structs that others may construct, enums and variants that they may match without a wildcard, and
     /// traits that they may implement. One more part breaks them.
     whole: Surface,
@@ -42,156 +51,193 @@ impl Libraries {
                 if !path.ends_with("generated") {
                     self.folder(library, &path);
                 }
-            } else if !path.ends_with("tests.rs") {
-                let text = fs::read_to_string(&path).expect("text");
-                let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-                self.items(library, &entries(text.lines(), 0));
+            } else if path.extension().is_some_and(|it| it == "rs") && !path.ends_with("tests.rs") {
+                let file = syn::parse_file(&fs::read_to_string(&path).expect("text"));
+                let file = file.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+                self.module(library, &file.items);
             }
         }
     }
 
-    fn items(&mut self, subject: &str, items: &[Entry<'_>]) {
-        for item in items {
-            if let Some(header) = item.lines[0].trim_start().strip_prefix("impl") {
-                // `impl<N: Network> Voter<N> {`
-                let name = if header.starts_with('<') { header.split_once("> ") } else { None };
-                let name = name.map_or(header, |(_, name)| name).trim_start();
-                let name = name.split(['<', ' ']).next().unwrap_or_default();
-                self.items(&format!("{subject} {name}"), &item.parts());
-                continue;
-            }
-            let Some(public) = item.text.strip_prefix("pub ") else { continue };
-            if let Some(path) = public.strip_prefix("use ") {
-                let names = path.rsplit_once("::").map_or(path, |(_, names)| names).split(", ");
-                let names = names.flat_map(|name| name.split(" as ").last());
-                let names = names.map(|name| name.trim_matches(['{', '}', ',', ';', ' ', '*']));
-                for name in names.filter(|name| !name.is_empty()) {
-                    match item.is_hidden {
+    fn module(&mut self, subject: &str, items: &[Item]) {
+        let scope = Scope::of(items);
+        items.iter().for_each(|item| self.item(subject, item, &scope));
+    }
+
+    fn item(&mut self, subject: &str, item: &Item, scope: &Scope) {
+        match item {
+            Item::Use(it) if is_public(&it.vis, &it.attrs) => {
+                for (name, _) in imports(&it.tree) {
+                    match is_hidden(&it.attrs) {
                         true => drop(self.hidden.insert(format!("{subject} struct {name}"))),
                         false => self.names.add(subject, name),
                     }
                 }
-                continue;
             }
-            let mut words = public.split(|c: char| !c.is_alphanumeric() && c != '_').peekable();
-            let mut kind = "";
-            while let Some(word) = words.next_if(|word| KINDS.contains(word)) {
-                kind = word;
-            }
-            let name = words.next().unwrap_or_default();
-            self.names.add(subject, name);
-            if kind == "mod" {
-                self.items(&format!("{subject}::{name}"), &item.parts());
-            }
-            self.content(&format!("{subject} {kind} {name}"), kind, item);
-        }
-    }
-
-    /// Adds the public parts of a type or a trait.
-    fn content(&mut self, subject: &str, kind: &str, item: &Entry<'_>) {
-        let parts = item.parts();
-        let texts = || parts.iter().map(|part| part.text.as_str());
-        match kind {
-            "struct" => {
-                let tuple = item.text.strip_suffix(");").and_then(|text| text.split_once('('));
-                let fields = match tuple {
-                    Some((_, fields)) => vec![fields],
-                    None => texts().collect(),
-                };
-                let is_public = |field: &&str| field.starts_with("pub ");
-                if !item.may_grow && fields.iter().all(is_public) {
-                    self.whole.add_all(subject, fields.into_iter());
-                } else if fields.iter().any(is_public) {
-                    self.names.add_all(subject, fields.into_iter().filter(is_public));
+            Item::Mod(it) if is_public(&it.vis, &it.attrs) => {
+                self.names.add(subject, it.ident.to_string());
+                if let Some((_, items)) = &it.content {
+                    self.module(&format!("{subject}::{}", it.ident), items);
                 }
             }
-            "enum" if !item.may_grow => self.whole.add_all(subject, texts()),
-            "enum" => {
-                let names = texts().flat_map(|variant| variant.split([' ', '(', ',']).next());
-                self.names.add_all(subject, names);
-                let has_fields = |part: &&Entry<'_>| part.text.contains(['{', '(']);
-                let fixed = parts.iter().filter(|part| !part.may_grow).filter(has_fields);
-                let mut fixed = fixed.map(|variant| variant.text.as_str()).peekable();
-                if fixed.peek().is_some() {
-                    self.whole.add_all(&format!("{subject} variant"), fixed);
-                }
+            Item::Fn(it) if is_public(&it.vis, &it.attrs) => {
+                self.declare(subject, &it.sig.ident, &it.attrs, scope.function(&it.sig));
             }
-            "trait" => {
-                let required = texts().filter(|part| part.ends_with(';'));
-                let names = required.flat_map(|part| part.split(['(', ':', ';', '<']).next());
-                self.whole.add_all(subject, names.flat_map(|name| name.rsplit(' ').next()));
+            Item::Const(it) if is_public(&it.vis, &it.attrs) => {
+                self.declare(subject, &it.ident, &it.attrs, [scope.of_type(&it.ty)]);
+            }
+            Item::Static(it) if is_public(&it.vis, &it.attrs) => {
+                self.declare(subject, &it.ident, &it.attrs, [scope.of_type(&it.ty)]);
+            }
+            Item::Type(it) if is_public(&it.vis, &it.attrs) => {
+                let alias = scope.generics(&it.generics).into_iter().chain([scope.of_type(&it.ty)]);
+                self.declare(subject, &it.ident, &it.attrs, alias);
+            }
+            Item::Struct(it) if is_public(&it.vis, &it.attrs) => {
+                self.declare(subject, &it.ident, &it.attrs, scope.generics(&it.generics));
+                self.structure(&format!("{subject} struct {}", it.ident), it, scope);
+            }
+            Item::Enum(it) if is_public(&it.vis, &it.attrs) => {
+                self.declare(subject, &it.ident, &it.attrs, scope.generics(&it.generics));
+                self.enumeration(&format!("{subject} enum {}", it.ident), it, scope);
+            }
+            Item::Trait(it) if is_public(&it.vis, &it.attrs) => {
+                let bounds = it.supertraits.iter().map(|bound| scope.bound(bound));
+                let header = scope.generics(&it.generics).into_iter().chain(bounds);
+                self.declare(subject, &it.ident, &it.attrs, header);
+                self.interface(&format!("{subject} trait {}", it.ident), it, scope);
+            }
+            Item::Impl(it) if it.trait_.is_none() && !has(&it.attrs, "cfg(test)") => {
+                self.methods(subject, it, scope);
             }
             _ => {}
         }
     }
-}
 
-/// The words before the name of an item.
-const KINDS: [&str; 9] =
-    ["async", "const", "fn", "static", "type", "struct", "enum", "trait", "mod"];
+    fn declare(
+        &mut self,
+        subject: &str,
+        name: &syn::Ident,
+        attributes: &[Attribute],
+        signature: impl IntoIterator<Item = String>,
+    ) {
+        self.names.add(subject, name.to_string());
+        for part in signature.into_iter().filter(|_| !is_hidden(attributes)) {
+            self.signatures.add(&format!("{subject} {name}"), part);
+        }
+    }
 
-/// An item, a field or a variant.
-struct Entry<'a> {
-    indent: usize,
-    /// In one line, without comments and attributes.
-    text: String,
-    lines: Vec<&'a str>,
-    /// It is `#[non_exhaustive]`.
-    may_grow: bool,
-    /// It is for tests of this workspace.
-    is_hidden: bool,
-}
+    fn structure(&mut self, subject: &str, item: &syn::ItemStruct, scope: &Scope) {
+        let fields = item.fields.iter().zip(scope.fields(&item.fields));
+        let public = fields.filter(|(field, _)| is_public(&field.vis, &field.attrs));
+        let public: Vec<String> = public.map(|(_, text)| text).collect();
+        if !may_grow(&item.attrs) && public.len() == item.fields.len() {
+            self.whole.add_all(subject, public);
+        } else if !public.is_empty() {
+            self.names.add_all(subject, public);
+        }
+    }
 
-impl<'a> Entry<'a> {
-    fn parts(&self) -> Vec<Entry<'a>> {
-        entries(self.lines.iter().copied(), self.indent + 4)
+    fn enumeration(&mut self, subject: &str, item: &syn::ItemEnum, scope: &Scope) {
+        for variant in &item.variants {
+            let (name, fields) = (&variant.ident, scope.fields(&variant.fields));
+            let whole = match variant.fields {
+                _ if may_grow(&variant.attrs) => {
+                    let subject = format!("{subject} {name}");
+                    fields.into_iter().for_each(|field| self.names.add(&subject, field));
+                    None
+                }
+                Fields::Unit => None,
+                _ => Some(format!("{name}{{{}}}", fields.join(","))),
+            };
+            if may_grow(&item.attrs) {
+                self.names.add(subject, name.to_string());
+                whole.into_iter().for_each(|it| self.whole.add(&format!("{subject} variant"), it));
+            } else {
+                self.whole.add(subject, whole.unwrap_or_else(|| name.to_string()));
+            }
+        }
+    }
+
+    fn interface(&mut self, subject: &str, item: &syn::ItemTrait, scope: &Scope) {
+        let mut required = Vec::new();
+        for part in &item.items {
+            let (name, signature, has_default) = match part {
+                TraitItem::Fn(it) => (&it.sig.ident, scope.function(&it.sig), it.default.is_some()),
+                TraitItem::Const(it) => {
+                    (&it.ident, vec![scope.of_type(&it.ty)], it.default.is_some())
+                }
+                TraitItem::Type(it) => {
+                    let bounds = it.bounds.iter().map(|bound| scope.bound(bound));
+                    (&it.ident, bounds.collect(), it.default.is_some())
+                }
+                _ => continue,
+            };
+            self.declare(subject, name, &[], signature);
+            required.extend((!has_default).then(|| name.to_string()));
+        }
+        self.whole.add_all(subject, required);
+    }
+
+    fn methods(&mut self, subject: &str, block: &syn::ItemImpl, scope: &Scope) {
+        let syn::Type::Path(own) = &*block.self_ty else { return };
+        let subject = format!("{subject} {}", own.path.segments.last().expect("a name").ident);
+        let bounds = scope.generics(&block.generics).map(|generics| format!("impl{generics}"));
+        let scope = scope.within(&own.path);
+        for part in &block.items {
+            let (name, attributes, signature) = match part {
+                ImplItem::Fn(it) if is_public(&it.vis, &it.attrs) => {
+                    (&it.sig.ident, &it.attrs, scope.function(&it.sig))
+                }
+                ImplItem::Const(it) if is_public(&it.vis, &it.attrs) => {
+                    (&it.ident, &it.attrs, vec![scope.of_type(&it.ty)])
+                }
+                _ => continue,
+            };
+            self.declare(&subject, name, attributes, signature.into_iter().chain(bounds.clone()));
+        }
     }
 }
 
-/// The entries with this indent.
-fn entries<'a>(lines: impl Iterator<Item = &'a str>, indent: usize) -> Vec<Entry<'a>> {
-    let mut entries: Vec<Entry<'a>> = Vec::new();
-    let (mut may_grow, mut is_hidden, mut in_attribute) = (false, false, false);
-    for line in lines {
-        let text = line.trim_start();
-        let depth = line.len() - text.len();
-        let begins = depth == indent && text.starts_with(|c: char| c.is_alphabetic());
-        if begins && !in_attribute {
-            let (text, lines) = (text.to_owned(), vec![line]);
-            entries.push(Entry { indent, text, lines, may_grow, is_hidden });
-            (may_grow, is_hidden) = (false, false);
-            continue;
-        }
-        let is_attribute = in_attribute || text.starts_with("#[");
-        in_attribute = is_attribute && !text.ends_with(']');
-        if depth == indent {
-            may_grow |= text == "#[non_exhaustive]";
-            is_hidden |= text == "#[doc(hidden)]" || text.contains("feature = \"planted-bugs\"");
-        }
-        let Some(entry) = entries.last_mut().filter(|_| depth >= indent) else { continue };
-        entry.lines.push(line);
-        if !is_attribute && !text.is_empty() && !text.starts_with("//") {
-            entry.text.push(' ');
-            entry.text.push_str(text);
-        }
-    }
-    entries
+/// Whether one of the attributes is `text`, which is written without blanks.
+fn has(attributes: &[Attribute], text: &str) -> bool {
+    attributes.iter().any(|it| it.meta.to_token_stream().to_string().replace(' ', "") == text)
+}
+
+fn is_public(visibility: &Visibility, attributes: &[Attribute]) -> bool {
+    matches!(visibility, Visibility::Public(_)) && !has(attributes, "cfg(test)")
+}
+
+fn may_grow(attributes: &[Attribute]) -> bool {
+    has(attributes, "non_exhaustive")
+}
+
+/// Whether an item is for tests of this workspace.
+fn is_hidden(attributes: &[Attribute]) -> bool {
+    has(attributes, "doc(hidden)") || has(attributes, "cfg(feature=\"planted-bugs\")")
 }
 
 #[test]
 fn every_public_name_of_the_libraries_is_still_there() {
-    let now = Libraries::read().names;
+    let now = &LIBRARIES.names;
     let released = now.released("names.txt");
-    assert_none("programs use these, and they are gone or renamed", released.without(&now));
+    assert_none("programs use these, and they are gone or renamed", released.without(now));
+}
+
+#[test]
+fn every_public_signature_of_the_libraries_is_unchanged() {
+    let now = &LIBRARIES.signatures;
+    let released = now.released("signatures.txt");
+    assert_none("programs rely on these signatures, and they have changed", released.without(now));
 }
 
 #[test]
 fn exhaustive_types_neither_grow_nor_become_non_exhaustive_and_new_ones_are() {
-    let now = Libraries::read().whole;
+    let now = &LIBRARIES.whole;
     let released = now.released("exhaustive.txt");
     let is_old = |subject: &str| released.0.contains_key(subject);
     // A required function of a trait may get a default.
-    let gone = released.without(&now).filter(|(subject, _)| !subject.contains(" trait "));
+    let gone = released.without(now).filter(|(subject, _)| !subject.contains(" trait "));
     assert_none("these are gone, or their type became non_exhaustive, which breaks programs", gone);
     let may_grow = |subject: &str| !is_old(subject) || subject.ends_with(" variant");
     let grown = now.without(&released).filter(|(subject, _)| !may_grow(subject));
@@ -199,4 +245,33 @@ fn exhaustive_types_neither_grow_nor_become_non_exhaustive_and_new_ones_are() {
     let is_type = |subject: &str| !subject.contains(" trait ") && !subject.ends_with(" variant");
     let new = now.without(&released).filter(|(subject, _)| !is_old(subject) && is_type(subject));
     assert_none("these new types should be #[non_exhaustive], so that they may grow", new);
+}
+
+#[test]
+fn a_changed_type_is_noticed_and_another_spelling_or_a_new_item_is_not() {
+    let signatures = |source| {
+        let mut libraries = Libraries::default();
+        libraries.module("library", &syn::parse2::<syn::File>(source).expect("Rust").items);
+        libraries.signatures
+    };
+    let method = |signature| {
+        signatures(quote!(use std::io; use crate::a::Name; impl Node { pub #signature {} }))
+    };
+    let released = method(quote!(fn open(&self, name: Name, port: u16) -> io::Result<Self>));
+    for changed in [
+        quote!(fn open(&self, name: Name, port: u32) -> io::Result<Self>),
+        quote!(fn open(&self, name: Name) -> io::Result<Self>),
+        quote!(fn open(&mut self, name: Name, port: u16) -> io::Result<Self>),
+        quote!(fn open(&self, name: Name, port: u16) -> crate::Result<Self>),
+        quote!(async fn open(&self, name: Name, port: u16) -> io::Result<Self>),
+    ] {
+        assert_eq!(released.without(&method(changed.clone())).count(), 1, "{changed}");
+    }
+    let compatible = signatures(quote! {
+        impl Node {
+            pub const fn open(&self, who: crate::b::Name, mut at: u16,) -> std::io::Result<Node> {}
+            pub fn close(self) {}
+        }
+    });
+    assert_none("reported as changed", released.without(&compatible));
 }

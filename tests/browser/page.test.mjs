@@ -176,7 +176,7 @@ test("a lost agent is never shown as well", async () => {
   await context.close();
 });
 
-test("a screenshot for the docs", { skip: !SCREENSHOT && "SCREENSHOT names no file" }, () =>
+test("a screenshot can be taken, and is saved if SCREENSHOT names a file", () =>
   visit({ path: "/#member=n5" }, async (page) => {
     await page.getByText("What the others see").waitFor();
     await page.screenshot({ path: SCREENSHOT });

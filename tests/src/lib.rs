@@ -14,6 +14,7 @@ pub use agent::Agent;
 #[cfg(target_os = "linux")]
 pub use capture::Capture;
 pub use distance::Distance;
+pub use headcount_skip::skip;
 pub use host::Host;
 pub use http::{get_as, request};
 pub use namespace::{Namespace, in_namespace};

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use crate::skip;
+
 const INSIDE: &str = "HEADCOUNT_TEST_NAMESPACE";
 
 /// Runs `body` in a new network namespace, by running the calling test again inside it. Skips the
@@ -16,8 +18,9 @@ pub fn in_namespace(test: &str, body: impl FnOnce(&Namespace)) {
     }
     let name = format!("headcount-{}-{test}", std::process::id());
     if let Err(reason) = create(&name) {
-        eprintln!("skipped: {test} needs root, iproute2, nftables and util-linux: {reason}");
-        return;
+        return skip(format!(
+            "root and namespace tools (apt install iproute2 nftables util-linux): {reason}"
+        ));
     }
     let directory = tempfile::tempdir().expect("a directory");
     let ended = directory.path().join("ended");

@@ -1,7 +1,7 @@
 //! Majorities in scenarios drawn at random, as by `headcount sim swarm`. At most one side has a
 //! majority, and every node has one that should.
 //!
-//! Thousands of scenarios: `cargo test --release -p headcount-sim --test it quorum -- --ignored`.
+//! Thousands of scenarios: `HEADCOUNT_QUORUM=2000 cargo test --release -p headcount-sim --test it quorum`.
 
 #![allow(clippy::print_stdout, reason = "what is counted and measured is printed")]
 
@@ -37,7 +37,8 @@ fn judge(report: &Report, scenario: &Scenario, counts: &mut Counts) {
 
 /// Number of scenarios for each detector.
 fn many() -> usize {
-    if crate::thorough() { 80 } else { 10 }
+    let asked = std::env::var("HEADCOUNT_QUORUM").map(|count| count.parse().expect("a number"));
+    asked.unwrap_or(if crate::thorough() { 80 } else { 10 })
 }
 
 /// Runs the first `many` scenarios from seed `first` on that define a quorum. Returns their metrics.
@@ -115,14 +116,6 @@ fn lifeguard_has_right_majorities() {
 #[test]
 fn swim_has_right_majorities() {
     assert_not_in_vain(&run(5_000, many(), Detector::Swim), many());
-}
-
-#[test]
-#[ignore = "takes many minutes"]
-fn thousands_of_scenarios_have_right_majorities() {
-    for detector in [Detector::Observers, Detector::Lifeguard, Detector::Swim] {
-        assert_not_in_vain(&run(1_000_000, 2_000, detector), 2_000);
-    }
 }
 
 /// Bytes per node and second in a calm cluster, with IP and UDP headers, and pings per node and

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use headcount_tests::{Agent, Host, eventually, in_namespace, program, request};
+use headcount_tests::{Agent, Host, eventually, in_namespace, program, request, skip};
 use serde_json::{Value, json};
 
 /// In one direction.
@@ -34,8 +34,7 @@ fn granted(host: &Host, term: u64) -> u64 {
 fn voters_100_ms_apart_grant_a_seat_keep_it_and_pass_it_on() {
     let has_python = Command::new("python3").arg("--version").output().is_ok();
     if !has_python || !Path::new("/dev/net/tun").exists() {
-        eprintln!("skipped: it needs python3 and /dev/net/tun");
-        return;
+        return skip("/dev/net/tun and Python (apt install python3)");
     }
     program(); // A build may need the network.
     in_namespace("voters_100_ms_apart_grant_a_seat_keep_it_and_pass_it_on", |net| {

@@ -6,6 +6,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use headcount_tests::skip;
+
 fn example(name: &str) -> String {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/fencing").join(name);
     std::fs::read_to_string(file).expect("the example is there")
@@ -43,8 +45,7 @@ fn redis_refuses_an_earlier_leader() {
     let mut server = Command::new("redis-server");
     server.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket);
     let Some(_server) = start(server) else {
-        eprintln!("skipped: redis-server is not installed");
-        return;
+        return skip("Redis (apt install redis-server)");
     };
     let redis = |words: &[&str]| {
         let mut client = Command::new("redis-cli");
@@ -71,13 +72,13 @@ impl Postgres {
     fn start() -> Option<Postgres> {
         let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let Some(programs) = versions.map(|version| version.path().join("bin")).next() else {
-            eprintln!("skipped: PostgreSQL is not installed");
+            skip("PostgreSQL (apt install postgresql)");
             return None;
         };
         let data = tempfile::tempdir().expect("a directory");
         let owned = Command::new("chown").arg("postgres").arg(data.path()).status();
         if !owned.is_ok_and(|status| status.success()) {
-            eprintln!("skipped: only root can start PostgreSQL as its user");
+            skip("root, to start PostgreSQL as the user postgres");
             return None;
         }
         let made =

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use headcount_tests::program;
+use headcount_tests::{program, skip};
 
 const FIRST_PAGES: [&str; 2] =
     [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
@@ -17,8 +17,7 @@ const ELSEWHERE: [&str; 2] = ["cargo test --workspace", "cargo install --path cr
 fn the_commands_of_the_first_pages_work_in_a_shell() {
     let ports = ["127.0.0.1:7946", "127.0.0.1:7947", "127.0.0.1:8946", "127.0.0.1:8947"];
     if let Some(taken) = ports.iter().find(|port| TcpListener::bind(port).is_err()) {
-        eprintln!("skipped: {taken} is in use, and the commands need it");
-        return;
+        return skip(format!("{taken}, which another program uses"));
     }
     FIRST_PAGES.into_iter().for_each(run_commands);
 }

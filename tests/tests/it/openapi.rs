@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::process::Command;
 
-use headcount_tests::Agent;
+use headcount_tests::{Agent, skip};
 
 /// Paths that end the agent, never end themselves, or ask a member that another request may just have ended.
 const LEFT_OUT: [&str; 5] =
@@ -25,8 +25,7 @@ fn random_requests_get_documented_answers_and_never_an_internal_error() {
     let notes = tempfile::tempdir().expect("a directory");
     let output = match schemathesis.current_dir(notes.path()).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            eprintln!("skipped: schemathesis is not installed; .ci/run installs it");
-            return;
+            return skip("schemathesis (pip install schemathesis)");
         }
         output => output.expect("it runs"),
     };

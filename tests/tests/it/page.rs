@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use headcount_tests::{Agent, eventually};
+use headcount_tests::{Agent, eventually, skip};
 
 /// Path of the first of these programs that is installed.
 fn find(programs: &str) -> Option<String> {
@@ -24,14 +24,13 @@ fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) {
 fn the_page_shows_a_cluster_whose_fifth_member_was_killed() {
     let tools = [find("node"), find("npm"), find("chromium chromium-browser google-chrome")];
     let [Some(node), Some(npm), Some(browser)] = tools else {
-        eprintln!("skipped: the page is tested with node, npm and chromium, and one is missing");
-        return;
+        return skip("Node.js and Chromium (apt install nodejs npm chromium)");
     };
     let version = Command::new(&node).args(["-p", "process.versions.node"]).output();
     let version = String::from_utf8(version.expect("node runs").stdout).expect("text");
+    let version = version.trim();
     if version.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(20) {
-        eprintln!("skipped: the page is tested with node 20 or later, and this is {version}");
-        return;
+        return skip(format!("Node.js 20 or later, not {version}"));
     }
     run(&npm, &["ci", "--prefer-offline", "--no-audit", "--no-fund"], &[]);
 

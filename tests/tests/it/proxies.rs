@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use headcount_tests::{Agent, eventually};
+use headcount_tests::{Agent, eventually, skip};
 use tempfile::TempDir;
 
 /// A proxy that ends with the test.
@@ -33,7 +33,7 @@ pub(crate) fn start(program: &str, arguments: &[&str], configuration: &str) -> O
     let mut command = Command::new(program);
     command.args(arguments).arg(file).stdin(Stdio::null()).stdout(Stdio::piped());
     let Ok(process) = command.spawn() else {
-        eprintln!("skipped: {program} is not installed");
+        skip(format!("{program} (apt install {program})"));
         return None;
     };
     Some(Proxy { process, _folder: folder })

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use headcount_tests::{Host, Namespace, eventually, in_namespace, program};
+use headcount_tests::{Host, Namespace, eventually, in_namespace, program, skip};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -25,7 +25,7 @@ fn installed(program: &str) -> Option<PathBuf> {
     let found =
         std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.exists());
     if found.is_none() {
-        eprintln!("skipped: {program} is not installed");
+        skip(format!("{program} (apt install {program})"));
     }
     found
 }
@@ -350,8 +350,7 @@ impl Group {
 fn with_hosts(test: &str, server: &str, body: impl FnOnce(&Namespace, &Path)) {
     let Some(server) = installed(server) else { return };
     if !Path::new("/etc/redis/redis.conf").exists() {
-        eprintln!("skipped: Debian's redis-server is not installed");
-        return;
+        return skip("/etc/redis/redis.conf (apt install redis-server)");
     }
     program(); // A build may need the network.
     in_namespace(test, |net| body(net, &server));

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use headcount_tests::{Agent, eventually, program, request};
+use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -155,8 +155,7 @@ pub(crate) fn older() -> Option<PathBuf> {
 #[test]
 fn a_cluster_is_upgraded_and_taken_back_while_it_runs() {
     let Some(older) = older() else {
-        eprintln!("skipped: HEADCOUNT_OLDER names no older program");
-        return;
+        return skip("the program of a release (set HEADCOUNT_OLDER)");
     };
     // A build may take long.
     let present = program();

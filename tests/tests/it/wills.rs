@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use headcount_tests::{Agent, eventually, in_namespace, program, request};
+use headcount_tests::{Agent, eventually, in_namespace, program, request, skip};
 use serde_json::{Value, json};
 
 use crate::{proxies, upgrade};
@@ -94,8 +94,7 @@ fn a_death_is_proven_for_the_first_process_of_a_container() {
 #[test]
 fn an_older_member_learns_of_a_proven_death_and_fails_without_a_will() {
     let Some(older) = upgrade::older() else {
-        eprintln!("skipped: HEADCOUNT_OLDER names no older program");
-        return;
+        return skip("the program of a release (set HEADCOUNT_OLDER)");
     };
     let agents = cluster::<2>(&[]);
     let old = join(Command::new(older), "old", &agents[0]);

@@ -157,7 +157,7 @@ fn on_a_terminal_a_reader_can_follow() {
     let command = format!("{} local --nodes 2 --steps converge", env!("CARGO_BIN_EXE_headcount"));
     // util-linux has the program, which runs a command on a terminal of its own.
     let Ok(ended) = Command::new("script").args(["-qec", &command, "/dev/null"]).output() else {
-        return eprintln!("skipped: there is no program called script");
+        return headcount_skip::skip("script (apt install bsdutils)");
     };
     let text = String::from_utf8_lossy(&ended.stdout);
     assert!(ended.status.success(), "{text}");

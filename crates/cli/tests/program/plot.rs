@@ -122,8 +122,7 @@ fn a_browser_renders_the_page() {
         run.is_ok_and(|status| status.success())
     });
     let Some(browser) = found else {
-        eprintln!("skipped: no chromium or google-chrome is installed");
-        return;
+        return headcount_skip::skip("Chromium or Chrome (apt install chromium)");
     };
     let dir = tempfile::tempdir().expect("a directory");
     page(dir.path(), &["--observer", "n0"]);

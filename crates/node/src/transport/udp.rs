@@ -240,7 +240,7 @@ mod tests {
     async fn a_socket_for_all_addresses_reaches_peers_of_both_families() {
         let mut six = Udp::bind(at("0.0.0.0:0")).await.expect("free ports");
         if six.local().is_ipv4() {
-            return eprintln!("skipped: this host has no IPv6");
+            return headcount_skip::skip("IPv6 on the loopback interface");
         }
         let mut four = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
         six.send(four.local(), b"hello").expect("sent");

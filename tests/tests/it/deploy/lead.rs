@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use headcount_tests::{Agent, eventually, program};
+use headcount_tests::{Agent, eventually, program, skip};
 use tempfile::TempDir;
 
 use crate::deploy::{check, deploy};
@@ -149,8 +149,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
 fn a_container_goes_on_when_headcount_lead_has_died() {
     let unshare = ["--pid", "--fork", "--kill-child"];
     if !Command::new("unshare").args(unshare).arg("true").status().is_ok_and(|it| it.success()) {
-        eprintln!("skipped: a namespace for processes needs root and util-linux");
-        return;
+        return skip("root and unshare (apt install util-linux)");
     }
     let host = Host::start();
     let commands = host.path().join("cache").display().to_string();

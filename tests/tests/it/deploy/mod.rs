@@ -7,10 +7,11 @@ mod metrics;
 mod pods;
 mod systemd;
 
-use std::fmt::Display;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+
+use headcount_tests::skip;
 
 /// Path of a file or folder in `deploy/`.
 fn deploy(path: &str) -> PathBuf {
@@ -22,22 +23,18 @@ fn deploy(path: &str) -> PathBuf {
 pub(crate) fn check(tool: &str, arguments: &[&str], input: &str) -> Option<String> {
     let mut command = Command::new(tool);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = match command.spawn() {
-        Ok(child) => child,
-        Err(error) => return skip(tool, &error),
+    let Ok(mut child) = command.spawn() else {
+        skip(format!("{tool} (.ci/install installs it)"));
+        return None;
     };
     // A tool that does not read its input closes it.
     let _ = child.stdin.take().expect("piped").write_all(input.as_bytes());
     let output = child.wait_with_output().expect("it ends");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
     if let Some(missing) = text.lines().find(|line| line.starts_with("ModuleNotFoundError")) {
-        return skip(tool, &missing);
+        skip(format!("a Python module (.ci/install installs it): {missing}"));
+        return None;
     }
     assert!(output.status.success(), "{tool} {arguments:?}: {text}");
     Some(text)
-}
-
-fn skip(tool: &str, reason: &dyn Display) -> Option<String> {
-    eprintln!("skipped: {tool} does not run: {reason}; .ci/run installs it");
-    None
 }

@@ -1,5 +1,7 @@
 //! Follows docs/postgres-clients.md. Needs the role `shop`, and [`SETTING`] in the configuration.
 
+use headcount_tests::skip;
+
 use super::group::{Group, NAMES, until};
 
 const PAGE: &str = include_str!("../../../../docs/postgres-clients.md");
@@ -68,7 +70,7 @@ fn recipe(heading: &str) -> (String, String) {
 fn is_installed(group: &Group, program: &str) -> bool {
     let is_there = group.attempt(CLIENT, &format!("command -v {program}")).is_ok();
     if !is_there {
-        eprintln!("skipped: the recipe for {program} needs Debian's package");
+        skip(format!("{program} (apt install {program})"));
     }
     is_there
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use headcount_tests::{Host, Namespace, eventually, in_namespace, program};
+use headcount_tests::{Host, Namespace, eventually, in_namespace, program, skip};
 use serde_json::Value;
 
 const GUIDE: &str = include_str!("../../../../docs/postgres.md");
@@ -68,8 +68,7 @@ pub(super) fn with_hosts(test: &str, body: impl FnOnce(&mut Group)) {
     let has_overlay =
         std::fs::read_to_string("/proc/filesystems").is_ok_and(|all| all.contains("overlay"));
     let (Some(version), true) = ((15..30).rfind(has), has_overlay) else {
-        eprintln!("skipped: {test} needs Debian's postgresql 15 or later, and overlayfs");
-        return;
+        return skip("overlayfs and PostgreSQL 15 or later (apt install postgresql)");
     };
     program(); // A build may need the network.
     in_namespace(test, |net| body(&mut Group::new(net, version)));

@@ -180,7 +180,7 @@ fn an_exchange_that_ignores_tombstones_is_noticed() {
 
 #[test]
 fn replay() {
-    let Ok(seed) = env::var("HEADCOUNT_MODEL_SEED") else { return };
+    let seed = env::var("HEADCOUNT_MODEL_SEED").unwrap_or_else(|_| "1".to_owned());
     let without = env::var("HEADCOUNT_MODEL_WITHOUT").unwrap_or_default();
     let findings = schedule(seed.parse().expect("a seed"), Switches::without(&without), true);
     assert!(findings.violations.is_empty(), "{findings:#?}");

@@ -1,10 +1,15 @@
 //! Contacts failed members at their last addresses, and seeds that are no members. This never ends, so that
 //! separate parts of a cluster find each other however long they were apart.
+//!
+//! A seed that is no member's address may be a load balancer, behind which several clusters have formed. One answer
+//! from it says nothing about the next, and datagrams keep their path through it. So a node now and then exchanges
+//! tables with such a seed on a new stream.
 
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount_state::MemberId;
+use headcount_state::{MemberId, Time};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
 
@@ -23,6 +28,9 @@ const FIRST_RETRY_FRACTION: u32 = 5;
 /// The retry delay doubles at most this many times, and never exceeds one period.
 const RETRY_DOUBLINGS_MAX: u32 = 3;
 
+/// A seed that is no member's address is tried at least once in this many rounds: about 3 minutes by default.
+const INDIRECT_ROUNDS_MAX: u32 = 64;
+
 /// A configured seed, and the member that answered there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seed {
@@ -36,6 +44,10 @@ pub(crate) struct Reconnect {
     seeds: Vec<Seed>,
     /// Attempts to join since this node last had peers.
     lonely_tries: u32,
+    /// When the first round took place.
+    began: Option<Time>,
+    /// Rounds since this node last looked for a seed that is no member's address.
+    indirect_rounds: u32,
 }
 
 impl Reconnect {
@@ -72,7 +84,57 @@ impl Reconnect {
         cx.timers.set(Timer::Reconnect, Some(cx.now + delay));
         let lonely = cx.peers.is_empty();
         self.lonely_tries = if lonely { self.lonely_tries.saturating_add(1) } else { 0 };
-        seed.filter(|_| lonely)
+        let join = seed.filter(|_| lonely);
+        if join.is_none() && cx.table.is_member() && self.indirect_is_due(cx) {
+            self.exchange_with_indirect_seed(cx);
+        }
+        join
+    }
+
+    /// Separate clusters mostly form when nodes start together. So the pause is half of this node's uptime.
+    fn indirect_is_due(&mut self, cx: &Context<'_>) -> bool {
+        let uptime = cx.now.since(*self.began.get_or_insert(cx.now));
+        let pause = (uptime.div_duration_f64(cx.config.reconnect_interval) / 2.0) as u32;
+        self.indirect_rounds += 1;
+        let is_due = self.indirect_rounds >= pause.min(INDIRECT_ROUNDS_MAX);
+        if is_due {
+            self.indirect_rounds = 0;
+        }
+        is_due
+    }
+
+    fn exchange_with_indirect_seed(&self, cx: &mut Context<'_>) {
+        let mut seeds = self.indirect_seeds(cx);
+        // The others may be many addresses of members that are long gone.
+        let leads_to_member = |seed: &Seed| seed.member.is_some_and(|id| is_member(cx, id));
+        if seeds.iter().any(leads_to_member) {
+            seeds.retain(leads_to_member);
+        }
+        if !seeds.is_empty() && cx.table_budget.take_table(cx.now, cx.table.len()) {
+            let seed = seeds[cx.rng.random_range(0..seeds.len())];
+            // Any member may answer. Under this node's own id, a failure is held against none of them.
+            cx.open_exchange(cx.table.own_id(), seed.address);
+        }
+    }
+
+    /// The seeds that are not the address of a member, live or dead. `localhost` with the port of a member is
+    /// taken for another address of that member.
+    fn indirect_seeds(&self, cx: &Context<'_>) -> Vec<Seed> {
+        if self.seeds.is_empty() {
+            return Vec::new();
+        }
+        let key = |address: SocketAddr| {
+            let is_localhost =
+                address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST;
+            ((!is_localhost).then_some(address.ip()), address.port())
+        };
+        let mut unknown: BTreeSet<_> = self.seeds.iter().map(|seed| key(seed.address)).collect();
+        for record in cx.table.records_after(None) {
+            let address = record.attributes.address;
+            unknown.remove(&key(address));
+            unknown.remove(&(None, address.port()));
+        }
+        self.seeds.iter().filter(|seed| unknown.contains(&key(seed.address))).copied().collect()
     }
 
     fn contact(&self, cx: &mut Context<'_>) -> Option<SocketAddr> {
@@ -81,8 +143,8 @@ impl Reconnect {
             ping_address(cx, Some(id), address);
         }
         let random = cx.rng.random::<u64>() as usize;
-        let is_member = |id: MemberId| id == cx.table.own_id() || cx.peers.contains(id);
-        let missing = || self.seeds.iter().filter(|seed| !seed.member.is_some_and(is_member));
+        let is_missing = |seed: &&Seed| !seed.member.is_some_and(|id| is_member(cx, id));
+        let missing = || self.seeds.iter().filter(is_missing);
         let seed = missing().nth(random % missing().count().max(1))?.address;
         // The ping works even if streams are blocked. The table then follows in datagrams.
         if lost.is_none_or(|(_, address)| address != seed) {
@@ -112,6 +174,10 @@ impl Reconnect {
         let delay = cx.config.period / FIRST_RETRY_FRACTION * (1 << doublings);
         delay.min(cx.config.period)
     }
+}
+
+fn is_member(cx: &Context<'_>, id: MemberId) -> bool {
+    id == cx.table.own_id() || cx.peers.contains(id)
 }
 
 /// Pings the process at an address, with this node's own record.

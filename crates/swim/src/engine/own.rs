@@ -102,6 +102,25 @@ impl Engine {
         Ok(())
     }
 
+    /// Moves this node to another address. It stays the same process, so it keeps its keys. If it was waiting to
+    /// rejoin, it rejoins now: what it learned about the old address and its links says nothing about the new one.
+    ///
+    /// # Errors
+    /// As [`Engine::set_own`].
+    pub fn set_address(&mut self, now: Time, address: SocketAddr) -> Result<(), Error> {
+        if address == self.ground.table.own_attributes().address {
+            return Ok(());
+        }
+        self.set_own(now, OwnAttributes::Address(address))?;
+        // Members get a whole detection time to ping the new address.
+        self.detector.pinged(now);
+        self.rejoin(now);
+        // The streams of all wills were bound to the old address.
+        self.suspend_wills(now);
+        self.update_timers(now);
+        Ok(())
+    }
+
     /// Uses a pool of attributes that several engines share. So the attributes of a member are in
     /// memory only once. The engine behaves the same.
     pub fn share_attributes(&mut self, pool: AttributesPool) {

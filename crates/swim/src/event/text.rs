@@ -161,7 +161,7 @@ impl Event {
 Event::NotReached { address } => write!(
                 f,
                 "no member reaches this node at {address}, though it hears them; advertise another address, \
-                 or open the port for UDP and TCP"
+                 or open the port in the firewall"
             ),
             Event::BackingOff { reason, wait } => write!(
                 f,

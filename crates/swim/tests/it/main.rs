@@ -1,5 +1,6 @@
 //! Engines on a simulated network.
 
+mod addresses;
 mod detection;
 mod exchange;
 mod gossip;

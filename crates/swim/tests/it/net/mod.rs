@@ -55,6 +55,8 @@ pub struct Net {
     pub latency: Duration,
     /// The address of a node, if it is not the advertised one.
     pub bound: BTreeMap<usize, SocketAddr>,
+    /// The node that a load balancer picks for the streams of a caller to this address.
+    pub balanced: BTreeMap<(usize, SocketAddr), usize>,
 }
 
 struct Flight {
@@ -170,6 +172,7 @@ impl Net {
             next_seq: Cell::new(0),
             latency: LATENCY,
             bound: BTreeMap::new(),
+            balanced: BTreeMap::new(),
         }
     }
 
@@ -344,7 +347,8 @@ impl Net {
     fn open_stream(&mut self, caller: usize, id: StreamId, to: SocketAddr) {
         let now = self.now;
         self.calls.push((caller, id, to));
-        let node = self.node_at(to).filter(|node| self.streams && (self.passes)(caller, *node));
+        let node = self.balanced.get(&(caller, to)).copied().or(self.node_at(to));
+        let node = node.filter(|node| self.streams && (self.passes)(caller, *node));
         let server = node.filter(|node| (self.passes)(*node, caller));
         let from = address(caller);
         let Some(server) = server else {

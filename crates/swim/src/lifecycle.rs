@@ -74,6 +74,8 @@ pub(crate) struct MemberChange {
     pub(crate) since: Time,
     pub(crate) accuser: Option<MemberId>,
     pub(crate) evidence: Option<Evidence>,
+    /// When this node last heard the member, if it did so lately.
+    pub(crate) heard: Option<Time>,
     /// How many members are live.
     pub(crate) live: usize,
     pub(crate) detection_time: Duration,

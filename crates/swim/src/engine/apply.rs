@@ -205,6 +205,7 @@ impl Engine {
         let exchanged = joined && self.spread.count_new_member(&mut self.ground.at(now));
         let Some(record) = self.ground.table.get(id) else { return };
         let Record { claim, since, accuser, evidence, .. } = record;
+        let heard = self.ground.heartbeats.get(id).map(|heartbeat| heartbeat.at);
         self.update_peers(now, claim);
         let change = MemberChange {
             now,
@@ -214,6 +215,7 @@ impl Engine {
             since,
             accuser,
             evidence,
+            heard,
             live: self.ground.table.live_len(),
             detection_time: self.ground.config.detection_time,
         };

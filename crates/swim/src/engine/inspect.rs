@@ -70,7 +70,11 @@ impl Engine {
     /// How much of the cluster is up, as this node sees it. The numbers are current. The level is
     /// updated once per period.
     pub fn cluster_health(&self) -> ClusterHealth {
-        self.view.health.cluster(&self.ground, self.detector.suspects())
+        self.view.health.cluster(
+            &self.ground,
+            self.detector.suspects(),
+            self.view.losses.together(),
+        )
     }
 
     /// The level that the members present at this moment amount to. Those proven dead count as present for

@@ -25,8 +25,7 @@ impl Engine {
     /// Reports each partition when it begins and when it heals.
     pub(super) fn report_partitions(&mut self, now: Time, quiet: Duration) {
         let live = self.ground.table.live_len();
-        if let Some(lost) = self.view.loss_burst.take(now, self.ground.config.period, live) {
-            self.view.health.add_lost_together(lost);
+        if let Some(lost) = self.view.losses.review(&self.ground, now) {
             self.events.push_back(Event::CutOff { lost, of: live + lost });
         }
         self.ground.lost.expire(now, self.ground.config.missing_ttl);

@@ -51,6 +51,10 @@ impl LostMembers {
         self.lost.len()
     }
 
+    pub(crate) fn lost_at(&self, member: MemberId) -> Option<Time> {
+        self.lost.due_at(member)
+    }
+
     /// The record of a member is about to be dropped. Keeps the member if it is lost.
     pub(crate) fn keep(&mut self, member: Member) {
         if let Some(kept) = self.lost.get_mut(member.id()) {

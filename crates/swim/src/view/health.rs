@@ -39,8 +39,6 @@ const DEGRADING_MAX: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HealthState {
     level: SteadyLevel,
-    /// At most this many of the missing members were lost together.
-    lost_together: usize,
     grades: Grades,
     /// The median strain of the links to this node's subjects. A fault that most links share is not
     /// the fault of one member.
@@ -51,11 +49,6 @@ pub(crate) struct HealthState {
 }
 
 impl HealthState {
-    /// Counts members that were lost together.
-    pub(crate) fn add_lost_together(&mut self, lost: usize) {
-        self.lost_together += lost;
-    }
-
     /// A timer that was due at `due` fires at `now`.
     pub(crate) fn fired(&mut self, due: Time, now: Time, period: Duration) {
         self.own.fired(due, now, period);
@@ -66,13 +59,17 @@ impl HealthState {
         self.grades.record(now, observer, grade);
     }
 
-    /// How much of the cluster is up, while this many members are suspected.
-    pub(crate) fn cluster(&self, ground: &Ground, suspects: usize) -> ClusterHealth {
+    /// How much of the cluster is up, while this many members are suspected and `together` were lost together.
+    pub(crate) fn cluster(
+        &self,
+        ground: &Ground,
+        suspects: usize,
+        together: usize,
+    ) -> ClusterHealth {
         let missing = ground.lost.len();
         let (live, others) = (ground.table.live_len(), ground.peers.len());
         let present = if ground.isolated { live.saturating_sub(others) } else { live };
         let missing = if ground.isolated { missing + others } else { missing };
-        let together = self.lost_together.min(missing);
         let cause = match missing {
             0 => None,
             _ if ground.isolated => Some(MissingCause::Isolated),
@@ -113,7 +110,6 @@ impl HealthState {
         usual_strain: f32,
     ) -> Option<HealthLevel> {
         self.usual_strain = usual_strain;
-        self.lost_together = self.lost_together.min(ground.lost.len());
         let hold = ground.config.detection_time * RISES_AFTER;
         self.level.follow(now, current, hold)
     }

@@ -18,7 +18,7 @@ use crate::view::agreement::ViewAgreement;
 use crate::view::census::CensusTaker;
 use crate::view::full_parts::FullParts;
 use crate::view::health::HealthState;
-use crate::view::partition::{IsolationEnd, LossBurst};
+use crate::view::partition::{IsolationEnd, Losses};
 use crate::view::recovery::Recovery;
 use crate::view::strangers::Strangers;
 use crate::view::wall_clock::WallClock;
@@ -32,13 +32,13 @@ pub(crate) struct View {
     pub(crate) accusations: Accusations,
     pub(crate) strangers: Strangers,
     pub(crate) wall_clock: WallClock,
-    pub(crate) loss_burst: LossBurst,
+    pub(crate) losses: Losses,
     pub(crate) isolation_end: IsolationEnd,
     pub(crate) full_parts: FullParts,
     pub(crate) census: CensusTaker,
 }
 
-life_cycle_of!(View: recovery, accusations, strangers, loss_burst);
+life_cycle_of!(View: recovery, accusations, strangers, losses);
 
 impl View {
     pub(crate) fn new(id: u64, now: Time) -> View {
@@ -49,7 +49,7 @@ impl View {
             accusations: Accusations::default(),
             strangers: Strangers::default(),
             wall_clock: WallClock::default(),
-            loss_burst: LossBurst::default(),
+            losses: Losses::default(),
             isolation_end: IsolationEnd::default(),
             full_parts: FullParts::default(),
             census: CensusTaker::default(),

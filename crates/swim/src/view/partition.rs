@@ -1,50 +1,141 @@
 //! Network partitions: members lost together, and their return when the partition heals.
 //!
 //! ```text
-//!   several members fail within a period of each other ──> LossBurst ────> Event::CutOff
+//!   several members fall silent at the same time ──> Losses ────────> Event::CutOff
 //!   the same processes return ──> all are back, or no more follow ──> Event::Healed
 //! ```
+//! The times of the verdicts do not tell a partition from members that die one after another: a small side
+//! fails the other side in several rounds. The difference is that a partition silences all of them at once.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::{ChangeKind, Reason, Time};
+use headcount_state::{ChangeKind, MemberId, Reason, Time};
 
-use crate::lifecycle::{LifeCycle, MemberChange};
+use crate::ground::Ground;
+use crate::lifecycle::{LifeCycle, MemberChange, Size};
 
 /// With fewer losses than this, or than a tenth of all members, each is a failure of its own.
-const BURST_MIN: usize = 2;
+const TOGETHER_MIN: usize = 2;
 
-/// Members that were lost shortly after one another.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LossBurst {
-    count: usize,
+/// The verdicts of one partition are at most this many detection times apart.
+const VERDICT_GAP_MAX: u32 = 4;
+
+/// Members that were failed for their silence, and when the first and the last of them were.
+#[derive(Clone, Debug, Default)]
+struct Group {
+    members: Vec<MemberId>,
+    first: Time,
     last: Time,
 }
 
-impl LossBurst {
-    fn add(&mut self, now: Time) {
-        self.count += 1;
-        self.last = now;
-    }
-
-    /// The number of members lost, once per burst, if it suggests a partition. A burst is over when
-    /// no member was lost for `quiet`. `live` members are left, this node included.
-    pub(crate) fn take(&mut self, now: Time, quiet: Duration, live: usize) -> Option<usize> {
-        if self.count == 0 || self.last + quiet > now {
-            return None;
-        }
-        let count = std::mem::take(&mut self.count);
-        (count >= BURST_MIN.max((live + count) / 10)).then_some(count)
+impl Group {
+    /// Whether the member may have fallen silent together with the first one. That one had been
+    /// silent for about a detection time when it was failed.
+    fn admits(&self, change: &MemberChange) -> bool {
+        let cut_by = self.first - change.detection_time / 2;
+        change.heard.is_none_or(|heard| heard <= cut_by)
+            && change.now <= self.last + change.detection_time * VERDICT_GAP_MAX
     }
 }
 
-impl LifeCycle for LossBurst {
+/// Silent members that were failed shortly after one another. They share one event.
+#[derive(Clone, Copy, Debug)]
+struct Burst {
+    count: usize,
+    first: Time,
+    last: Time,
+}
+
+/// The missing members that may be behind a partition.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Losses {
+    latest: Group,
+    /// The largest of the earlier groups.
+    earlier: Group,
+    burst: Option<Burst>,
+    /// The number of missing members at the last review. `None` if a member has failed or joined since.
+    reviewed: Option<usize>,
+    together: usize,
+}
+
+impl Losses {
+    /// How many of the missing members were lost together. 0 if they are too few for a partition.
+    pub(crate) fn together(&self) -> usize {
+        self.together
+    }
+
+    /// Once per period. Returns the number of members lost, once per burst, if it suggests a
+    /// partition. A burst is over when no member was lost for a period.
+    pub(crate) fn review(&mut self, ground: &Ground, now: Time) -> Option<usize> {
+        let live = ground.table.live_len();
+        let is_many = |count: &usize| *count >= TOGETHER_MIN.max((live + count) / 10);
+        let missing = ground.lost.len();
+        if self.reviewed.replace(missing) != Some(missing) {
+            self.drop_explained(ground);
+            let largest = self.latest.members.len().max(self.earlier.members.len());
+            self.together = Some(largest).filter(is_many).unwrap_or(0);
+        }
+        let burst = self.burst.take_if(|burst| burst.last + ground.config.period <= now)?;
+        let is_new = |id: &&MemberId| ground.lost.lost_at(**id) >= Some(burst.first);
+        let new = |group: &Group| group.members.iter().filter(is_new).count();
+        let lost = new(&self.latest).max(new(&self.earlier));
+        (is_many(&lost) && lost * 2 >= burst.count).then_some(lost)
+    }
+
+    /// Drops the members that are no longer missing, and those at whose address another member lives.
+    fn drop_explained(&mut self, ground: &Ground) {
+        if self.latest.members.is_empty() && self.earlier.members.is_empty() {
+            return;
+        }
+        let Ground { table, lost, .. } = ground;
+        let in_use: BTreeSet<SocketAddr> = table.live().map(|it| it.attributes.address).collect();
+        let may_be_cut_off = |id: &MemberId| {
+            let recorded = table.get(*id).map(|record| record.attributes.address);
+            let address = recorded.or_else(|| Some(lost.kept(*id)?.address()));
+            lost.lost_at(*id).is_some() && address.is_none_or(|it| !in_use.contains(&it))
+        };
+        for Group { members, .. } in [&mut self.latest, &mut self.earlier] {
+            // A member may have returned and failed again since the last review.
+            members.sort_unstable();
+            members.dedup();
+            members.retain(may_be_cut_off);
+        }
+    }
+
+    fn add(&mut self, change: &MemberChange) {
+        let now = change.now;
+        if self.latest.members.is_empty() || !self.latest.admits(change) {
+            let ended = std::mem::take(&mut self.latest);
+            if ended.members.len() >= self.earlier.members.len() {
+                self.earlier = ended;
+            }
+            self.latest.first = now;
+        }
+        self.latest.members.push(change.id);
+        self.latest.last = now;
+        let burst = self.burst.get_or_insert(Burst { count: 0, first: now, last: now });
+        (burst.count, burst.last) = (burst.count + 1, now);
+    }
+}
+
+impl LifeCycle for Losses {
     fn member_changed(&mut self, change: &MemberChange) {
+        let has_failed = change.kind == ChangeKind::Failed;
+        if has_failed || change.is_new_process() {
+            self.reviewed = None;
+        }
         // A member whose port refuses is dead, not cut off.
         let refused = change.evidence.is_some_and(|evidence| evidence.reason == Reason::Refused);
-        if change.kind == ChangeKind::Failed && !refused {
-            self.add(change.now);
+        if has_failed && !refused {
+            self.add(change);
         }
+    }
+
+    fn measure(&self, size: &mut Size) {
+        let ids = self.latest.members.capacity() + self.earlier.members.capacity();
+        size.add_heap(ids * size_of::<MemberId>());
     }
 }
 
@@ -61,24 +152,5 @@ impl IsolationEnd {
     /// Whether an isolation ended at least `quiet` ago.
     pub(crate) fn has_settled(self, now: Time, quiet: Duration) -> bool {
         self.0.is_some_and(|at| at + quiet <= now)
-    }
-}
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_burst_of_losses_is_reported_once_and_single_losses_are_not() {
-        let mut burst = LossBurst::default();
-        let at = Time::from_millis;
-        let second = Duration::from_secs(1);
-        burst.add(at(0));
-        assert_eq!(burst.take(at(1_000), second, 9), None, "a single loss");
-        (0..3).for_each(|n| burst.add(at(2_000 + n * 500)));
-        assert_eq!(burst.take(at(3_500), second, 7), None, "more may follow");
-        assert_eq!(burst.take(at(4_000), second, 7), Some(3));
-        assert_eq!(burst.take(at(9_000), second, 7), None, "reported already");
-        (0..3).for_each(|_| burst.add(at(10_000)));
-        assert_eq!(burst.take(at(11_000), second, 97), None, "only 3 of 100");
     }
 }

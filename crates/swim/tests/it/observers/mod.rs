@@ -4,6 +4,7 @@ mod backoff;
 mod false_claims;
 mod inbound;
 mod invented;
+mod partitions;
 mod replaced;
 mod wills;
 

@@ -10,7 +10,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 # Has the C library, and neither a shell nor a package manager. Its user has the id 65532.
 FROM gcr.io/distroless/cc-debian12:nonroot
 COPY --from=build /headcount /usr/local/bin/headcount
-# Gossip; health, readiness and metrics, with --observe 0.0.0.0:7948.
+# Gossip; health, readiness and metrics, with --observe [::]:7948.
 EXPOSE 7946/tcp 7946/udp 7948/tcp
 ENTRYPOINT ["/usr/local/bin/headcount"]
 CMD ["agent"]

@@ -11,7 +11,7 @@ services:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
     # The name `headcount` resolves to the addresses of all three. The first one begins the cluster.
-    command: [agent, --observe=0.0.0.0:7948, --bootstrap-expect=1]
+    command: [agent, "--observe=[::]:7948", --bootstrap-expect=1]
     scale: 3
     environment:
       HEADCOUNT_TICKET: ${HEADCOUNT_TICKET:-}

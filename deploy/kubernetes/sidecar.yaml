@@ -17,7 +17,7 @@ spec:
             - agent
             - --name=$(POD_NAME)
             - --advertise=$(POD_IP)
-            - --observe=0.0.0.0:7948
+            - --observe=[::]:7948
             - --ticket-file=/etc/headcount/ticket
             - --bootstrap-expect=1
             # The pods of a Deployment are replaced by others with new names, so a dead one is not missed for long.

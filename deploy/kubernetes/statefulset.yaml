@@ -34,7 +34,7 @@ spec:
             - --name=$(POD_NAME)
             # A restarted pod has another address. It keeps its name, and so stays the same member.
             - --advertise=$(POD_IP)
-            - --observe=0.0.0.0:7948
+            - --observe=[::]:7948
             - --ticket-file=/etc/headcount/ticket
             # The first member finds only itself under the service's name, and begins the cluster.
             - --bootstrap-expect=1

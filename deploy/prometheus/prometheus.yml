@@ -9,5 +9,5 @@ scrape_configs:
     scrape_interval: 15s
     dns_sd_configs:
       - names: [headcount.default.svc.cluster.local, headcount]
-        type: A
+        type: A # AAAA if the agents have only IPv6 addresses
         port: 7948

@@ -77,6 +77,26 @@ impl Host {
         command
     }
 
+    /// Runs a shell script on this host. Panics if one of its commands fails.
+    pub fn shell(&self, script: &str) {
+        let output = self.command("sh").args(["-ec", script]).output().expect("nsenter runs");
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Calls `body` in the network namespace of this host. The sockets that it opens stay there.
+    #[cfg(target_os = "linux")]
+    pub fn enter<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
+        use std::os::fd::AsFd;
+
+        let namespace = std::fs::File::open(format!("/proc/{}/ns/net", self.id()));
+        let namespace = namespace.expect("the host runs");
+        let inside = || {
+            rustix::thread::move_into_link_name_space(namespace.as_fd(), None).expect("root may");
+            body()
+        };
+        std::thread::scope(|scope| scope.spawn(inside).join()).expect("no panic on the host")
+    }
+
     /// Runs `headcount` with these arguments on this host.
     pub fn headcount(&self, arguments: &[&str]) -> Output {
         self.command(program()).args(arguments).output().expect("the program runs")

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::agent::api::{self, App};
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::connections::{Connections, SharedActivity, track_requests};
+use crate::agent::listen::listen;
 use crate::agent::metrics::Metrics;
 use crate::agent::sessions::Sessions;
 use crate::agent::socket::{Socket, SocketFile};
@@ -51,24 +52,24 @@ impl Listeners {
     ///
     /// # Errors
     /// An address cannot be bound.
-    pub(crate) async fn bind(
+    pub(crate) fn bind(
         control: HttpAddress,
         observe: Option<SocketAddr>,
     ) -> Result<Listeners, Failure> {
         let control = match control {
-            HttpAddress::At(address) => Some(bind("http", address).await?),
+            HttpAddress::At(address) => Some(bind("http", address)?),
             HttpAddress::Off => None,
         };
         let observe = match observe {
-            Some(address) => Some(bind("observe", address).await?),
+            Some(address) => Some(bind("observe", address)?),
             None => None,
         };
         Ok(Listeners { control, socket: None, observe })
     }
 }
 
-async fn bind(option: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address).await.map_err(|error| {
+fn bind(option: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
+    listen(address).map_err(|error| {
         let problem = format!("{error}; free the port, or choose another one with --{option}");
         Failure::input(format!("{option}: cannot listen on {address}"), problem)
     })

@@ -8,6 +8,7 @@ pub(crate) mod groups;
 mod hosts;
 pub(crate) mod http;
 mod leases;
+mod listen;
 mod log;
 mod metrics;
 mod options;
@@ -62,7 +63,7 @@ async fn serve(
 ) -> Result<(), Failure> {
     let mut hangups = signals::hangups()?;
     let http = options.http()?;
-    let mut listeners = Listeners::bind(http, options.observe()).await?;
+    let mut listeners = Listeners::bind(http, options.observe())?;
     listeners.socket = Socket::open(options.socket(), http, &socket::default_paths()).await?;
     let (template, sessions_max) = (options.session_template(), options.sessions());
     let Some(node) = start(&options, &configuration, &mut signals).await? else { return Ok(()) };

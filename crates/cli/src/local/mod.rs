@@ -110,7 +110,7 @@ fn next_steps() -> String {
 /// Serves the HTTP API of the first node until a signal or a leave request.
 async fn keep(cluster: &Cluster, json: bool) -> Result<(), Failure> {
     let Some(node) = cluster.first() else { return Ok(()) };
-    let listeners = Listeners::bind(HttpAddress::At((Ipv4Addr::LOCALHOST, 0).into()), None).await?;
+    let listeners = Listeners::bind(HttpAddress::At((Ipv4Addr::LOCALHOST, 0).into()), None)?;
     let mut signals = Signals::listen()?;
     let sessions = Sessions::start(node.clone(), cluster.template(), DEFAULT_SESSIONS.into());
     let contest = AgentArbiter::none(node, "the demo has no arbiter; start agents".to_owned());

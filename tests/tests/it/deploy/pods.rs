@@ -1,6 +1,7 @@
 //! The agents of the Kubernetes manifests, started as a kubelet does, on hosts of their own.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -55,11 +56,12 @@ impl Cluster {
 
 /// Whether all probes of a container succeed.
 fn is_ready(container: &Value, address: &str) -> bool {
+    let port = SocketAddr::new(address.parse().expect("an IP address"), 7948);
     let probes = ["startupProbe", "readinessProbe", "livenessProbe"].map(|name| &container[name]);
     probes
         .iter()
         .filter_map(|probe| probe["httpGet"]["path"].as_str())
-        .all(|path| request(&format!("{address}:7948"), "GET", path, "").0 == 200)
+        .all(|path| request(&port.to_string(), "GET", path, "").0 == 200)
 }
 
 /// A member as the agent on `host` sees it.
@@ -120,5 +122,43 @@ fn pods_find_each_other_and_return_at_another_address() {
         eventually("all know that the sidecar's pod ends", || {
             member(&first, "orders-7d4f")["serving"] == "draining"
         });
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn probes_reach_pods_of_every_ip_family() {
+    let (Some(set), Some(sidecar)) = (documents("statefulset.yaml"), documents("sidecar.yaml"))
+    else {
+        return;
+    };
+    program(); // A build may need the network.
+    in_namespace("pods::probes_reach_pods_of_every_ip_family", |net| {
+        let [ipv4, ipv6, dual, kubelet] = net.hosts([
+            ("ipv4", "10.99.0.1"),
+            ("ipv6", "10.99.0.2"),
+            ("dual", "10.99.0.3"),
+            ("kubelet", "10.99.0.4"),
+        ]);
+        ipv4.shell("echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6");
+        ipv6.shell("ip address flush dev eth0; ip address add fd99::2/64 dev eth0 nodad");
+        dual.shell("ip address add fd99::3/64 dev eth0 nodad");
+        dual.shell("echo 1 >/proc/sys/net/ipv6/bindv6only");
+        kubelet.shell("ip address add fd99::4/64 dev eth0 nodad");
+        let pods: [(&Host, &[&str]); 3] =
+            [(&ipv4, &["10.99.0.1"]), (&ipv6, &["fd99::2"]), (&dual, &["10.99.0.3", "fd99::3"])];
+        let cluster = Cluster::new();
+        for container in [
+            &set[0]["spec"]["template"]["spec"]["containers"][0],
+            &sidecar[0]["spec"]["template"]["spec"]["initContainers"][0],
+        ] {
+            for (host, addresses) in pods {
+                cluster.resolve(&addresses[..1]);
+                let _pod = cluster.start(host, container, "headcount-0", addresses[0]);
+                for address in addresses {
+                    eventually(address, || kubelet.enter(|| is_ready(container, address)));
+                }
+            }
+        }
     });
 }

@@ -26,8 +26,7 @@ fn an_agent_starts_with_the_file_of_the_unit() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = fs::read_to_string(deploy("systemd/agent.toml")).expect("the agent's options");
     let state = folder.path().display().to_string();
-    let mut file =
-        file.replace("/var/lib/headcount", &state).replace("0.0.0.0:7948", "127.0.0.1:0");
+    let mut file = file.replace("/var/lib/headcount", &state).replace("[::]:7948", "127.0.0.1:0");
     // The settings in comments are valid, too.
     for (comment, setting) in [
         ("# advertise = \"10.0.0.5\"", "advertise = \"127.0.0.1\""),

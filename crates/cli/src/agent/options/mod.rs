@@ -116,7 +116,7 @@ pub(crate) struct Options {
     socket: Option<PathBuf>,
 
     /// Address that serves only health, readiness and metrics, for probes and scrapers of other hosts;
-    /// port 0 picks a free port. Default: none
+    /// `[::]:7948` listens on IPv4 and IPv6; port 0 picks a free port. Default: none
     #[arg(long, value_name = "IP:PORT", value_parser = input::address)]
     #[serde(deserialize_with = "file::address")]
     observe: Option<SocketAddr>,

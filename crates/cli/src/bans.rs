@@ -1,20 +1,26 @@
 //! `headcount evict`, `unban`, `bans` and `forget`: who may be a member.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use headcount::view::View;
+use headcount_wire::MAX_BANS;
 use hyper::Method;
 
 use crate::agent::api::change::{BanView, Evict, Unban};
 use crate::client::Agent;
 use crate::confirm::Consent;
 use crate::failure::Failure;
+use crate::format::plural;
 use crate::members::state::State;
 use crate::terminal::{Terminal, say};
 use crate::{input, output, table};
 
 /// How long `headcount forget` bans a name: long enough for all members to notice.
 const FORGET_FOR: Duration = Duration::from_secs(60);
+
+/// How often `headcount forget --all-down` looks for room in a full list of bans.
+const BANS_POLL: Duration = Duration::from_secs(5);
 
 /// The flags of `headcount evict`.
 #[derive(clap::Args)]
@@ -48,8 +54,12 @@ pub(crate) struct ForgetArgs {
     consent: Consent,
 
     /// Name of the member
-    #[arg(value_parser = input::name)]
-    name: String,
+    #[arg(value_parser = input::name, required_unless_present = "all_down")]
+    name: Option<String>,
+
+    /// Forgets every member that is down
+    #[arg(long, conflicts_with = "name")]
+    all_down: bool,
 }
 
 /// The flags of `headcount unban`.
@@ -131,7 +141,8 @@ pub(crate) async fn bans(args: BansArgs) -> Result<(), Failure> {
 /// # Errors
 /// No agent answers, or the member is alive or unknown.
 pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
-    let ForgetArgs { agent, consent, name } = args;
+    let ForgetArgs { agent, consent, name, all_down: _ } = args;
+    let Some(name) = name else { return forget_all_down(&agent, &consent).await };
     let view: View = agent.get("/v1/view").await?;
     if is_live(&view, &name) {
         let problem = "is up; `headcount evict` removes live members";
@@ -148,10 +159,55 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         return Err(Failure::input(format!("member {name}"), problem));
     }
     consent.ask(&format!("{name} will no longer count as missing, and its history ends"))?;
-    let duration = humantime::format_duration(FORGET_FOR).to_string();
-    let request = Evict { name, duration, reason: "forgotten".to_owned() };
-    let Evict { name, .. } = agent.send(Method::POST, "/v1/evict", &request).await?;
+    ban_briefly(&agent, &name).await?;
     say(&format!("{name} is forgotten; it may return after a minute"))
+}
+
+/// Each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
+async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure> {
+    let mut pending = down(agent).await?;
+    if pending.is_empty() {
+        return say("no member is down");
+    }
+    let members = plural(pending.len() as u64, "member");
+    consent.ask(&format!("{members} will no longer count as missing, and their history ends"))?;
+    let (mut forgotten, mut last_progress) = (0, Instant::now());
+    loop {
+        // A member that has returned in the meantime must not be evicted.
+        pending = &pending & &down(agent).await?;
+        let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+        let room = MAX_BANS.saturating_sub(bans.len());
+        for name in std::iter::from_fn(|| pending.pop_first()).take(room) {
+            ban_briefly(agent, &name).await?;
+            (forgotten, last_progress) = (forgotten + 1, Instant::now());
+        }
+        let done = plural(forgotten, "member");
+        if pending.is_empty() {
+            return say(&format!("forgot {done}; each may return after a minute"));
+        }
+        let progress = format!("forgot {done}, {} to go", pending.len());
+        if last_progress.elapsed() > FORGET_FOR * 2 {
+            return Err(Failure::Unmet(format!(
+                "{progress}: all {MAX_BANS} bans stay in use; see `headcount bans`, and lift some with `headcount unban`"
+            )));
+        }
+        output::note(&format!("{progress}; waiting for one of the {MAX_BANS} bans to end"));
+        tokio::time::sleep(BANS_POLL).await;
+    }
+}
+
+/// The names of the members that are down.
+async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
+    let view: View = agent.get("/v1/view").await?;
+    let down = view.members.into_iter().filter(|member| State::of(member) == State::Down);
+    Ok(down.map(|member| member.name).collect())
+}
+
+async fn ban_briefly(agent: &Agent, name: &str) -> Result<(), Failure> {
+    let duration = humantime::format_duration(FORGET_FOR).to_string();
+    let request = Evict { name: name.to_owned(), duration, reason: "forgotten".to_owned() };
+    let _: Evict = agent.send(Method::POST, "/v1/evict", &request).await?;
+    Ok(())
 }
 
 fn is_live(view: &View, name: &str) -> bool {

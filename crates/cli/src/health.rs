@@ -104,7 +104,7 @@ fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
     let cause = match health.cause.as_deref() {
         Some("cut_off") => Some(format!(
-            "{missing} members were lost at the same time and refused no connection: probably a network partition"
+            "at least half of the {missing} missing members fell silent at the same time: probably a network partition"
         )),
         None if recovers => {
             Some(format!("the level stays {level} until this has lasted for two detection times"))

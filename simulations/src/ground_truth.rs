@@ -11,6 +11,9 @@ use crate::util::id_map::IdMap;
 /// The key of the troubles in which a proxy refuses everything for a node.
 const CLOSED_PORTS: u64 = u64::MAX / 2;
 
+/// The key of the moments at which hosts got other addresses.
+const ADDRESS_CHANGES: u64 = CLOSED_PORTS + 1;
+
 /// One process. Every start of a node makes a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -115,6 +118,12 @@ impl GroundTruth {
             .into_iter()
             .flatten()
             .any(|it| it.node == node && it.to >= since)
+    }
+
+    /// A host gets another address. Until its peers learn that, it looks dead.
+    pub(crate) fn address_changed(&mut self, at: Time, node: usize) {
+        self.troubles.entry(ADDRESS_CHANGES).or_default().push(Trouble { node, from: at, to: at });
+        self.changed(at);
     }
 
     /// A fault ends. Returns the nodes that it affected.

@@ -58,10 +58,10 @@ pub use report::{Check, Met, Outcome, Report};
 pub use scenario::shrink::{Attempt, Limits, Shrunk, shrink};
 pub use scenario::{
     BlockFault, ChurnFault, Class, ClockFault, DelayFault, Direction, EngineSettings, EventRule,
-    Expect, Fault, FreezeFault, FrozenTimers, GilbertFault, HangUp, LatencyFault, MetricRule,
-    MtuFault, NetworkSettings, PartitionFault, Protocol, RateFault, Regression, ReorderFault,
-    RestartFault, Scenario, ScenarioError, SeedsFault, Shown, SlowFault, Start, StatusRule,
-    StreamFault, StreamTrouble, Targets, UpdateFault, WillSettings, WriteFault,
+    Expect, ExtraFault, ExtraFaultKind, Fault, FreezeFault, FrozenTimers, GilbertFault, HangUp,
+    LatencyFault, MetricRule, MtuFault, NetworkSettings, PartitionFault, Protocol, RateFault,
+    Regression, ReorderFault, RestartFault, Scenario, ScenarioError, SeedsFault, Shown, SlowFault,
+    Start, StatusRule, StreamFault, StreamTrouble, Targets, UpdateFault, WillSettings, WriteFault,
 };
 pub use simulation::Simulation;
 pub use simulation::event_queue::EventLog;

@@ -7,7 +7,7 @@ use headcount_state::Time;
 
 use crate::checkers::{Metrics, Violations};
 use crate::report::Check;
-use crate::scenario::{Fault, Scenario};
+use crate::scenario::Scenario;
 
 /// A group has a leader again after two leases and this time, which an election of the voters takes.
 const ELECTION: Duration = Duration::from_secs(5);
@@ -29,8 +29,8 @@ pub(crate) struct Leaders {
 
 impl Leaders {
     pub(crate) fn new(scenario: &Scenario) -> Leaders {
-        let ends = |fault: &Fault| fault.until().unwrap_or_default().max(fault.at());
-        let calm = scenario.faults.iter().map(ends).max().unwrap_or_default();
+        let ends = scenario.fault_times().map(|(at, until)| until.unwrap_or(at));
+        let calm = ends.max().unwrap_or_default();
         Leaders {
             patience: scenario.lease.unwrap_or_default() * 2 + ELECTION,
             calm: Time::ZERO + calm.max(scenario.started()),

@@ -2,6 +2,7 @@
 //! with the ground truth, and reports at the end. Its tests plant violations.
 
 pub(crate) mod announcements;
+pub(crate) mod completeness;
 pub(crate) mod convergence;
 pub(crate) mod corruption;
 pub(crate) mod detection;
@@ -29,8 +30,9 @@ use headcount_state::Time;
 use crate::ground_truth::GroundTruth;
 use crate::record::ObservedEvent;
 use crate::report::Check;
-use crate::scenario::{Fault, Scenario};
+use crate::scenario::Scenario;
 use announcements::Announcements;
+use completeness::Completeness;
 use convergence::Convergence;
 use corruption::Corruption;
 use detection::Detection;
@@ -114,6 +116,8 @@ pub(crate) struct Checkers {
     pub(crate) leaders: Leaders,
     /// Only if the scenario asserts a majority.
     pub(crate) quorums: Option<Quorums>,
+    /// Only if the scenario asks for it, and the promises apply.
+    pub(crate) completeness: Option<Completeness>,
     idle: Option<Idle>,
     pub(crate) false_failures: FalseFailures,
     announcements: Announcements,
@@ -142,8 +146,10 @@ impl Checkers {
             keys: Keys::default(),
             leaders: Leaders::new(scenario),
             quorums: Quorums::new(&config),
+            completeness: (scenario.completeness && scenario.promises_completeness())
+                .then(|| Completeness::new(&config, scenario.network.loss)),
             idle: expect.idle_within.map(|within| {
-                let faults = scenario.faults.iter().map(Fault::at);
+                let faults = scenario.fault_times().map(|(at, _)| at);
                 Idle::new(within, faults.min().unwrap_or(scenario.duration))
             }),
             detection: Detection::new(expect.detect_within, expect.detect_after),
@@ -183,6 +189,7 @@ impl Checkers {
         checks.extend(self.false_failures.finish(metrics));
         checks.extend(scenario.wills.enabled.then(|| self.false_failures.check_proofs()));
         checks.extend(self.detection.finish(truth, end, metrics));
+        checks.extend(self.completeness.iter().flat_map(|it| it.finish(metrics)));
         checks.extend(self.traffic.finish(end, metrics));
         self.fault_traffic.finish(metrics);
         checks.extend(self.corruption.finish(metrics));

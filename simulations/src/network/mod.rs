@@ -5,7 +5,9 @@
 //! removing a fault from a scenario changes nothing for datagrams that it did not affect.
 
 mod fate;
+mod firewalls;
 mod latency;
+mod path;
 mod rule;
 
 use std::collections::BTreeMap;
@@ -16,7 +18,9 @@ use crate::util::random::{Random, derive, fraction};
 
 pub(crate) use fate::flip;
 pub use fate::{Delivery, DropReason, Fate};
+pub(crate) use firewalls::{Firewall, Firewalls};
 pub use latency::Latency;
+pub(crate) use path::Path;
 pub(crate) use rule::{Bursts, Effect, Rule, Scope, Sides};
 
 /// Length prefix of a frame.
@@ -36,6 +40,8 @@ pub(crate) struct Network {
     /// The fault that causes the partition.
     partition_fault: Option<usize>,
     rules: BTreeMap<RuleKey, Rule>,
+    /// They act on packets that the rules have let through.
+    pub(crate) firewalls: Firewalls,
     /// Number of datagrams and segments that each fault affected.
     affected: BTreeMap<usize, u64>,
     random: Random,
@@ -109,6 +115,7 @@ impl Network {
             sides: None,
             partition_fault: None,
             rules: BTreeMap::new(),
+            firewalls: Firewalls::default(),
             affected: BTreeMap::new(),
             random: Random::new(seed, "network"),
         }
@@ -133,7 +140,7 @@ impl Network {
 
     /// Number of datagrams and segments that a fault affected.
     pub(crate) fn affected_by(&self, fault: usize) -> u64 {
-        self.affected.get(&fault).copied().unwrap_or_default()
+        self.affected.get(&fault).copied().unwrap_or_default() + self.firewalls.rejected_by(fault)
     }
 
     pub(crate) fn datagram_fate(&mut self, from: usize, to: usize, bytes: usize) -> Fate {
@@ -260,11 +267,13 @@ impl Network {
             _ => LinkState::Poor,
         };
         let calm = if self.loss > 0.0 { LinkState::Poor } else { LinkState::Sound };
-        here.map(|rule| bad(&rule.effect)).fold(calm, LinkState::max)
+        // Streams that the host opens carry answers past its firewall.
+        let firewall = self.datagrams_past_firewall(to).min(LinkState::Poor);
+        here.map(|rule| bad(&rule.effect)).fold(calm.max(firewall), LinkState::max)
     }
 
     pub(crate) fn singles_out(&self, node: usize) -> bool {
-        self.rules.values().any(|rule| rule.scope.names(node))
+        self.rules.values().any(|rule| rule.scope.names(node)) || self.firewalls.singles_out(node)
     }
 
     fn draw(&mut self) -> Draws {

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::record::message::Message;
+use crate::scenario::list_of;
 
 /// One entry of a trace. Serialized, its fields are those of `headcount sim replay --json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -191,13 +192,15 @@ impl fmt::Display for EntryKind {
             EntryKind::Started => write!(f, "** starts"),
             EntryKind::Stopped { how } => write!(f, "** {how}"),
             EntryKind::FaultBegins { fault, kind, nodes } => {
-                write!(f, "## faults[{fault}], {kind}, begins")?;
+                write!(f, "## {}[{fault}], {kind}, begins", list_of(kind))?;
                 if !nodes.is_empty() {
                     write!(f, ": {}", nodes.join(" "))?;
                 }
                 Ok(())
             }
-            EntryKind::FaultEnds { fault, kind } => write!(f, "## faults[{fault}], {kind}, ends"),
+            EntryKind::FaultEnds { fault, kind } => {
+                write!(f, "## {}[{fault}], {kind}, ends", list_of(kind))
+            }
         }
     }
 }

@@ -4,9 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_store::Limits;
+use headcount_swim::Detector;
 
+use crate::checkers::completeness::MEMBERS_MAX;
 use crate::network::PACKET_HEADER_BYTES;
-use crate::scenario::fault::{Fault, RestartFault};
+use crate::scenario::fault::{ExtraFault, ExtraFaultKind, Fault, RestartFault};
 use crate::scenario::labels::{self, Label};
 use crate::scenario::{Scenario, ScenarioError};
 use crate::util::duration::show;
@@ -91,6 +93,9 @@ impl Scenario {
         for (i, fault) in self.faults.iter().enumerate() {
             self.validate_fault(i, fault)?;
         }
+        for (i, fault) in self.extra_faults.iter().enumerate() {
+            self.validate_extra_fault(i, fault)?;
+        }
         self.validate_hang_ups()?;
         self.validate_expect()
     }
@@ -116,21 +121,7 @@ impl Scenario {
     fn validate_fault(&self, i: usize, fault: &Fault) -> Result<(), Wrong> {
         let path = |field| vec![PathStep::Key("faults"), PathStep::Item(i), PathStep::Key(field)];
         let wrong = |field, problem| Wrong { path: path(field), problem };
-        let ends = [("at", Some(fault.at())), ("until", fault.until())];
-        for (field, at) in ends.into_iter().filter_map(|(field, at)| Some((field, at?))) {
-            if at > self.duration {
-                let problem = format!(
-                    "{} is after the end; make it at most the duration, {}",
-                    show(at),
-                    show(self.duration)
-                );
-                return Err(wrong(field, problem));
-            }
-        }
-        if fault.until().is_some_and(|until| until <= fault.at()) {
-            let problem = format!("must be later than `at`, {}", show(fault.at()));
-            return Err(wrong("until", problem));
-        }
+        self.validate_times(fault.at(), fault.until(), &path)?;
         for (field, labels) in fault.labels() {
             for label in labels {
                 self.validate_label(label).map_err(|problem| wrong(field, problem))?;
@@ -141,6 +132,55 @@ impl Scenario {
             return Err(wrong("nodes", problem));
         }
         validate_values(fault, &path)
+    }
+
+    fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
+        let path =
+            |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
+        let wrong = |field, problem| Wrong { path: path(field), problem };
+        self.validate_times(fault.at, fault.until, &path)?;
+        for label in &fault.nodes {
+            self.validate_label(label).map_err(|problem| wrong("nodes", problem))?;
+        }
+        let unused = |field| {
+            Err(wrong(field, format!("does not apply to `{}`; leave it out", fault.kind.as_str())))
+        };
+        if fault.protocol.is_some() && !fault.kind.is_firewall() {
+            return unused("protocol");
+        }
+        if fault.until.is_some() && fault.kind == ExtraFaultKind::AddressChange {
+            return unused("until");
+        }
+        Ok(())
+    }
+
+    fn validate_times(
+        &self,
+        at: Duration,
+        until: Option<Duration>,
+        path: &impl Fn(&'static str) -> FieldPath,
+    ) -> Result<(), Wrong> {
+        let ends = [("at", Some(at)), ("until", until)];
+        for (field, at) in ends.into_iter().filter_map(|(field, at)| Some((field, at?))) {
+            if at > self.duration {
+                let problem = format!(
+                    "{} is after the end; make it at most the duration, {}",
+                    show(at),
+                    show(self.duration)
+                );
+                return Err(Wrong { path: path(field), problem });
+            }
+        }
+        if until.is_some_and(|until| until <= at) {
+            let problem = format!("must be later than `at`, {}", show(at));
+            return Err(Wrong { path: path("until"), problem });
+        }
+        Ok(())
+    }
+
+    /// Whether the detector promises completeness for this cluster.
+    pub(crate) fn promises_completeness(&self) -> bool {
+        self.engine.config().detector == Detector::Observers && self.most_nodes() <= MEMBERS_MAX
     }
 
     /// The number of nodes if as many join as may, without namesakes.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::checkers::idle::WINDOW_SECS;
 use crate::scenario::check::{PathStep, Wrong, within};
-use crate::scenario::{Fault, MetricRule, Scenario};
+use crate::scenario::{MetricRule, Scenario};
 use crate::util::duration::show;
 
 impl Scenario {
@@ -59,7 +59,7 @@ impl Scenario {
     /// A calm window before the first fault is needed for comparison.
     fn validate_idle(&self) -> Result<(), String> {
         let calm = self.started() + Duration::from_secs(WINDOW_SECS);
-        let first = self.faults.iter().map(Fault::at).min();
+        let first = self.fault_times().map(|(at, _)| at).min();
         match (self.expect.idle_within, first) {
             (None, _) => Ok(()),
             (Some(_), None) => Err("there is no fault to come back from; add one".to_owned()),

@@ -24,11 +24,12 @@ use crate::util::duration;
 
 pub use error::ScenarioError;
 pub use expect::{EventRule, Expect, MetricRule, Shown, StatusRule};
+pub(crate) use fault::list_of;
 pub use fault::{
-    BlockFault, ChurnFault, ClockFault, DelayFault, Direction, Fault, FreezeFault, FrozenTimers,
-    GilbertFault, LatencyFault, MtuFault, PartitionFault, Protocol, RateFault, ReorderFault,
-    RestartFault, SeedsFault, SlowFault, StreamFault, StreamTrouble, Targets, UpdateFault,
-    WriteFault,
+    BlockFault, ChurnFault, ClockFault, DelayFault, Direction, ExtraFault, ExtraFaultKind, Fault,
+    FreezeFault, FrozenTimers, GilbertFault, LatencyFault, MtuFault, PartitionFault, Protocol,
+    RateFault, ReorderFault, RestartFault, SeedsFault, SlowFault, StreamFault, StreamTrouble,
+    Targets, UpdateFault, WriteFault,
 };
 use labels::names_of;
 pub(crate) use labels::{members_of, nodes_of, only_label};
@@ -63,6 +64,9 @@ pub struct Scenario {
     /// The first five nodes compete for the seat of a group with this lease. The first three are its voters.
     #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
+    /// Whether the run checks the completeness that the detector `observers` promises for up to 100 members.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub completeness: bool,
     /// Settings of the engines.
     #[serde(default, skip_serializing_if = "is_default")]
     pub engine: EngineSettings,
@@ -75,6 +79,9 @@ pub struct Scenario {
     /// The faults, in any order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
+    /// The faults of the kinds that [`Fault`] lacks, in any order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub extra_faults: Vec<ExtraFault>,
     /// The wills of the processes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wills: WillSettings,
@@ -307,10 +314,12 @@ impl Scenario {
             expected_to_fail: None,
             sealed: false,
             lease: None,
+            completeness: false,
             engine: EngineSettings::default(),
             network: NetworkSettings::default(),
             start: Start::default(),
             faults: Vec::new(),
+            extra_faults: Vec::new(),
             wills: WillSettings::default(),
             expect: Expect::default(),
             regression: None,
@@ -322,6 +331,12 @@ impl Scenario {
     /// Adds a fault.
     pub fn fault(mut self, fault: Fault) -> Scenario {
         self.faults.push(fault);
+        self
+    }
+
+    /// Adds a fault of a kind that [`Fault`] lacks.
+    pub fn extra_fault(mut self, fault: ExtraFault) -> Scenario {
+        self.extra_faults.push(fault);
         self
     }
 
@@ -362,6 +377,18 @@ impl Scenario {
         let setting = |setting: &String| format!(" --set '{setting}'");
         let settings: String = self.settings.iter().map(setting).collect();
         format!("headcount sim run {file} --seed {seed}{settings}")
+    }
+
+    /// When each fault begins and ends, by its number. A run numbers the extra faults after the others.
+    pub(crate) fn fault_times(&self) -> impl Iterator<Item = (Duration, Option<Duration>)> {
+        let times = self.faults.iter().map(|fault| (fault.at(), fault.until()));
+        times.chain(self.extra_faults.iter().map(|fault| (fault.at, fault.until)))
+    }
+
+    /// The extra fault with this number in a run, and its index in `extra_faults`.
+    pub(crate) fn numbered_extra_fault(&self, number: usize) -> Option<(usize, &ExtraFault)> {
+        let index = number.checked_sub(self.faults.len())?;
+        Some((index, self.extra_faults.get(index)?))
     }
 
     /// Whether any node writes keys.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use crate::scenario::labels::{Label, parse};
-use crate::scenario::{Fault, Scenario, ScenarioError};
+use crate::scenario::{Scenario, ScenarioError};
 use crate::util::duration;
 
 /// Limits of the search.
@@ -66,7 +66,8 @@ pub fn shrink(
         | search.shorter()
         | search.sooner()
         | search.fewer_nodes()
-        | search.fewer_faults()
+        | search.fewer_faults("faults")
+        | search.fewer_faults("extra_faults")
         | search.fewer_settings()
         | search.smaller_faults()
     {}
@@ -140,7 +141,7 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
     /// Moves everything towards the start, to shorten the wait for the first fault.
     fn sooner(&mut self) -> bool {
         let first = |search: &Self| {
-            let moments = search.best.scenario.faults.iter().map(Fault::at);
+            let moments = search.best.scenario.fault_times().map(|(at, _)| at);
             moments.min().map_or(0, |first| first.as_secs())
         };
         self.smaller(first, |search, to| {
@@ -158,19 +159,21 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
     }
 
     /// Removes faults: half of them, a quarter of them, and so on to single ones.
-    fn fewer_faults(&mut self) -> bool {
+    fn fewer_faults(&mut self, list: &str) -> bool {
+        let len =
+            |search: &Self| search.table.get(list).and_then(Value::as_array).map_or(0, Vec::len);
         let mut worked = false;
-        let mut chunk = self.best.scenario.faults.len();
+        let mut chunk = len(self);
         while chunk > 0 {
             let mut first = 0;
-            while first < self.best.scenario.faults.len() {
-                let past = (first + chunk).min(self.best.scenario.faults.len());
+            while first < len(self) {
+                let past = (first + chunk).min(len(self));
                 let words = match past - first {
-                    1 => format!("without faults[{first}]"),
-                    _ => format!("without faults[{first}] to faults[{}]", past - 1),
+                    1 => format!("without {list}[{first}]"),
+                    _ => format!("without {list}[{first}] to {list}[{}]", past - 1),
                 };
                 let removed = self.attempt(&words, |table| {
-                    let faults = table.get_mut("faults")?.as_array_mut()?;
+                    let faults = table.get_mut(list)?.as_array_mut()?;
                     faults.drain(first..past);
                     Some(())
                 });
@@ -278,20 +281,20 @@ fn cut_off(table: &mut Table, end: Duration) -> Option<()> {
     let limits = expect.into_iter().flatten().filter(|(key, _)| key.ends_with("_within"));
     let limits = limits.filter_map(|(_, limit)| duration::parse(limit.as_str()?).ok());
     let longest = limits.max().unwrap_or_default();
-    let Some(faults) = table.get_mut("faults") else { return (longest <= end).then_some(()) };
-    let faults = faults.as_array_mut()?;
     let moment = |fault: &Value, key: &str| {
         fault.get(key).and_then(Value::as_str).and_then(|text| duration::parse(text).ok())
     };
-    faults.retain(|fault| moment(fault, "at").is_some_and(|at| at < end));
-    for fault in faults.iter_mut() {
-        if moment(fault, "until").is_some_and(|until| until > end) {
-            fault.as_table_mut()?.insert("until".to_owned(), shown());
+    let mut last = Duration::ZERO;
+    for list in ["faults", "extra_faults"] {
+        let Some(faults) = table.get_mut(list).and_then(Value::as_array_mut) else { continue };
+        faults.retain(|fault| moment(fault, "at").is_some_and(|at| at < end));
+        for fault in faults {
+            if moment(fault, "until").is_some_and(|until| until > end) {
+                fault.as_table_mut()?.insert("until".to_owned(), shown());
+            }
+            last = last.max(moment(fault, "until").or(moment(fault, "at"))?);
         }
     }
-    let moments =
-        ["at", "until"].map(|key| faults.iter().filter_map(move |f| moment(f, key)).max());
-    let last = moments.into_iter().flatten().max().unwrap_or_default();
     (last + longest <= end).then_some(())
 }
 
@@ -312,6 +315,7 @@ fn shift(table: &mut Table, by: Duration) -> Option<()> {
         }
     };
     in_list(table.get_mut("faults"));
+    in_list(table.get_mut("extra_faults"));
     in_list(table.get_mut("expect").and_then(|expect| expect.get_mut("statuses")));
     Some(())
 }
@@ -324,7 +328,7 @@ fn renumber(table: &mut Table, nodes: u64) -> Option<()> {
         joined => (joined - before + nodes) as usize,
     };
     table.insert("nodes".to_owned(), Value::Integer(i64::try_from(nodes).ok()?));
-    for part in ["engine", "faults", "expect"] {
+    for part in ["engine", "faults", "extra_faults", "expect"] {
         table.get_mut(part).into_iter().for_each(|value| relabel(value, &number));
     }
     let start = table.get_mut("start").and_then(Value::as_table_mut);
@@ -354,7 +358,7 @@ fn range(first: usize, last: usize) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{EngineSettings, Expect, PartitionFault, RateFault, Targets};
+    use crate::{EngineSettings, Expect, Fault, PartitionFault, RateFault, Targets};
 
     const SEC: Duration = Duration::from_secs(1);
 

@@ -9,6 +9,7 @@ use headcount_state::MemberId;
 use headcount_swim::{Will, WillId};
 
 use crate::network::SegmentKind;
+use crate::simulation::translation::Source;
 
 /// Something that happens at a moment of virtual time.
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub(crate) enum Action {
     Call(Box<Call>),
     Will(usize, Box<WillInput>),
     HangUp(usize),
+    /// The process of a node notices that its host has another address.
+    NoticeAddress(usize),
     /// Between candidates and voters.
     SeatMessage(Box<SeatMessage>),
     StepCampaigns,
@@ -50,6 +53,7 @@ pub(crate) struct Arriving {
     /// Sender and receiver, as numbers of their addresses.
     pub(crate) from: u32,
     pub(crate) to: u32,
+    pub(crate) source: Source,
     pub(crate) bytes: Bytes,
     pub(crate) corrupt: bool,
 }

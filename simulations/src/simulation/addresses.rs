@@ -1,8 +1,9 @@
 //! Addresses of the simulated network and their owners.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-const PORT: u16 = 7_946;
+pub(crate) const PORT: u16 = 7_946;
 
 /// The network 10.0.0.0/8.
 const NETWORK: u32 = 0x0a00_0000;
@@ -13,6 +14,8 @@ const HOSTS: u32 = 0x00ff_ffff;
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     owners: Vec<usize>,
+    /// Addresses that have left their hosts. Packets to them vanish.
+    released: BTreeSet<u32>,
 }
 
 impl Addresses {
@@ -26,6 +29,14 @@ impl Addresses {
         if let Some(owner) = number.and_then(|number| self.owners.get_mut(number as usize)) {
             *owner = node;
         }
+    }
+
+    pub(crate) fn release(&mut self, address: SocketAddr) {
+        self.released.extend(self.number(address));
+    }
+
+    pub(crate) fn is_released(&self, number: u32) -> bool {
+        self.released.contains(&number)
     }
 
     /// The number of an address that was handed out.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount_state::Time;
 
 use crate::report::{Check, Met};
-use crate::scenario::Fault;
+use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
 use crate::simulation::world::World;
 
 #[derive(Debug, Default)]
@@ -84,7 +84,28 @@ impl FaultLog {
             let (kind, at) = (fault.kind(), Time::ZERO + fault.at());
             format!("faults[{number}], a {kind} from {at} on, did nothing to any message")
         };
-        world.scenario.faults.iter().enumerate().filter(idle).map(describe).collect()
+        let extra = self.extra_faults(world).filter_map(|(index, fault, messages)| {
+            let over = world.now >= Time::ZERO + fault.until.unwrap_or(world.scenario.duration);
+            let (kind, at) = (fault.kind.as_str(), Time::ZERO + fault.at);
+            (over && messages == 0).then(|| {
+                format!("extra_faults[{index}], a {kind} from {at} on, did nothing to any message")
+            })
+        });
+        world.scenario.faults.iter().enumerate().filter(idle).map(describe).chain(extra).collect()
+    }
+
+    /// The extra faults that affect messages: the index of each, and how many it has affected.
+    fn extra_faults<'a>(
+        &self,
+        world: &'a World,
+    ) -> impl Iterator<Item = (usize, &'a ExtraFault, u64)> {
+        let faults = world.scenario.extra_faults.iter().enumerate();
+        faults.filter(|(_, it)| it.kind != ExtraFaultKind::AddressChange).map(|(index, fault)| {
+            let number = world.scenario.faults.len() + index;
+            let messages =
+                world.network.affected_by(number) + world.translations.translated_by(number);
+            (index, fault, messages)
+        })
     }
 
     /// Adds how many nodes and messages every fault affected.
@@ -98,6 +119,10 @@ impl FaultLog {
             if fault.affects_messages() {
                 metrics.insert(format!("{name}_messages"), self.messages_hit(world, number) as f64);
             }
+        }
+        for (index, fault, messages) in self.extra_faults(world) {
+            let name = format!("extra_fault_{index}_{}_messages", fault.kind.as_str());
+            metrics.insert(name, messages as f64);
         }
     }
 

@@ -5,7 +5,7 @@
 //!   parts      streams, stores, campaigns, view_sampler, fault_log, counters, hooks
 //!   world      what all parts may use: time, queue, hosts, network, checkers
 //!   hosts      node, with its frozen_processes and slow_processes
-//!   data       action, addresses, clock, event_queue, trace_hash
+//!   data       action, addresses, clock, event_queue, trace_hash, translation
 //! ```
 //! Imports point downwards. A part owns its state and knows no other part.
 
@@ -24,6 +24,7 @@ mod slow_processes;
 mod stores;
 mod streams;
 mod trace_hash;
+mod translation;
 mod view_sampler;
 mod wills;
 pub(crate) mod world;

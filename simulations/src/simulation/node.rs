@@ -206,6 +206,14 @@ impl Node {
         }
     }
 
+    /// Sets the seeds of the running process and of later ones.
+    pub(crate) fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
+        if let Some(running) = self.running.as_mut() {
+            running.engine.set_seeds(seeds.clone());
+        }
+        self.seeds = Some(seeds);
+    }
+
     /// The seeds of the next process: its own ones or else the common ones, and the addresses that
     /// its host kept.
     pub(crate) fn seeds(&self, of_all: &[SocketAddr]) -> Vec<SocketAddr> {

@@ -98,7 +98,7 @@ impl Stores {
             running.calls.insert(peer, number);
         }
         let call = |at, other, content| Call { at, other, caller, number, peer, content };
-        let other = other.filter(|other| !world.network.refuses_stream(node, *other));
+        let other = other.filter(|other| !world.refuses_stream(node, *other));
         let gives_up = world.now + if other.is_some() { DEADLINE } else { Duration::ZERO };
         let failed = call(node, node, CallContent::Reply(None));
         world.queue.push(gives_up, Action::Call(Box::new(failed)));

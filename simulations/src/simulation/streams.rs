@@ -21,6 +21,7 @@ use headcount_swim::{StreamEnd, StreamId, StreamOpen, StreamStep};
 use crate::checkers::traffic::PacketKind;
 use crate::network::{FIRST_RETRY, Fate, PREFIX_BYTES, SegmentKind};
 use crate::record;
+use crate::scenario::Protocol;
 use crate::simulation::action::{Action, Segment, Side, StreamAction};
 use crate::simulation::world::World;
 
@@ -100,11 +101,12 @@ impl Streams {
     pub(crate) fn connect(&mut self, world: &mut World, node: usize, open: StreamOpen) {
         let stream = self.opened;
         self.opened += 1;
-        let owner = world.owner_of(open.to);
+        let to = world.destination(node, open.to, Protocol::Tcp);
+        let owner = world.owner_of(to);
         world.recorder.stream_wanted(world.now, node, owner, stream);
         let owner = owner.unwrap_or(NOWHERE);
         let ends = [End::new(node, Some(open.id)), End::new(owner, None)];
-        self.open.insert(stream, Stream { to: open.to, ends });
+        self.open.insert(stream, Stream { to, ends });
         self.arm_deadline(world, node, stream, OPENER);
         self.push_segment(world, stream, OPENER, Segment::Open);
     }
@@ -182,10 +184,11 @@ impl Streams {
     fn accept(&mut self, world: &mut World, stream: u64) {
         let Some(wanted) = self.open.get(&stream) else { return };
         let (to, opener, node) = (wanted.to, wanted.ends[OPENER].node, wanted.ends[ACCEPTOR].node);
-        let mut from = world.nodes[opener].address;
+        let source = world.translations.source(world.now, opener, node, Protocol::Tcp);
+        let mut from = source.address(world.nodes[opener].address);
         from.set_port(EPHEMERAL_FIRST + (stream % EPHEMERAL_COUNT) as u16);
+        let refused = world.refuses_stream(opener, node);
         let host = &mut world.nodes[node];
-        let refused = world.network.refuses_stream(opener, node);
         let listening = host.address == to && !refused;
         let Some(running) = host.running.as_mut().filter(|_| listening) else {
             if !host.silent || refused {
@@ -221,6 +224,10 @@ impl Streams {
                 StreamStep::Send(bytes) => {
                     world.checkers.sent(now, node, PacketKind::Frame, bytes.len());
                     world.recorder.frame_sent(now, seen_from, &bytes);
+                    if let Some(checker) = &mut world.checkers.completeness {
+                        let body = bytes.get(PREFIX_BYTES..).unwrap_or_default();
+                        checker.probes.frame_sent(now, running.process, body);
+                    }
                     self.push_segment(world, stream, side, Segment::Frame(bytes));
                 }
                 StreamStep::Receive => {
@@ -228,6 +235,9 @@ impl Streams {
                         world.trace.add(b'f', now, stream, node as u64, &frame);
                         world.recorder.frame_received(now, seen_from, &frame);
                         let body = frame.get(PREFIX_BYTES..).unwrap_or_default();
+                        if let Some(checker) = &mut world.checkers.completeness {
+                            checker.probes.frame_received(now, running.process, body);
+                        }
                         running.engine.stream_frame(local, id, body);
                     } else if end.finished {
                         end.id = None;
@@ -293,7 +303,11 @@ impl Streams {
         }
         while let Some(segment) = end.outbox.pop_front() {
             let kind = segment.kind();
-            if kind == SegmentKind::Body && world.network.breaks_stream(from, to) {
+            let is_inbound = side == OPENER && !world.nodes[to].silent;
+            if kind == SegmentKind::Body
+                && (world.network.breaks_stream(from, to)
+                    || (is_inbound && world.network.firewalls.rejects(to, Protocol::Tcp, true)))
+            {
                 self.cut_stream(world, stream);
                 return;
             }

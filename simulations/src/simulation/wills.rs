@@ -8,7 +8,7 @@ use headcount_swim::{Will, WillStep};
 
 use crate::checkers::traffic::PacketKind;
 use crate::network::{Fate, SegmentKind};
-use crate::scenario::nodes_of;
+use crate::scenario::{Protocol, nodes_of};
 use crate::simulation::action::{Action, WillEnd, WillInput};
 use crate::simulation::world::{DEADLINE, World};
 
@@ -39,6 +39,16 @@ impl Wills {
             match world.nodes[node].silent {
                 true => _ = self.0.remove(&end),
                 false => self.close(world, end, true),
+            }
+        }
+    }
+
+    /// The host of a node has lost its address. Both ends of its streams time out.
+    pub(crate) fn address_lost(&mut self, world: &mut World, node: usize) {
+        for own in self.ends_at(node) {
+            let other = self.0.remove(&own).flatten();
+            for end in other.into_iter().chain([own]) {
+                send(world, DEADLINE, end.node, WillInput::Ended { end, in_order: false });
             }
         }
     }
@@ -91,8 +101,7 @@ impl Wills {
 
     fn give(&mut self, world: &mut World, from: WillEnd, to: SocketAddr, will: Will) {
         self.0.insert(from, None);
-        let executor =
-            world.owner_of(to).filter(|it| !world.network.refuses_stream(from.node, *it));
+        let executor = world.owner_of(to).filter(|it| !world.refuses_stream(from.node, *it));
         let arrival = executor.and_then(|executor| {
             let opened = handshake(world, from.node, executor)?;
             Some((executor, opened + world.transit(from.node, executor, &[SegmentKind::Body])?))
@@ -132,8 +141,19 @@ fn end_stream(world: &mut World, from: usize, end: WillEnd, in_order: bool) {
 fn knock(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
     let owner = world.owner_of(to)?;
     let host = &world.nodes[owner];
-    if host.silent || (host.running.is_some() && host.is_open(to, world.now)) {
+    if host.silent {
         return None;
+    }
+    if host.running.is_some() && host.is_open(to, world.now) {
+        // The knock leaves from a port of its own, so a stateful firewall takes it for a new flow.
+        let rejected = world.network.firewalls.rejects(owner, Protocol::Udp, false);
+        if !rejected || !world.refuses_stream(end.node, owner) {
+            return None;
+        }
+        // A host that rejects the pings too cannot be told from one whose process has died.
+        if world.network.firewalls.rejects_datagram(world.now, end.node, owner) {
+            world.ground_truth.ports_close(owner, world.now, world.now);
+        }
     }
     let mut after = handshake(world, end.node, owner)?;
     for (from, to) in [(end.node, owner), (owner, end.node)] {

@@ -13,12 +13,13 @@ use crate::checkers::Checkers;
 use crate::ground_truth::GroundTruth;
 use crate::network::{FIRST_RETRY, Fate, Network, SegmentKind};
 use crate::record::Recorder;
-use crate::scenario::Scenario;
+use crate::scenario::{ExtraFaultKind, Protocol, Scenario};
 use crate::simulation::action::Action;
 use crate::simulation::addresses::Addresses;
 use crate::simulation::event_queue::EventQueue;
 use crate::simulation::node::Node;
 use crate::simulation::trace_hash::TraceHash;
+use crate::simulation::translation::Translations;
 
 /// A caller gives up after this time.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
@@ -32,6 +33,7 @@ pub(crate) struct World {
     pub(crate) queue: EventQueue<Action>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) addresses: Addresses,
+    pub(crate) translations: Translations,
     pub(crate) network: Network,
     pub(crate) trace: TraceHash,
     pub(crate) ground_truth: GroundTruth,
@@ -48,7 +50,10 @@ impl World {
             config.datagram_budget = budget.max(MIN_BUDGET);
         }
         let config = Arc::new(config);
-        let network = Network::new(scenario.network.latency, scenario.network.loss, seed);
+        let mut network = Network::new(scenario.network.latency, scenario.network.loss, seed);
+        if scenario.extra_faults.iter().any(|it| it.kind == ExtraFaultKind::RejectNewFlows) {
+            network.firewalls.track_flows();
+        }
         World {
             scenario: scenario.clone(),
             checkers: Checkers::new(scenario),
@@ -58,6 +63,7 @@ impl World {
             queue: EventQueue::new(),
             nodes: Vec::with_capacity(scenario.nodes),
             addresses: Addresses::default(),
+            translations: Translations::new(seed),
             network,
             trace: TraceHash::new(seed),
             ground_truth: GroundTruth::default(),
@@ -72,7 +78,19 @@ impl World {
 
     /// The current or last owner of an address.
     pub(crate) fn owner_of(&self, address: SocketAddr) -> Option<usize> {
-        self.addresses.owner(self.addresses.number(address)?)
+        let number = self.addresses.number(address)?;
+        self.addresses.owner(number).filter(|_| !self.addresses.is_released(number))
+    }
+
+    /// The advertised address at which a packet of `node` to `to` arrives.
+    pub(crate) fn destination(&mut self, node: usize, to: SocketAddr, by: Protocol) -> SocketAddr {
+        self.translations.destination(self.now, (&self.nodes, &self.addresses), node, to, by)
+    }
+
+    /// Whether the network or a firewall refuses a new stream. A host without power has no firewall.
+    pub(crate) fn refuses_stream(&mut self, from: usize, to: usize) -> bool {
+        self.network.refuses_stream(from, to)
+            || (!self.nodes[to].silent && self.network.firewalls.rejects(to, Protocol::Tcp, false))
     }
 
     /// How long these segments take to another node. `None`: too long.

@@ -21,6 +21,12 @@ impl Dice {
         Dice { random, nodes: 0, earlier: Vec::new() }
     }
 
+    /// Dice that know the same faults, and whose draws do not shift those of these.
+    pub(super) fn fork(&self, seed: u64) -> Dice {
+        let random = Random::new(seed, "swarm extras");
+        Dice { random, nodes: self.nodes, earlier: self.earlier.clone() }
+    }
+
     /// Draws the number of nodes. Small clusters run fast, and show most faults.
     pub(super) fn nodes(&mut self) -> usize {
         self.nodes = match self.below(200) {

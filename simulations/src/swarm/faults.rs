@@ -105,3 +105,27 @@ pub(super) const FAULTS: &[(usize, &str)] = &[
          <how = '<stall|cut>'|how = 'refuse', nodes = $few, direction = 'in'> }",
     ),
 ];
+
+/// The faults of `extra_faults`. Those that translate addresses are part of the set-up, and begin with the run.
+pub(super) const EXTRA_FAULTS: &[(usize, &str)] = &[
+    (5, "{ kind = '<port_mapping|second_address|sidecar>', at = '0s'<|, nodes = $many> }"),
+    (1, "{ kind = '<port_mapping|second_address>', at = $at, until = $until, nodes = $few }"),
+    (2, "{ kind = 'address_change', at = $at, nodes = $few }"),
+    (1, "{ kind = 'load_balancer', at = '0s'<|, nodes = $many> }"),
+    (
+        2,
+        "{ kind = '<reject|reject_new_flows>', at = $at, until = $until, nodes = $few\
+         <||, protocol = '<udp|tcp>'> }",
+    ),
+    (1, "{ kind = 'reject_new_flows', at = $at, until = $until, protocol = 'udp' }"),
+    // All firewalls reload. `shorten_reloads` sets how long that takes.
+    (1, "{ kind = 'reject', at = $at, until = $until }"),
+];
+
+/// A scenario with a liveness phase draws one of these too: those that make a death hard to confirm.
+pub(super) const LASTING_FAULTS: &[(usize, &str)] = &[
+    (2, "{ kind = 'block', at = $at, protocol = 'udp' }"),
+    (2, "{ kind = 'block', at = $at, protocol = '<udp|udp|tcp>', $links }"),
+    (1, "{ kind = 'cut', at = $at, from = $few, to = $many }"),
+    (1, "{ kind = 'duplicate', at = $at, rate = 0.3 }"),
+];

@@ -2,10 +2,12 @@
 //!
 //! They all expect the same: some time after the last fault all views are equal, no member is
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
-//! within bounds.
+//! within bounds. Every third seed has a liveness phase instead of equal views: its network faults never end, and
+//! then a member crashes.
 
 mod dice;
 mod faults;
+mod liveness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,10 +16,11 @@ use headcount_swim::Detector;
 
 use crate::report::{Check, Report};
 use crate::scenario::{
-    Fault, HangUp, MetricRule, PartitionFault, Scenario, ScenarioError, SeedsFault, WriteFault,
+    ExtraFaultKind, Fault, HangUp, MetricRule, PartitionFault, Protocol, Scenario, ScenarioError,
+    SeedsFault, WriteFault,
 };
 use dice::Dice;
-use faults::FAULTS;
+use faults::{EXTRA_FAULTS, FAULTS, LASTING_FAULTS};
 
 /// The faults begin this many seconds after the start, when the cluster has formed.
 const QUIET_S: usize = 15;
@@ -51,32 +54,62 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let nodes = dice.nodes();
     let most = dice.one_of(&[(3, 5), (1, 12)]);
     let count = 1 + dice.below(most);
-    let faults: Vec<String> = (0..count)
-        .map(|_| {
-            let fault = dice.one_of(FAULTS);
-            dice.fault(fault, QUIET_S * 1_000, END_S * 1_000)
-        })
-        .collect();
+    let mut faults = draw_faults(&mut dice, FAULTS, count);
+    let mut extra_dice = dice.fork(seed);
+    let count = extra_dice.one_of(&[(3, 0), (2, 1), (1, 2)]);
+    let extra_faults = draw_faults(&mut extra_dice, EXTRA_FAULTS, count);
+    let has_liveness = liveness::is_drawn_by(seed);
+    faults.extend(draw_faults(&mut extra_dice, LASTING_FAULTS, usize::from(has_liveness)));
     let text = format!(
-        "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]{}\
+        "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]\n\
+         extra_faults = [\n{}\n]{}\
          expect.converge_within = '{CONVERGED_S}s'\n",
         END_S + CONVERGED_S + 10,
         faults.join(",\n"),
+        extra_faults.join(",\n"),
         SETTINGS.replace("$nodes", &nodes.to_string()),
     );
     let mut scenario = Scenario::from_toml(&dice.alternatives(&text))?;
+    shorten_reloads(&mut scenario);
     let misled = restore_seeds(&mut scenario);
-    choose_detector(&mut scenario, dice.below(10));
+    if has_liveness {
+        liveness::add(&mut scenario, &mut extra_dice);
+    }
+    let detector = dice.below(10);
+    // Only `observers` promises completeness.
+    choose_detector(&mut scenario, if has_liveness { usize::MAX } else { detector });
+    scenario.completeness = scenario.promises_completeness();
     let electorate = dice.below(5);
     // A node that finds nobody has no majority.
     if !misled {
         choose_electorate(&mut scenario, electorate);
     }
     bound_traffic(&mut scenario);
-    add_writes(&mut scenario, &mut dice);
-    scenario.lease = choose_lease(&scenario, dice.below(6));
+    // Keys and leaders need a network that heals.
+    if !has_liveness {
+        add_writes(&mut scenario, &mut dice);
+        scenario.lease = choose_lease(&scenario, dice.below(6));
+    }
     add_wills(&mut scenario, &mut dice);
     Ok(scenario)
+}
+
+fn draw_faults(dice: &mut Dice, all: &[(usize, &str)], count: usize) -> Vec<String> {
+    let draw = |_| {
+        let fault = dice.one_of(all);
+        dice.fault(fault, QUIET_S * 1_000, END_S * 1_000)
+    };
+    (0..count).map(draw).collect()
+}
+
+/// Firewalls that all reject everything do so for less time than a member may pause.
+fn shorten_reloads(scenario: &mut Scenario) {
+    let longest = scenario.engine.config().detection_time * 2 / 5;
+    for fault in &mut scenario.extra_faults {
+        if fault.kind == ExtraFaultKind::Reject && fault.affects_all() {
+            fault.until = fault.until.map(|until| until.min(fault.at + longest));
+        }
+    }
 }
 
 /// In most scenarios, processes give wills. Proxies end their streams at the worst time: just after a fault has begun.
@@ -112,10 +145,11 @@ fn spares_members(fault: &Fault) -> bool {
 fn bound_traffic(scenario: &mut Scenario) {
     let all_started = scenario.start.interval * scenario.nodes as u32;
     let has_no_news = |fault: &Fault| spares_members(fault) && fault.at() >= all_started;
-    let (name, most) = match scenario.faults.iter().all(has_no_news) {
-        true => ("fault_traffic", 3.0),
-        false => ("fault_probes", 16.0),
-    };
+    let (name, most) =
+        match scenario.faults.iter().all(has_no_news) && scenario.extra_faults.is_empty() {
+            true => ("fault_traffic", 3.0),
+            false => ("fault_probes", 16.0),
+        };
     let rule = MetricRule { name: name.to_owned(), at_least: None, at_most: Some(most) };
     scenario.expect.metrics.push(rule);
 }
@@ -161,7 +195,10 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
         Fault::Restart(restart) => restart.new_address,
         _ => false,
     };
-    let misled = scenario.start.seeds < scenario.nodes || scenario.faults.iter().any(misleads);
+    let moves = |kind| matches!(kind, ExtraFaultKind::AddressChange | ExtraFaultKind::LoadBalancer);
+    let misled = scenario.start.seeds < scenario.nodes
+        || scenario.faults.iter().any(misleads)
+        || scenario.extra_faults.iter().any(|fault| moves(fault.kind));
     // Newcomers have the first nodes as seeds, which may all be gone.
     let most_nodes = scenario.most_nodes();
     // So may all but two processes of one name.
@@ -196,8 +233,19 @@ fn choose_detector(scenario: &mut Scenario, drawn: usize) {
 /// Whether `docs/detection.md` promises that no running and reachable member is declared failed.
 fn excludes_false_failures(scenario: &Scenario) -> bool {
     let all: Vec<String> = (0..scenario.nodes).map(|node| format!("n{node}")).collect();
-    let lasting = scenario.faults.iter().filter(|fault| fault.until().is_some());
-    let impaired: BTreeSet<&String> = lasting.flat_map(|fault| fault.targets().0).collect();
+    let lasting = scenario.faults.iter().filter(|it| it.until().is_some() || it.affects_messages());
+    let firewalls = scenario.extra_faults.iter().filter(|fault| fault.kind.is_firewall());
+    let impaired = lasting.flat_map(|fault| fault.targets().0);
+    let impaired: BTreeSet<&String> = impaired.chain(firewalls.flat_map(|it| &it.nodes)).collect();
+    // Without datagrams, a fault of all streams cuts every node off.
+    let breaks_all_streams = |fault: &Fault| match fault {
+        Fault::Block(block) => block.protocol == Protocol::Tcp && block.nodes.is_empty(),
+        Fault::Streams(streams) => streams.nodes.is_empty(),
+        _ => false,
+    };
+    if liveness::blocks_all_datagrams(scenario) && scenario.faults.iter().any(breaks_all_streams) {
+        return false;
+    }
     // In a cluster of two, a fault of one node looks like one of the other. The same holds for two
     // nodes that a partition leaves to themselves.
     let isolates_impaired_pair = |partition: &PartitionFault| {
@@ -245,6 +293,23 @@ mod tests {
         let faults = drawn.iter().flat_map(|scenario| &scenario.faults);
         let kinds: BTreeSet<&str> = faults.map(Fault::kind).collect();
         assert_eq!(kinds.len(), 24, "{kinds:?}");
+        let extra_faults = drawn.iter().flat_map(|scenario| &scenario.extra_faults);
+        let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
+        assert_eq!(kinds.len(), 7, "{kinds:?}");
+    }
+
+    #[test]
+    fn every_third_scenario_keeps_its_network_faults_and_ends_long_after_a_crash() {
+        for seed in (0..300).step_by(3) {
+            let scenario = draw(seed).expect("valid");
+            let is_slow = |fault: &&Fault| matches!(fault, Fault::Slow(_));
+            let network = scenario.faults.iter().filter(|it| it.affects_messages() && !is_slow(it));
+            assert_eq!(network.filter_map(Fault::until).next(), None, "seed {seed}");
+            let last = scenario.faults.iter().max_by_key(|fault| fault.at()).expect("faults");
+            assert_eq!(last.kind(), "crash", "seed {seed}");
+            assert!(scenario.duration > last.at() + scenario.engine.config().detection_time * 12);
+            assert_eq!(scenario.completeness, scenario.most_nodes() <= 100);
+        }
     }
 
     #[test]

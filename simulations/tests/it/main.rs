@@ -2,6 +2,7 @@
 
 mod calibration;
 mod common;
+mod extra_faults;
 mod faults;
 mod freezes;
 mod health;

@@ -28,6 +28,7 @@ macro_rules! node_faults {
 }
 
 mod churn;
+mod extra;
 mod link;
 mod operator;
 mod process;
@@ -41,6 +42,8 @@ use crate::scenario::write::is_default;
 use crate::util::duration;
 
 pub use churn::ChurnFault;
+pub(crate) use extra::list_of;
+pub use extra::{ExtraFault, ExtraFaultKind};
 pub use link::{
     BlockFault, DelayFault, GilbertFault, LatencyFault, MtuFault, PartitionFault, RateFault,
     ReorderFault, StreamFault, StreamTrouble,
@@ -52,7 +55,7 @@ pub use targets::{Direction, FrozenTimers, Protocol, Targets};
 
 /// One thing that goes wrong (or right again). Times count from the start of the scenario.
 ///
-/// Faults of links affect all nodes if they name none and pick none at random.
+/// Faults of links affect all nodes if they name none and pick none at random. [`ExtraFault`] has further kinds.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {

@@ -14,6 +14,7 @@ use crate::checkers::corruption::TableState;
 use crate::checkers::traffic::PacketKind;
 use crate::network::{Delivery, DropReason, Fate, flip};
 use crate::record::ObservedEvent;
+use crate::scenario::Protocol;
 use crate::simulation::action::{Action, Arriving};
 use crate::simulation::addresses::address;
 use crate::simulation::node::Node;
@@ -21,7 +22,7 @@ use crate::simulation::stores;
 
 impl Simulation {
     pub(super) fn deliver_datagram(&mut self, arriving: &Arriving) {
-        let Arriving { from, to, bytes, corrupt } = arriving;
+        let Arriving { from, to, source, bytes, corrupt } = arriving;
         let owners = (self.world.addresses.owner(*from), self.world.addresses.owner(*to));
         let (Some(sender), Some(node)) = owners else { return };
         let listening = self.world.nodes[node].is_open(address(*to), self.world.now);
@@ -35,16 +36,19 @@ impl Simulation {
         // The engine refuses a datagram that is still sealed, and counts it.
         let bytes = opened.unwrap_or(bytes);
         self.world.recorder.datagram_received(self.world.now, node, sender, bytes, *corrupt);
-        let now = running.clock.local(self.world.now);
+        if let Some(checker) = self.world.checkers.completeness.as_mut().filter(|_| !corrupt) {
+            checker.probes.datagram_received(self.world.now, running.process, bytes);
+        }
+        let (now, from) = (running.clock.local(self.world.now), source.address(address(*from)));
         if *corrupt {
             // Due timers go first, so that all later changes come from the datagram.
             running.engine.tick(now);
             let before = TableState::of(&running.engine);
-            running.engine.receive(now, address(*from), bytes);
+            running.engine.receive(now, from, bytes);
             let after = TableState::of(&running.engine);
             self.world.checkers.corruption.received(self.world.now, node, before, after);
         } else {
-            running.engine.receive(now, address(*from), bytes);
+            running.engine.receive(now, from, bytes);
         }
         self.drain_engine(node);
     }
@@ -131,6 +135,12 @@ impl Simulation {
         let Some(sealed) = self.world.nodes[node].seal(&bytes) else { return };
         self.world.checkers.sent(self.world.now, node, PacketKind::Datagram, sealed.len());
         self.world.checkers.fault_traffic.sent(self.world.now, node, &bytes);
+        if let Some(checker) = &mut self.world.checkers.completeness
+            && let Some(running) = &self.world.nodes[node].running
+        {
+            checker.probes.datagram_sent(self.world.now, running.process, &bytes);
+        }
+        let to = self.world.destination(node, to, Protocol::Udp);
         let numbers = (
             self.world.addresses.number(self.world.nodes[node].address),
             self.world.addresses.number(to),
@@ -142,9 +152,9 @@ impl Simulation {
         let fate =
             self.world.network.datagram_fate(node, owner.unwrap_or(usize::MAX), sealed.len());
         let nobody = Fate::Drop(DropReason::NobodyThere);
-        let fate = if owner.is_none() { nobody } else { fate };
+        let fate = owner.map_or(nobody, |owner| self.pass_firewalls(node, owner, fate));
         self.world.recorder.datagram_sent(self.world.now, node, owner, &bytes, fate);
-        let (Some(from), Some(to)) = numbers else {
+        let (Some(from), Some(to), Some(owner)) = (numbers.0, numbers.1, owner) else {
             self.counters.dropped(DropReason::NobodyThere);
             return;
         };
@@ -160,12 +170,27 @@ impl Simulation {
             Some(bit) => (flip(&sealed, bit).into(), true),
             None => (sealed, false),
         };
-        let arriving = Arriving { from, to, bytes, corrupt };
+        let source = self.world.translations.source(self.world.now, node, owner, Protocol::Udp);
+        let arriving = Arriving { from, to, source, bytes, corrupt };
         let first = self.world.now + delivery.after;
         if let Some(later) = delivery.again_after {
             self.counters.duplicated();
             self.world.queue.push(first + later, Action::Datagram(arriving.clone()));
         }
         self.world.queue.push(first, Action::Datagram(arriving));
+    }
+
+    /// The fate of a datagram after the firewalls of its sender and its receiver.
+    fn pass_firewalls(&mut self, from: usize, to: usize, fate: Fate) -> Fate {
+        let (now, firewalls) = (self.world.now, &mut self.world.network.firewalls);
+        firewalls.passed(now, from, to);
+        if matches!(fate, Fate::Drop(_)) {
+            return fate;
+        }
+        if firewalls.rejects_datagram(now, from, to) {
+            return Fate::Drop(DropReason::Blocked);
+        }
+        firewalls.passed(now, to, from);
+        fate
     }
 }

@@ -82,6 +82,7 @@ impl Simulation {
     }
 
     pub(super) fn links_changed(&mut self) {
+        self.sample_completeness();
         let Some(quorums) = &mut self.world.checkers.quorums else { return };
         let network = &self.world.network;
         quorums.links_changed(self.world.now, self.world.nodes.len(), |from, to| {
@@ -98,6 +99,9 @@ impl Simulation {
             self.world.checkers.keys.sampled(self.world.now, equal, differ);
         }
         self.sample_quorums();
+        if self.world.checkers.completeness.as_ref().is_some_and(|it| it.is_due(self.world.now)) {
+            self.sample_completeness();
+        }
         let next = self.world.now + self.world.config.period / SAMPLES_PER_PERIOD;
         self.world.queue.push(next, Action::SampleViews);
     }

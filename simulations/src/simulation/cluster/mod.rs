@@ -7,6 +7,7 @@
 //!   faults/ ──> processes start and end (processes.rs), rules of the network
 //! ```
 
+mod completeness;
 mod datagrams;
 mod delays;
 mod faults;
@@ -122,11 +123,15 @@ impl Simulation {
     /// Queues everything that the scenario says. Actions of one instant happen in this order.
     fn schedule(&mut self) {
         let scenario = self.world.scenario.clone();
-        let before_start = |fault: &Fault| matches!(fault, Fault::Seeds(_)) && fault.at().is_zero();
-        let (first, later): (Vec<_>, Vec<_>) =
-            scenario.faults.iter().enumerate().partition(|(_, fault)| before_start(fault));
-        for (number, _) in first {
-            self.world.queue.push(Time::ZERO, Action::Fault(number));
+        // Seeds and extra faults at time zero are part of the set-up.
+        let before_start = |number: usize, at: Duration| {
+            at.is_zero()
+                && scenario.faults.get(number).is_none_or(|it| matches!(it, Fault::Seeds(_)))
+        };
+        for (number, (at, _)) in scenario.fault_times().enumerate() {
+            if before_start(number, at) {
+                self.world.queue.push(Time::ZERO, Action::Fault(number));
+            }
         }
         let mut start = Time::ZERO;
         for number in 0..scenario.nodes {
@@ -140,9 +145,11 @@ impl Simulation {
         if scenario.start.known {
             self.world.queue.push(start, Action::StartKnown);
         }
-        for (number, fault) in later {
-            self.world.queue.push(Time::ZERO + fault.at(), Action::Fault(number));
-            if let Some(until) = fault.until() {
+        for (number, (at, until)) in scenario.fault_times().enumerate() {
+            if !before_start(number, at) {
+                self.world.queue.push(Time::ZERO + at, Action::Fault(number));
+            }
+            if let Some(until) = until {
                 self.world.queue.push(Time::ZERO + until, Action::FaultEnd(number));
             }
         }
@@ -272,7 +279,10 @@ impl Simulation {
 
     fn dispatch(&mut self, action: Action) {
         let node = match &action {
-            Action::Wake(node) | Action::Stream(node, _) | Action::Will(node, _) => Some(*node),
+            Action::Wake(node)
+            | Action::NoticeAddress(node)
+            | Action::Stream(node, _)
+            | Action::Will(node, _) => Some(*node),
             Action::Datagram(arriving) => self.world.addresses.owner(arriving.to),
             Action::Call(call) => Some(call.at),
             Action::SeatMessage(message) => Some(message.to),
@@ -300,7 +310,11 @@ impl Simulation {
                 self.drain_engine(node);
             }
             Action::Will(node, input) => self.receive_will(node, *input),
-            Action::HangUp(number) => self.wills.hang_up(&mut self.world, number),
+            Action::HangUp(number) => {
+                self.wills.hang_up(&mut self.world, number);
+                self.sample_completeness();
+            }
+            Action::NoticeAddress(node) => self.notice_address(node),
             Action::Call(call) => {
                 let node = call.at;
                 if stores::receive_call(&mut self.world, *call) {
@@ -319,14 +333,17 @@ impl Simulation {
             }
             Action::Fault(number) => {
                 self.apply_fault(number);
+                self.note_fault_step(number, false);
                 self.links_changed();
             }
             Action::FaultEnd(number) => {
                 self.end_fault(number);
+                self.note_fault_step(number, false);
                 self.links_changed();
             }
             Action::ContinueFault(number) => {
                 self.continue_fault(number);
+                self.note_fault_step(number, true);
                 self.links_changed();
             }
             Action::ReadBacklog(node) => self.read_backlog(node),

@@ -35,7 +35,7 @@ impl Simulation {
             &faulted,
             &mut metrics,
         );
-        if !self.world.scenario.faults.is_empty() {
+        if self.world.scenario.fault_times().next().is_some() {
             checks.push(self.fault_log.check(&self.world));
         }
         self.add_counters(&mut metrics);

@@ -1,6 +1,7 @@
 //! Applies the faults of a scenario to the cluster.
 
 mod churn;
+mod extra;
 mod links;
 mod met;
 mod operator;
@@ -52,6 +53,9 @@ enum Candidates {
 
 impl Simulation {
     pub(super) fn apply_fault(&mut self, number: usize) {
+        if let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) {
+            return self.begin_extra_fault(number, index, &fault.clone());
+        }
         let Some(fault) = self.world.scenario.faults.get(number).cloned() else { return };
         let took_effect = self.begin_fault(number, &fault);
         let impaired = self.world.ground_truth.troubled_by(number as u64);
@@ -155,6 +159,9 @@ impl Simulation {
     }
 
     pub(super) fn end_fault(&mut self, number: usize) {
+        if let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) {
+            return self.end_extra_fault(number, index, fault.kind);
+        }
         let Some(fault) = self.world.scenario.faults.get(number) else { return };
         let key = number as u64;
         let impaired = self.world.ground_truth.troubled_by(key);

@@ -113,11 +113,7 @@ impl Simulation {
             chosen = (0..self.world.nodes.len()).collect();
         }
         self.apply_to(fault, &chosen, |sim, node| {
-            let node = &mut sim.world.nodes[node];
-            node.seeds = Some(seeds.clone());
-            if let Some(running) = node.running.as_mut() {
-                running.engine.set_seeds(seeds.clone());
-            }
+            sim.world.nodes[node].set_seeds(seeds.clone());
             true
         })
     }

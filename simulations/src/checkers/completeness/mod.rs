@@ -1,0 +1,319 @@
+//! Checks the completeness that `docs/detection.md` promises, for the detection time D and the period T.
+//!
+//! | check | requires |
+//! |---|---|
+//! | `silent_is_unreachable` | after 3 D of pings without an ack or a vouch, the member is unreachable or no longer live, and missing from the health |
+//! | `dead_not_serving` | 12 D after a crash, no survivor lists the process as serving |
+//! | `answering_is_reachable` | a member that answers is not shown as unreachable |
+//! | `survivors_agree` | 4 D after a crash, survivors that are all connected without loss show it as failed |
+//!
+//! The promises are for faults that never end. So the times of a crash count from the last step of any fault, and
+//! nothing is asked of a process while it is frozen or slow, or its clock drifts.
+//!
+//! A node gets 2 T to show a silent member, since its health level changes once a period. It gets 2 D after an ack to
+//! show the member as reachable, since it tests the link first. A member *answers* only over a path that loses
+//! nothing by a fault: by datagrams, or by streams where no datagram passes. A link that loses most datagrams carries
+//! some acks, and is rightly unreachable. After 12 D without a change, such a member counts as answering even if the
+//! node has not pinged it: otherwise a node could pass by never asking.
+
+mod probes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use headcount_health::{ClusterHealth, HealthLevel};
+use headcount_state::Time;
+use headcount_swim::Config;
+use headcount_wire::{ClusterId, Target};
+
+use crate::checkers::link_history::LinkState;
+use crate::checkers::{Metrics, Violations};
+use crate::ground_truth::{Ending, GroundTruth};
+use crate::network::Path;
+use crate::report::Check;
+use crate::util::duration::show;
+use probes::{Probe, Probes};
+
+/// The promises hold for this many members.
+pub(crate) const MEMBERS_MAX: usize = 100;
+
+/// The bounds, in detection times.
+const UNREACHABLE_AFTER: u32 = 3;
+const FAILED_AFTER: u32 = 4;
+pub(crate) const NOT_SERVING_AFTER: u32 = 12;
+const REACHABLE_AFTER: u32 = 2;
+
+/// Periods in which a node must show a member that is overdue.
+const NOTICE_PERIODS: u32 = 2;
+
+/// An observer pings a subject every eight periods. A longer pause than this many ends the probing.
+const PROBING_GAP_PERIODS: u32 = 10;
+
+/// With more loss on all links, a link test may rightly fail.
+const ANSWERING_LOSS_MAX: f64 = 0.1;
+
+/// A running process that is a member, or waits to rejoin.
+#[derive(Clone, Debug)]
+pub(crate) struct Survivor {
+    pub(crate) node: usize,
+    pub(crate) process: usize,
+    pub(crate) cluster: ClusterId,
+    pub(crate) impaired: bool,
+    pub(crate) backs_off: bool,
+    pub(crate) health: ClusterHealth,
+    /// The other members that it shows as live.
+    pub(crate) listed: Vec<Listed>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Listed {
+    pub(crate) target: Target,
+    /// `None` if clones share its instance.
+    pub(crate) process: Option<usize>,
+    pub(crate) serving: bool,
+    pub(crate) unreachable: bool,
+}
+
+/// The violations of one promise. Each pair of processes counts once.
+#[derive(Debug, Default)]
+struct Promise {
+    violations: Violations,
+    pairs: BTreeSet<(usize, Target)>,
+    /// Number of samples in which it applied.
+    applied: u64,
+}
+
+impl Promise {
+    fn broken(&mut self, by: &Survivor, about: &Listed, example: impl FnOnce() -> String) {
+        if self.pairs.insert((by.process, about.target)) {
+            self.violations.add(example);
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Completeness {
+    pub(crate) probes: Probes,
+    detection_time: Duration,
+    period: Duration,
+    /// The network's own loss.
+    loss: f64,
+    last_sample: Time,
+    /// The last step of a fault.
+    disturbed: Time,
+    /// When each process was last seen impaired or in back-off, if ever.
+    unwell: BTreeMap<usize, Time>,
+    /// When the path between two nodes was last seen not to carry every ping.
+    poor: BTreeMap<(usize, usize), Time>,
+    /// Since when two or more survivors run unimpaired, and all are connected.
+    connected: Option<Time>,
+    silent: Promise,
+    dead: Promise,
+    answering: Promise,
+    agreed: Promise,
+}
+
+impl Completeness {
+    pub(crate) fn new(config: &Config, loss: f64) -> Completeness {
+        let (detection_time, period) = (config.detection_time, config.period);
+        let limit = detection_time * UNREACHABLE_AFTER;
+        Completeness {
+            probes: Probes::new(config.cluster, limit, period * PROBING_GAP_PERIODS),
+            detection_time,
+            period,
+            loss,
+            last_sample: Time::ZERO,
+            disturbed: Time::ZERO,
+            unwell: BTreeMap::new(),
+            poor: BTreeMap::new(),
+            connected: None,
+            silent: Promise::default(),
+            dead: Promise::default(),
+            answering: Promise::default(),
+            agreed: Promise::default(),
+        }
+    }
+
+    /// A path is poor if faults add more to its round trip: the detection time must be five round trips or more, and
+    /// the network has a latency of its own.
+    pub(crate) fn delay_max(&self) -> Duration {
+        self.detection_time / 10
+    }
+
+    /// Samples are half a period apart.
+    pub(crate) fn is_due(&self, now: Time) -> bool {
+        now.since(self.last_sample) >= self.period / 2
+    }
+
+    pub(crate) fn disturbed(&mut self, now: Time) {
+        self.disturbed = now;
+    }
+
+    pub(crate) fn sampled(
+        &mut self,
+        now: Time,
+        truth: &GroundTruth,
+        survivors: &[Survivor],
+        path: impl Fn(usize, usize) -> Path,
+    ) {
+        self.last_sample = now;
+        self.follow_network(now, survivors, path);
+        let running: BTreeMap<usize, usize> =
+            survivors.iter().map(|it| (it.process, it.node)).collect();
+        let crashes = truth.processes().iter().filter_map(|process| process.ended);
+        let last_crash = crashes.filter(|(_, how)| *how == Ending::Crashed).map(|(at, _)| at).max();
+        for survivor in survivors {
+            if survivor.impaired {
+                self.probes.pairs.retain(|(process, _), _| *process != survivor.process);
+                continue;
+            }
+            self.check_silent(now, truth, survivor);
+            if let Some(crash) = last_crash {
+                self.check_dead(now, truth, survivor, crash);
+            }
+            for listed in &survivor.listed {
+                let member = listed.process.and_then(|it| Some((it, *running.get(&it)?)));
+                self.check_answering(now, survivor, listed, member);
+            }
+        }
+    }
+
+    fn follow_network(
+        &mut self,
+        now: Time,
+        survivors: &[Survivor],
+        path: impl Fn(usize, usize) -> Path,
+    ) {
+        let same_cluster = survivors.windows(2).all(|pair| pair[0].cluster == pair[1].cluster);
+        let mut connected = survivors.len() >= 2 && same_cluster && self.loss == 0.0;
+        for (place, a) in survivors.iter().enumerate() {
+            connected &= !a.impaired;
+            if a.impaired || a.backs_off {
+                self.unwell.insert(a.process, now);
+            }
+            for b in &survivors[..place] {
+                let Path { udp, tcp } = path(a.node, b.node);
+                connected &= udp == LinkState::Sound || tcp == LinkState::Sound;
+                if udp != LinkState::Sound && (udp, tcp) != (LinkState::Cut, LinkState::Sound) {
+                    self.poor.insert((a.node.min(b.node), a.node.max(b.node)), now);
+                }
+            }
+        }
+        self.connected = self.connected.or(Some(now)).filter(|_| connected);
+    }
+
+    fn check_silent(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor) {
+        let mut overdue = Vec::new();
+        for listed in &survivor.listed {
+            let probe = self.probes.pairs.get(&(survivor.process, listed.target.process));
+            let since = probe.and_then(|probe| probe.overdue);
+            if since.is_some_and(|since| now.since(since) >= self.period * NOTICE_PERIODS) {
+                overdue.push(listed);
+            }
+        }
+        self.silent.applied += overdue.len() as u64;
+        // One member of many does not change the level, whether it has failed or is unreachable.
+        let live = survivor.listed.len() + 1;
+        let present = live - overdue.len();
+        let ClusterHealth { level, present: counted, .. } = survivor.health;
+        let is_told = level != HealthLevel::Healthy
+            || (counted <= present && HealthLevel::of(present, live) == HealthLevel::Healthy);
+        for listed in overdue.into_iter().filter(|listed| !listed.unreachable || !is_told) {
+            self.silent.broken(survivor, listed, || {
+                let wrong = match listed.unreachable {
+                    true => format!("its health is {level}, with {counted} of {live} present"),
+                    false => "does not show it as unreachable".to_owned(),
+                };
+                let (node, process) =
+                    (survivor.node, listed.process.and_then(|it| truth.process(it)));
+                let member =
+                    process.map_or(listed.target.id.to_string(), |it| format!("node {}", it.node));
+                format!("{now}: node {node} has pinged {member} in vain for 3 D, and {wrong}")
+            });
+        }
+    }
+
+    fn check_dead(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor, crash: Time) {
+        let started = truth.process(survivor.process).map_or(now, |process| process.started);
+        let since = crash.max(self.disturbed).max(started);
+        let has_passed = |since: Time, times| now.since(since) >= self.detection_time * times;
+        let stops_work = has_passed(since, NOT_SERVING_AFTER);
+        let agrees = self.connected.is_some_and(|at| has_passed(at.max(since), FAILED_AFTER));
+        self.dead.applied += u64::from(stops_work);
+        self.agreed.applied += u64::from(agrees);
+        for listed in &survivor.listed {
+            let Some(process) = listed.process.and_then(|it| truth.process(it)) else { continue };
+            let Some((died, Ending::Crashed)) = process.ended else { continue };
+            let example = |shown: &str| {
+                let (node, dead, ago) = (survivor.node, process.node, show(now.since(died)));
+                format!("{now}: node {node} shows node {dead} as {shown}, {ago} after its crash")
+            };
+            if stops_work && listed.serving {
+                self.dead.broken(survivor, listed, || example("serving"));
+            }
+            if agrees {
+                self.agreed.broken(survivor, listed, || example("live"));
+            }
+        }
+    }
+
+    /// `member`: the process and the node of the listed member, if it is a survivor.
+    fn check_answering(
+        &mut self,
+        now: Time,
+        survivor: &Survivor,
+        listed: &Listed,
+        member: Option<(usize, usize)>,
+    ) {
+        let probe = self.probes.pairs.get_mut(&(survivor.process, listed.target.process));
+        let Some((process, node)) = member.filter(|_| self.loss <= ANSWERING_LOSS_MAX) else {
+            return;
+        };
+        let troubles = [
+            self.poor.get(&(node.min(survivor.node), node.max(survivor.node))),
+            self.unwell.get(&process),
+            self.unwell.get(&survivor.process),
+        ];
+        // A trouble may have lasted until the next sample.
+        let sound = troubles.into_iter().flatten().max().map_or(Time::ZERO, |at| *at + self.period);
+        let Probe { answering, unanswered, .. } = probe.map_or_else(Probe::default, |probe| {
+            probe.answering = probe.answering.filter(|first| *first >= sound.max(self.disturbed));
+            *probe
+        });
+        let is_silent =
+            unanswered.is_some_and(|(first, _)| now.since(first) >= self.detection_time);
+        let has_passed = |since: Time, times| now.since(since) >= self.detection_time * times;
+        let answers = answering.is_some_and(|first| has_passed(first, REACHABLE_AFTER))
+            || has_passed(sound.max(self.disturbed), NOT_SERVING_AFTER);
+        if answers && !is_silent {
+            self.answering.applied += 1;
+            if listed.unreachable {
+                self.answering.broken(survivor, listed, || {
+                    let by = survivor.node;
+                    format!("{now}: node {by} shows node {node} as unreachable; it answers pings")
+                });
+            }
+        }
+    }
+
+    /// The metrics count the samples in which each promise applied.
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Check; 4] {
+        [
+            (
+                "silent_is_unreachable",
+                &self.silent,
+                "no member stayed reachable after 3 D of silence",
+            ),
+            ("dead_not_serving", &self.dead, "nobody listed a dead member as serving after 12 D"),
+            ("answering_is_reachable", &self.answering, "no member that answered was unreachable"),
+            ("survivors_agree", &self.agreed, "connected survivors failed the dead within 4 D"),
+        ]
+        .map(|(name, promise, fine)| {
+            metrics.insert(format!("{name}_samples"), promise.applied as f64);
+            let fine = if promise.applied > 0 { fine } else { "did not apply" };
+            promise.violations.check(name, fine)
+        })
+    }
+}

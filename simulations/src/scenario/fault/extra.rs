@@ -1,0 +1,122 @@
+//! The faults that [`Fault`](super::Fault) lacks. That enum cannot grow, so every new kind goes here.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Protocol, Targets};
+use crate::scenario::write::is_default;
+use crate::util::duration;
+
+/// A fault in [`Scenario::extra_faults`](crate::Scenario::extra_faults). It affects all hosts if it names none and
+/// picks none at random, including those that start later.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use headcount_sim::{ExtraFault, ExtraFaultKind, Scenario, Targets};
+///
+/// let secs = Duration::from_secs;
+/// let reload = ExtraFault::new(ExtraFaultKind::Reject, secs(20), Targets::nodes(&["n1"]));
+/// let scenario = Scenario::new("firewall-reload", 5, secs(40)).extra_fault(reload.until(secs(22)));
+/// assert!(scenario.check().is_ok());
+/// ```
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ExtraFault {
+    /// What happens.
+    pub kind: ExtraFaultKind,
+    /// When it begins.
+    #[serde(with = "duration")]
+    pub at: Duration,
+    /// When it ends. Default: with the scenario.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    pub until: Option<Duration>,
+    /// The affected nodes, by label.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub nodes: Vec<String>,
+    /// How many more nodes to pick at random, running or not.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub random: usize,
+    /// The only protocol that a firewall rejects. Default: both.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub protocol: Option<Protocol>,
+}
+
+/// The kind of an [`ExtraFault`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ExtraFaultKind {
+    /// Datagrams leave from another port than the advertised one, as behind NAT. Datagrams to that port arrive, and
+    /// streams do not.
+    PortMapping,
+    /// Datagrams and streams leave from a second address of the host. Both arrive there too.
+    SecondAddress,
+    /// Everything that the nodes receive comes from the loopback address of a proxy. Replies to that address are lost.
+    Sidecar,
+    /// The hosts get new addresses while their processes run. Nothing answers at the old ones.
+    AddressChange,
+    /// Firewalls refuse inbound streams, reset open ones when they carry data, and answer datagrams with "port
+    /// unreachable".
+    Reject,
+    /// Stateful firewalls reject only new flows. Open streams go on, and so do datagrams from a peer with which the
+    /// host has exchanged one within two minutes.
+    RejectNewFlows,
+    /// The only seed of all nodes is a virtual address in front of the affected nodes. Each stream and each flow of
+    /// datagrams goes to a random one that runs, which may be the sender.
+    LoadBalancer,
+}
+
+impl ExtraFault {
+    /// A fault from `at` to the end of the scenario.
+    pub fn new(kind: ExtraFaultKind, at: Duration, targets: Targets) -> ExtraFault {
+        let Targets { nodes, random } = targets;
+        ExtraFault { kind, at, until: None, nodes, random, protocol: None }
+    }
+
+    /// Sets when it ends.
+    pub fn until(self, until: Duration) -> ExtraFault {
+        ExtraFault { until: Some(until), ..self }
+    }
+
+    pub(crate) fn affects_all(&self) -> bool {
+        self.nodes.is_empty() && self.random == 0
+    }
+}
+
+impl ExtraFaultKind {
+    const ALL: [ExtraFaultKind; 7] = [
+        ExtraFaultKind::PortMapping,
+        ExtraFaultKind::SecondAddress,
+        ExtraFaultKind::Sidecar,
+        ExtraFaultKind::AddressChange,
+        ExtraFaultKind::Reject,
+        ExtraFaultKind::RejectNewFlows,
+        ExtraFaultKind::LoadBalancer,
+    ];
+
+    /// The kind as scenario files write it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ExtraFaultKind::PortMapping => "port_mapping",
+            ExtraFaultKind::SecondAddress => "second_address",
+            ExtraFaultKind::Sidecar => "sidecar",
+            ExtraFaultKind::AddressChange => "address_change",
+            ExtraFaultKind::Reject => "reject",
+            ExtraFaultKind::RejectNewFlows => "reject_new_flows",
+            ExtraFaultKind::LoadBalancer => "load_balancer",
+        }
+    }
+
+    pub(crate) fn is_firewall(self) -> bool {
+        matches!(self, ExtraFaultKind::Reject | ExtraFaultKind::RejectNewFlows)
+    }
+}
+
+/// The field of a scenario that lists the faults of this kind.
+pub(crate) fn list_of(kind: &str) -> &'static str {
+    let is_extra = ExtraFaultKind::ALL.iter().any(|extra| extra.as_str() == kind);
+    if is_extra { "extra_faults" } else { "faults" }
+}

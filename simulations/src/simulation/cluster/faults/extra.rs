@@ -1,0 +1,88 @@
+//! Applies the extra faults of a scenario: address translation, address changes and firewalls.
+
+use std::time::Duration;
+
+use super::{Candidates, Simulation};
+use crate::network::Firewall;
+use crate::scenario::{ExtraFault, ExtraFaultKind};
+use crate::simulation::action::Action;
+use crate::simulation::translation::BALANCER;
+
+/// A process notices within this time that its address has left the host.
+const NOTICE_MAX: Duration = Duration::from_secs(5);
+
+impl Simulation {
+    pub(super) fn begin_extra_fault(&mut self, number: usize, index: usize, fault: &ExtraFault) {
+        let chosen = self.choose(&fault.nodes, fault.random, Candidates::All);
+        let hosts = (!fault.affects_all()).then(|| chosen.clone());
+        let (now, kind) = (self.world.now, fault.kind.as_str());
+        self.world.recorder.fault_begins(now, index, kind, &chosen);
+        match fault.kind {
+            ExtraFaultKind::Reject | ExtraFaultKind::RejectNewFlows => {
+                self.apply_to(number, &chosen, |_, _| true);
+                self.world.ground_truth.trouble_begins(now, number as u64, &chosen);
+                let stateful = fault.kind == ExtraFaultKind::RejectNewFlows;
+                let firewall = Firewall { hosts, protocol: fault.protocol, stateful };
+                self.world.network.firewalls.add(number, firewall);
+            }
+            ExtraFaultKind::AddressChange => {
+                let all = || (0..self.world.nodes.len()).collect();
+                let hosts = hosts.unwrap_or_else(all);
+                self.apply_to(number, &hosts, |sim, node| sim.change_address(node));
+            }
+            ExtraFaultKind::LoadBalancer => {
+                self.world.translations.add(number, fault.kind, hosts);
+                self.seeds = vec![BALANCER];
+                for node in &mut self.world.nodes {
+                    node.set_seeds(vec![BALANCER]);
+                }
+            }
+            ExtraFaultKind::PortMapping
+            | ExtraFaultKind::SecondAddress
+            | ExtraFaultKind::Sidecar => {
+                self.world.translations.add(number, fault.kind, hosts);
+            }
+        }
+        if chosen.is_empty() && !fault.affects_all() {
+            let why = format!("extra_faults[{index}], a {kind} at {now}, affected no node");
+            self.fault_log.had_no_effect(why);
+        } else {
+            self.fault_log.took_effect();
+        }
+    }
+
+    pub(super) fn end_extra_fault(&mut self, number: usize, index: usize, kind: ExtraFaultKind) {
+        self.world.network.firewalls.remove(number);
+        self.world.translations.remove(number);
+        let impaired = self.world.ground_truth.trouble_ends(self.world.now, number as u64);
+        self.world.recorder.fault_ends(self.world.now, index, kind.as_str(), &impaired);
+    }
+
+    /// A host loses its address, and gets one that was never used.
+    fn change_address(&mut self, index: usize) -> bool {
+        let old = self.world.nodes[index].address;
+        self.world.addresses.release(old);
+        self.world.nodes[index].address = self.world.addresses.fresh(index);
+        self.wills.address_lost(&mut self.world, index);
+        self.world.ground_truth.address_changed(self.world.now, index);
+        let noticed = self.world.now + NOTICE_MAX.mul_f64(self.fault_rng.unit());
+        self.world.queue.push(noticed, Action::NoticeAddress(index));
+        true
+    }
+
+    /// The process of a node moves to the address of its host, as the driver of a node does.
+    pub(in crate::simulation::cluster) fn notice_address(&mut self, index: usize) {
+        let (now, node) = (self.world.now, &mut self.world.nodes[index]);
+        let Some(running) = node.running.as_mut().filter(|running| !running.leaving) else {
+            return;
+        };
+        if let Err(error) = running.engine.set_address(running.clock.local(now), node.address) {
+            self.fault_log.had_no_effect(format!("node {index} cannot move: {error}"));
+        }
+        self.world.ground_truth.address_changed(now, index);
+        if let Some(checker) = &mut self.world.checkers.completeness {
+            checker.disturbed(now);
+        }
+        self.drain_engine(index);
+    }
+}

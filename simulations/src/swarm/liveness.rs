@@ -1,0 +1,78 @@
+//! The liveness phase: network faults never end, and then a member crashes.
+
+use std::time::Duration;
+
+use super::END_S;
+use super::dice::Dice;
+use crate::checkers::completeness::NOT_SERVING_AFTER;
+use crate::scenario::{BlockFault, ExtraFaultKind, Fault, Protocol, Scenario};
+
+/// Whether the scenario of this seed has the phase. A third of them do.
+pub(super) fn is_drawn_by(seed: u64) -> bool {
+    seed.is_multiple_of(3)
+}
+
+pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
+    // Survivors must agree only if all of them are connected, which few random networks allow.
+    if dice.below(2) == 0 {
+        scenario.network.loss = 0.0;
+        scenario.faults.retain(|fault| !affects_both_protocols(fault));
+        scenario
+            .extra_faults
+            .retain(|it| !it.kind.is_firewall() || it.protocol.is_some() || it.affects_all());
+    }
+    scenario.faults.iter_mut().for_each(make_permanent);
+    for fault in &mut scenario.extra_faults {
+        // If all firewalls rejected everything for good, nobody could say which members are to be failed.
+        let isolates_all = fault.kind == ExtraFaultKind::Reject && fault.protocol.is_none();
+        if !(isolates_all && fault.affects_all()) {
+            fault.until = None;
+        }
+    }
+    // The other faults have had some time to settle, or almost none.
+    let at = Duration::from_secs(END_S as u64) + Duration::from_millis(dice.below(40_000) as u64);
+    let silent = dice.below(5) > 0;
+    scenario.faults.push(Fault::Crash { at, nodes: Vec::new(), random: 1, silent });
+    scenario.duration = at + scenario.engine.config().detection_time * (NOT_SERVING_AFTER + 2);
+    // Members that cannot talk need not have equal views.
+    scenario.expect.converge_within = None;
+}
+
+/// Whether no datagram passes between any two nodes, at some time.
+pub(super) fn blocks_all_datagrams(scenario: &Scenario) -> bool {
+    let blocks = |fault: &Fault| matches!(fault, Fault::Block(BlockFault { protocol: Protocol::Udp, nodes, .. }) if nodes.is_empty());
+    let mut firewalls = scenario.extra_faults.iter().filter(|it| it.kind.is_firewall());
+    scenario.faults.iter().any(blocks)
+        || firewalls.any(|it| it.affects_all() && it.protocol == Some(Protocol::Udp))
+}
+
+fn affects_both_protocols(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Partition(_)
+            | Fault::Cut { .. }
+            | Fault::Loss(_)
+            | Fault::Gilbert(_)
+            | Fault::Corrupt(_)
+            | Fault::Delay(_)
+            | Fault::Latency(_)
+    )
+}
+
+/// Lets a fault of the network last to the end.
+fn make_permanent(fault: &mut Fault) {
+    let until = match fault {
+        Fault::Partition(it) => &mut it.until,
+        Fault::Cut { until, .. } => until,
+        Fault::Loss(it) | Fault::Duplicate(it) | Fault::Corrupt(it) => &mut it.until,
+        Fault::Gilbert(it) => &mut it.until,
+        Fault::Mtu(it) => &mut it.until,
+        Fault::Block(it) => &mut it.until,
+        Fault::Delay(it) => &mut it.until,
+        Fault::Latency(it) => &mut it.until,
+        Fault::Reorder(it) => &mut it.until,
+        Fault::Streams(it) => &mut it.until,
+        _ => return,
+    };
+    *until = None;
+}

@@ -2,6 +2,8 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
+# The build has no git history. For `headcount --version`: --build-arg HEADCOUNT_BUILD_COMMIT=$(git rev-parse --short HEAD)
+ARG HEADCOUNT_BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --package headcount-cli \

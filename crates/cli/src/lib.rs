@@ -34,6 +34,7 @@ mod summary;
 pub mod table;
 mod terminal;
 mod verdict;
+mod version;
 mod view;
 
 use std::io;
@@ -44,13 +45,15 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::Failure;
 use crate::terminal::Terminal;
+pub use crate::version::set_commit;
 
 /// Cluster membership over gossip: which members are alive, and do all nodes agree?
 ///
 /// Exit codes: 0 all is well; 1 it is not, or a check failed; 2 invalid input, with a message that says what
 /// to change; 3 no agent answers.
 #[derive(Parser)]
-#[command(name = "headcount", version, arg_required_else_help = true)]
+#[command(name = "headcount", version, long_version = version::with_commit())]
+#[command(arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

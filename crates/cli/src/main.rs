@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    headcount_cli::set_commit(headcount_commit::commit!());
     headcount_cli::main()
 }

@@ -1,6 +1,8 @@
 //! Agent processes that join, are killed and restart.
 
-use headcount_tests::{Agent, eventually};
+use std::process::Command;
+
+use headcount_tests::{Agent, eventually, program, request};
 use serde_json::json;
 
 fn statuses(agent: &Agent) -> Vec<(String, String)> {
@@ -52,4 +54,24 @@ fn members_that_join_together_share_a_line_of_the_log() {
     eventually("a summary", || agent.log().contains(" more members joined: "));
     let joined = agent.events().into_iter().filter(|(_, event, _)| event == "joined").count();
     assert!(joined < 60, "{joined} lines");
+}
+
+#[test]
+fn the_version_flag_and_the_metrics_name_the_same_build() {
+    let print = |flag| {
+        let output = Command::new(program()).arg(flag).output().expect("the program runs");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(print("-V"), format!("headcount {version}\n"));
+    let line = print("--version");
+    let commit = line.strip_prefix(&format!("headcount {version} (")).expect("the version first");
+    let commit = commit.strip_suffix(")\n").expect("one line");
+    let has_history = std::fs::exists(concat!(env!("CARGO_MANIFEST_DIR"), "/../.git"));
+    assert!(commit != "unknown" || !has_history.expect("a readable folder"), "{line}");
+
+    let agent = Agent::start("a", &[]);
+    let (_, metrics) = request(&agent.http, "GET", "/metrics", "");
+    let sample = format!("headcount_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1");
+    assert!(metrics.lines().any(|line| line == sample), "{metrics}");
 }

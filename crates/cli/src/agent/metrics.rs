@@ -18,6 +18,7 @@ use crate::agent::groups::{CandidateView, GroupView};
 #[cfg(target_os = "linux")]
 use crate::agent::process::ProcessCollector;
 use crate::agent::sessions::Sessions;
+use crate::version;
 
 const OPENMETRICS: &str = "application/openmetrics-text";
 
@@ -36,9 +37,9 @@ impl Metrics {
         #[cfg(target_os = "linux")]
         registry.register_collector(Box::new(ProcessCollector));
         let own = registry.sub_registry_with_prefix("headcount");
-        let build = Family::<[(&str, &str); 1], Gauge>::default();
-        build.get_or_create(&[("version", env!("CARGO_PKG_VERSION"))]).set(1);
-        own.register("build_info", "The running version; always 1", build);
+        let build = Family::<[(&str, &str); 2], Gauge>::default();
+        build.get_or_create(&[("version", version::VERSION), ("commit", version::commit())]).set(1);
+        own.register("build_info", "The version and the commit of the binary; always 1", build);
         headcount::metrics::register(node, own);
         sessions.counts().register(own);
         own.register_collector(Box::new(Leaders(node.clone())));

@@ -1,31 +1,37 @@
-//! A running cluster of an older program is upgraded and taken back, one agent after the other.
+//! A running cluster of each release is upgraded and rolled back, one agent after the other.
 //!
-//! `HEADCOUNT_OLDER=PATH` names the older program. Without it, the test takes the program of the first release from
-//! `~/.cache/headcount/6174293`, and is skipped if there is none.
+//! `tests/released/build` builds the binaries of the releases.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+const RELEASES: [&str; 2] = ["6174293", "3fb17be"];
+
 /// The first three are the voters. The last one leads a group.
 const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
+/// Longer than a test takes, so that the leader keeps its token.
+const LEASE_MS: u64 = 300_000;
 
 struct Cluster {
     /// The key file, and a folder for each agent that its next program uses too.
     folder: TempDir,
+    /// The gossip port of all agents. Each test has its own.
+    port: u16,
     agents: Vec<Agent>,
     token: Value,
 }
 
 impl Cluster {
-    fn start(program: &Path) -> Cluster {
+    fn start(program: &Path, port: u16) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let key = Command::new(program).arg("keygen").output().expect("the program runs").stdout;
         std::fs::write(folder.path().join("keys"), key).expect("a key file");
-        let mut cluster = Cluster { folder, agents: Vec::new(), token: Value::Null };
+        let mut cluster = Cluster { folder, port, agents: Vec::new(), token: Value::Null };
         for name in NAMES {
             let agent = cluster.start_agent(name, program);
             cluster.agents.push(agent);
@@ -37,7 +43,12 @@ impl Cluster {
         let ban = json!({ "name": "stranger", "for": "1h" }).to_string();
         let (status, text) = request(&cluster.agents[0].http, "POST", "/v1/evict", &ban);
         assert_eq!(status, 200, "{text}");
-        cluster.token = cluster.claim();
+        // New voters delay a group's first lease by its length, so the first one is short.
+        let short = json!({ "token": cluster.claim(1, 2_000) }).to_string();
+        eventually("the short lease is released", || {
+            request(&cluster.agents[4].http, "POST", "/v1/leaders/db/release", &short).0 == 200
+        });
+        cluster.token = cluster.claim(2, LEASE_MS);
         cluster
     }
 
@@ -45,7 +56,7 @@ impl Cluster {
         let path = |file: &str| self.folder.path().join(file).display().to_string();
         // Loopback addresses of this process alone, because a member keeps its port.
         let [.., high, low] = std::process::id().to_be_bytes();
-        let address = format!("127.{high}.{low}.{}:7946", &name[1..]);
+        let address = format!("127.{high}.{low}.{}:{}", &name[1..], self.port);
         let mut command = Command::new(program);
         command.args(["agent", "--name", name, "--bind", &address, "--http", "127.0.0.1:0"]);
         command.args(["--cluster", "upgrade", "--key-file", &path("keys")]);
@@ -75,8 +86,8 @@ impl Cluster {
     }
 
     /// Asks for the seat, or renews it, and returns the token.
-    fn claim(&self) -> Value {
-        let body = json!({ "term": 1, "lease_ms": 300_000 }).to_string();
+    fn claim(&self, term: u64, lease_ms: u64) -> Value {
+        let body = json!({ "term": term, "lease_ms": lease_ms }).to_string();
         let mut token = Value::Null;
         eventually("the voters answer", || {
             let (status, text) =
@@ -89,22 +100,15 @@ impl Cluster {
         token
     }
 
-    /// Only the first voter is upgraded.
-    fn value_is_refused(&self) {
-        eventually("the older voters are named", || {
-            let set = Command::new(program())
-                .args(["value", "db", "k", "v"])
-                .env("HEADCOUNT_AGENT", self.agents[0].api())
-                .output()
-                .expect("it runs");
-            assert!(!set.status.success());
-            let error = String::from_utf8_lossy(&set.stderr).replace("\n  ", " ");
-            error.contains("n2: it runs an older release, n3: it runs an older release")
-        });
+    /// Reads a value of the group through the first voter, or sets it to the argument.
+    fn value(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(program());
+        command.args(["value", "db", "k", "--agent", &self.agents[0].api()]).args(arguments);
+        command.output().expect("the program runs")
     }
 
     fn check(&self) {
-        assert_eq!(self.claim(), self.token, "n5 still leads");
+        assert_eq!(self.claim(2, LEASE_MS), self.token, "n5 still leads");
         eventually("all have one view", || {
             let views: Vec<_> = self.agents.iter().filter_map(|it| it.json("members")).collect();
             let is_whole = |view: &Value| {
@@ -142,33 +146,61 @@ fn no_false_failure(agent: &Agent) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// The older program, if there is one.
-pub(crate) fn older() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("HEADCOUNT_OLDER") {
-        return Some(path.into());
+/// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in the cache.
+/// Without either, reports that the test is skipped.
+pub(crate) fn older(release: &str) -> Option<PathBuf> {
+    let named = std::env::var("HEADCOUNT_OLDER").unwrap_or_default();
+    let mut paths = named.split(':').filter(|path| !path.is_empty());
+    for path in paths.clone() {
+        let is_known = RELEASES.iter().any(|release| path.contains(release));
+        assert!(is_known, "each path in HEADCOUNT_OLDER must contain one of {RELEASES:?}: {path}");
     }
-    let path = std::env::home_dir()?.join(".cache/headcount/6174293");
-    let runs = Command::new(&path).arg("--version").output().is_ok_and(|it| it.status.success());
-    runs.then_some(path)
+    let cached = || Some(std::env::home_dir()?.join(".cache/headcount").join(release));
+    let path = paths.find(|path| path.contains(release)).map(PathBuf::from);
+    let path = path.or_else(|| cached().filter(|path| path.exists()));
+    if path.is_none() {
+        skip(format!("the binary of release {release} (run tests/released/build)"));
+    }
+    path
 }
 
-#[test]
-fn a_cluster_is_upgraded_and_taken_back_while_it_runs() {
-    let Some(older) = older() else {
-        return skip("the program of a release (set HEADCOUNT_OLDER)");
-    };
+/// `mixed` runs when only the first voter is upgraded. Returns the cluster after the rollback.
+fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> Cluster {
     // A build may take long.
     let present = program();
-    let mut cluster = Cluster::start(&older);
+    let mut cluster = Cluster::start(older, port);
     cluster.check();
-    for program in [present, &older] {
+    for program in [present, older] {
         for index in 0..NAMES.len() {
             cluster.replace(index, program);
             cluster.check();
             if program == present && index == 0 {
-                cluster.value_is_refused();
+                mixed(&cluster);
             }
         }
     }
     cluster.agents.iter().for_each(no_false_failure);
+    cluster
+}
+
+#[test]
+fn a_running_cluster_of_6174293_is_upgraded_and_rolled_back() {
+    let Some(older) = older("6174293") else { return };
+    upgrade_and_roll_back(&older, 27_950, |cluster| {
+        eventually("a value is refused, and the older voters are named", || {
+            let set = cluster.value(&["v"]);
+            assert!(!set.status.success());
+            let error = String::from_utf8_lossy(&set.stderr).replace("\n  ", " ");
+            error.contains("n2: it runs an older release, n3: it runs an older release")
+        });
+    });
+}
+
+#[test]
+fn a_running_cluster_of_3fb17be_is_upgraded_and_rolled_back() {
+    let Some(older) = older("3fb17be") else { return };
+    let cluster = upgrade_and_roll_back(&older, 27_951, |cluster| {
+        eventually("the voters store a value", || cluster.value(&["v"]).status.success());
+    });
+    eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }

@@ -1,4 +1,4 @@
-//! Rarer faults, which take minutes together.
+//! Rarer faults, and how the group repairs itself.
 
 use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
 
@@ -35,7 +35,6 @@ fn outrun_the_slots(group: &Group) {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_interrupted_rewind_or_copy_recovers() {
     with_hosts("an_interrupted_rewind_or_copy_recovers", |group| {
         group.install("");
@@ -66,7 +65,6 @@ fn an_interrupted_rewind_or_copy_recovers() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn no_host_begins_a_second_database() {
     with_hosts("no_host_begins_a_second_database", |group| {
         group.install("");
@@ -86,7 +84,6 @@ fn no_host_begins_a_second_database() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
     with_hosts("a_replica_gets_lost_wal_from_the_archive_or_copies", |group| {
         group.install("");
@@ -140,7 +137,6 @@ fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn replicas_take_higher_limits_and_replace_a_crashed_server() {
     with_hosts("replicas_take_higher_limits_and_replace_a_crashed_server", |group| {
         group.install("");
@@ -174,7 +170,6 @@ fn replicas_take_higher_limits_and_replace_a_crashed_server() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_asynchronous_replica_too_far_behind_does_not_lead() {
     with_hosts("an_asynchronous_replica_too_far_behind_does_not_lead", |group| {
         group.install("SYNC=0 MAX_LAG=100000");
@@ -195,7 +190,6 @@ fn an_asynchronous_replica_too_far_behind_does_not_lead() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn no_second_primary_acknowledges_a_row() {
     with_hosts("no_second_primary_acknowledges_a_row", |group| {
         group.install("");
@@ -226,7 +220,6 @@ fn no_second_primary_acknowledges_a_row() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_timeline_that_nobody_received_is_not_used_again() {
     with_hosts("a_timeline_that_nobody_received_is_not_used_again", |group| {
         group.install("");
@@ -243,7 +236,6 @@ fn a_timeline_that_nobody_received_is_not_used_again() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn join_sets_aside_only_data_that_nobody_has_used() {
     with_hosts("join_sets_aside_only_data_that_nobody_has_used", |group| {
         group.hand_out_kit("");

@@ -4,7 +4,7 @@
 #   joins a running cluster and prints the members and events.
 # - tests/released/api, which was written for an earlier release. It compiles unchanged, and prints `ok`.
 #
-# Takes the path of the program `headcount`, or builds it.
+# Takes the path of the program `headcount`, or builds it. With --build, only compiles the two programs.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 target="${CARGO_TARGET_DIR:-$root/target}"
@@ -35,6 +35,7 @@ headcount="${1:-$target/debug/headcount}"
 [ $# -gt 0 ] || cargo build --quiet --manifest-path "$root/Cargo.toml" --package headcount-cli
 cargo build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$target/outsider" --workspace \
     --features embed-api/tonic
+[ "${1:-}" != --build ] || exit 0
 
 "$target/outsider/debug/embed-api"
 

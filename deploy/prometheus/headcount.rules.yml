@@ -44,7 +44,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: only {{ $value | humanizePercentage }} of the peers heard hold the same view"
+          summary: "{{ $labels.job }}: only {{ $value | humanizePercentage }} of the recently contacted peers have the same view"
           description: "`headcount view --census` names the members that differ. A member may be flapping."
 
   - name: headcount-agent
@@ -86,7 +86,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} hears no other member"
+          summary: "{{ $labels.instance }} has no contact with any other member"
           description: "Its network is down, or a firewall drops its gossip port."
 
       - alert: HeadcountHostStrained
@@ -94,8 +94,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is strained, and may soon be taken for dead"
-          description: "It lacks processor time or loses datagrams. `headcount doctor` there says which."
+          summary: "{{ $labels.instance }} is degraded, and may soon be declared failed"
+          description: "It is short of CPU or loses datagrams. `headcount doctor` there says which."
 
       # These do not heal by themselves.
       - alert: HeadcountMisconfigured
@@ -121,4 +121,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops entries of the full queue {{ $labels.buffer }}"
-          description: "The cluster changes faster than this agent can spread it. It may lack processor time."
+          description: "The cluster changes faster than this agent can spread it. It may be short of CPU."

@@ -77,7 +77,7 @@ impl<N: Network> Inner<N> {
             let last = machine.state().given_back.get(&claim.group).cloned();
             if last.as_ref() == Some(&claim.candidate) {
                 // This may also be an old request that arrives late, and would keep the seat from others.
-                let reason = "it has given this seat back, and needs a new term to ask again";
+                let reason = "it has released this lease, and needs a new term to ask again";
                 return Ok(Reply::Refused(reason.to_owned()));
             }
             if last.is_none() && replaces.is_none() {

@@ -60,7 +60,7 @@ pub enum StartError {
     },
     /// A newer program has written its file.
     #[error(
-        "{file} has format {format}, and this program knows formats up to {known}: start the newer program again; or \
+        "{file} has format {format}, and this release knows formats up to {known}: start the newer release again; or \
          move the file away, and the other voters give this one their log", known = FORMAT
     )]
     Newer {

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// The flag that answers the question in advance.
 #[derive(clap::Args)]
 pub(crate) struct Consent {
-    /// Does not ask whether this is meant. Needed where there is no terminal
+    /// Does not ask for confirmation. Required if there is no terminal
     #[arg(long, short)]
     yes: bool,
 }

@@ -100,7 +100,7 @@ fn text(member: &MemberView, view: &View, terminal: &Terminal) -> String {
 /// What this node itself knows of its link to a member.
 fn contact(member: &MemberView, view: &View) -> Option<String> {
     let contact = view.contacts.iter().find(|contact| contact.name == member.name)?;
-    let mut text = format!("heard here {} ago", span(contact.heard_s));
+    let mut text = format!("last contact {} ago", span(contact.heard_s));
     if let Some(link) = contact.link.as_ref().filter(|link| link.samples > 0) {
         let answered = ((1.0 - link.loss) * link.samples as f32).round();
         text += &format!("; {answered:.0} of the last {} pings answered", link.samples);

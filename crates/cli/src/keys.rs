@@ -28,7 +28,7 @@ pub(crate) struct KeygenArgs {
 /// The flags of `headcount ticket`.
 #[derive(clap::Args)]
 pub(crate) struct TicketArgs {
-    /// Draws a new key, for a new cluster
+    /// Generates a new key, for a new cluster
     #[arg(long, required_unless_present = "key_file", conflicts_with = "key_file")]
     new: bool,
 

@@ -65,26 +65,26 @@ enum Command {
     Local(local::Args),
     /// Runs one cluster member as a process, with an HTTP API
     Agent(agent::Args),
-    /// Lists the members: who is down, since when, why, and who says so
+    /// Lists the members, with the time, reason and reporters of each failure
     Members(members::Args),
     /// Prints cluster health: who is missing, since when, why, and what to do
     Health(health::Args),
-    /// Prints what happened to a member, who says so, and what to do
+    /// Prints what happened to a member, who reported it, and what to do
     Explain(explain::Args),
     /// Prints what is wrong at an agent and in its cluster, and what to do
     Doctor(health::Args),
-    /// Prints whether all members see the same, and in what they differ
+    /// Prints whether all members have the same view, and how their views differ
     View(view::Args),
-    /// Prints in what the views of two members differ
+    /// Prints how the views of two members differ
     Diff(diff::Args),
-    /// Prints the round trip, the jitter and the loss between two members
+    /// Prints the round-trip time, jitter and packet loss between two members
     Rtt(rtt::Args),
-    /// Prints what happened to the members lately, or follows what happens
+    /// Prints recent membership events, or follows new ones
     Events(events::Args),
-    /// Reads and writes the key-value pairs that members share
+    /// Reads and writes the replicated key-value store
     #[command(subcommand)]
     State(state::Command),
-    /// Makes a service on this host the leader of a group, or lets it follow the leader
+    /// Runs leader election and failover for a service on this host
     Lead(lead::Args),
     /// Runs the commands of a `headcount lead`, which starts it
     #[command(hide = true)]
@@ -94,11 +94,11 @@ enum Command {
     LeadHook { command: String },
     /// Lists the leaders of all groups
     Leaders(lead::leaders::Args),
-    /// Makes the leader of a group give its seat to another candidate
+    /// Makes the leader of a group hand over to another candidate
     Resign(lead::orders::ResignArgs),
-    /// Stops the failover of a group for maintenance: its services stay as they are
+    /// Puts a group into maintenance mode, in which it does not fail over
     Pause(lead::orders::Group),
-    /// Ends the pause of a group
+    /// Ends the maintenance mode of a group
     Resume(lead::orders::ResumeArgs),
     /// Prints or sets a value that the voters keep for a group
     Value(lead::orders::ValueArgs),
@@ -117,7 +117,7 @@ enum Command {
     /// Sets and removes tags of the agent's member
     #[command(subcommand)]
     Tag(operate::Tag),
-    /// Removes a member from the cluster and keeps its name out for a while
+    /// Removes a member from the cluster and bans its name for a while
     Evict(bans::EvictArgs),
     /// Lets an evicted member return
     Unban(bans::UnbanArgs),
@@ -129,9 +129,9 @@ enum Command {
     Set(operate::SetArgs),
     /// Prints a new encryption key for a key file
     Keygen(keys::KeygenArgs),
-    /// Prints a ticket: all that a node needs to join a cluster
+    /// Prints a ticket: a join token with the cluster's name, seeds and encryption keys
     Ticket(keys::TicketArgs),
-    /// Prints which members have which encryption keys, and which can be removed
+    /// Prints which members have which encryption keys, and which keys are safe to remove
     Keys(keys::KeysArgs),
     /// Simulates clusters on a virtual network in virtual time
     #[command(subcommand)]

@@ -27,14 +27,14 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
     if basis == Basis::Learned.as_str() {
         let text = format!(
-            "{title}  none is configured; this node hears {heard} of the {of} members that it knows"
+            "{title}  none is configured; this node reaches {heard} of the {of} members that it knows"
         );
         lines.push(terminal.wrap(&text, 2));
         let next = "next: start all agents with the same --voter names, or with --expected-size";
         lines.push(terminal.wrap(next, 6));
     } else {
         let members = if basis == Basis::Voters.as_str() { "voters" } else { "expected members" };
-        let mut text = format!("{title}  hears {heard} of {of} {members}, and needs {need}");
+        let mut text = format!("{title}  reaches {heard} of {of} {members}, and needs {need}");
         if let Some(lease) = quorum.lease_s {
             text += &format!("; valid for {lease:.1} s without further answers");
         }
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn text_has_the_lease_and_the_silent_voters() {
-        let expected = "QUORUM  hears 2 of 3 voters, and needs 2; valid for 3.2 s without further \
+        let expected = "QUORUM  reaches 2 of 3 voters, and needs 2; valid for 3.2 s without further \
                         answers\n  not heard: c";
         assert_eq!(text(&view(), &Terminal::PLAIN), expected);
     }

@@ -221,8 +221,7 @@ pub(crate) mod tests {
         let problems = vec![problem("isolated", None, text)];
         let isolated =
             View { problems, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };
-        let expected =
-            "ISOLATED  n1 hears no other member of the cluster shop\n  next: check its network";
+        let expected = "ISOLATED  n1 has no contact with any other member of the cluster shop\n  next: check its network";
         assert_eq!(heading(&isolated, &Terminal::PLAIN), expected);
         let last = View { live: 1, ..isolated };
         assert!(heading(&last, &Terminal::PLAIN).starts_with("shop  2 members"));

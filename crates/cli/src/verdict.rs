@@ -46,7 +46,7 @@ impl Doubt {
         let what = match self {
             Doubt::NotJoined => "is not part of",
             Doubt::Stalled => "does not keep up with",
-            Doubt::Isolated => "hears no other member of",
+            Doubt::Isolated => "has no contact with any other member of",
             Doubt::NotReached => "is reached by no member of",
         };
         format!("{} {what} the cluster {}", view.node, view.cluster)
@@ -176,7 +176,7 @@ mod tests {
         for (view, title, what) in [
             (View { joined: false, ..well() }, "NOT JOINED", "is not part of"),
             (troubled("stalled"), "STALLED", "does not keep up with"),
-            (troubled("isolated"), "ISOLATED", "hears no other member of"),
+            (troubled("isolated"), "ISOLATED", "has no contact with any other member of"),
             (troubled("not_reached"), "NOT REACHED", "is reached by no member of"),
         ] {
             let Verdict { tone, text, next } = Verdict::of(&view);

@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     agent: Agent,
 
-    /// Asks every live member for its view, instead of counting only the peers heard recently
+    /// Asks every live member for its view, instead of comparing only with recently contacted peers
     #[arg(long)]
     census: bool,
 

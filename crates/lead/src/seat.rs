@@ -35,7 +35,9 @@ struct Held {
 
 /// This process does not lead any more.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the seat of group {group} with token {token} is lost; stop what only its leader may do")]
+#[error(
+    "the leadership of group {group} with token {token} is lost; stop what only its leader may do"
+)]
 pub struct Lost {
     /// The group.
     pub group: String,
@@ -94,7 +96,7 @@ impl<A: Arbiter> Candidacy<A> {
             match &problem {
                 // Not a `Problem`: a campaign has no node to report to.
                 Some(problem) => {
-                    tracing::event!(tracing::Level::WARN, group, %problem, "no answer about the seat")
+                    tracing::event!(tracing::Level::WARN, group, %problem, "no answer to the lease request")
                 }
                 None => tracing::info!(group, "the arbiter answers again"),
             }
@@ -123,7 +125,7 @@ impl<A: Arbiter> Candidacy<A> {
                     if let Ok(done) = done {
                         // If this fails, the lease ends by itself.
                         let _ = self.arbiter.release(&group, token).await;
-                        tracing::info!(group, %token, "this member gave the seat back");
+                        tracing::info!(group, %token, "this member released the leadership");
                         // Nobody may wait for it.
                         let _ = done.send(());
                     }
@@ -134,7 +136,7 @@ impl<A: Arbiter> Candidacy<A> {
         }
         held.send_replace(Held { until: Time::ZERO, must_resign: false });
         // Not a `Problem`: it happens once, and the holder is told.
-        tracing::event!(tracing::Level::WARN, group, %token, "this member lost the seat");
+        tracing::event!(tracing::Level::WARN, group, %token, "this member lost the leadership");
     }
 }
 

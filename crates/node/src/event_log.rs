@@ -237,7 +237,7 @@ fn plural(event: &Event) -> Option<&'static str> {
         Event::Steady(_) => "are no longer degrading",
         Event::DatagramsLost { .. } => "have TCP and no UDP with this node; open the ports for UDP",
         Event::DatagramsPass(_) => "have UDP with this node again",
-        Event::StillHeard { .. } => "failed and are still heard",
+        Event::StillHeard { .. } => "failed but are still sending",
         _ => return None,
     })
 }

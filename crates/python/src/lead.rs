@@ -61,7 +61,7 @@ impl NodeArbiter {
             return Ok(voters.ok().map(|voters| NodeArbiter::Client(Client::new(voters, network))));
         };
         if options.plain && !node.address().ip().is_loopback() {
-            let problem = "strangers could elect leaders in a plain cluster; use a ticket";
+            let problem = "any host could elect leaders in an unencrypted cluster; use a ticket";
             return Err(invalid("arbiter", problem));
         }
         let voters = voters.map_err(|error| invalid("voters", error))?;

@@ -55,7 +55,9 @@ pub enum KeyListError {
     #[error("has {0} keys, and at most {KEYS_MAX} are allowed; remove the oldest")]
     TooMany(usize),
     /// Two keys have the same id.
-    #[error("has two keys with the id {0}; remove one, or draw another with `headcount keygen`")]
+    #[error(
+        "has two keys with the id {0}; remove one, or generate another with `headcount keygen`"
+    )]
     SameId(KeyId),
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long)]
     models: bool,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

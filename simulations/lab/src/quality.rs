@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

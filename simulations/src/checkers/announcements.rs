@@ -76,7 +76,9 @@ impl Announcements {
                 self.within_generation += u64::from(same && kind == EventKind::Recovered);
                 if last_ended.is_some_and(|it| (life, incarnation) <= (it.life, it.incarnation)) {
                     self.violations.add(|| {
-                        format!("{at}: node {observer} reports a life of {subject} that had ended")
+                        format!(
+                            "{at}: node {observer} reports a process of {subject} that had ended"
+                        )
                     });
                 }
                 let process = truth.only_process(life.instance);

@@ -47,7 +47,9 @@ impl Group {
             match required.next_if(|(id, _)| **id == member) {
                 Some((_, instances)) if instances.contains(&instance) => {}
                 Some(_) => {
-                    return Some(format!("node {node} holds {member} in a life that has ended"));
+                    return Some(format!(
+                        "node {node} holds {member} in a generation that has ended"
+                    ));
                 }
                 None if self.tolerated.contains(&member) => {}
                 None => {
@@ -171,7 +173,7 @@ mod tests {
             assert!(problem(&held).contains(&format!("lacks 1 members, {}", member(missing))));
         }
         assert!(problem(&[(0, 0), (1, 1), (2, 2), (9, 9)]).contains("does not run here"));
-        assert!(problem(&[(0, 0), (1, 8), (2, 2)]).contains("a life that has ended"));
+        assert!(problem(&[(0, 0), (1, 8), (2, 2)]).contains("a generation that has ended"));
     }
 
     #[test]

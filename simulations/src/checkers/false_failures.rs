@@ -80,13 +80,14 @@ impl FalseFailures {
             && !truth.had_closed_ports(node, at - self.trust)
         {
             self.false_proofs.add(|| {
-                format!("{at}: node {observer} has the will of node {node} as proof; it runs")
+                format!("{at}: node {observer} has a crash proof for node {node}, which runs")
             });
         }
     }
 
     pub(crate) fn check_proofs(&self) -> Check {
-        self.false_proofs.check("no_false_proofs", "no will failed a process whose ports were open")
+        self.false_proofs
+            .check("no_false_proofs", "no crash was proven for a process with open ports")
     }
 
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Option<Check> {

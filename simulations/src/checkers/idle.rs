@@ -67,7 +67,7 @@ impl Idle {
             return Check::new(
                 name,
                 false,
-                "no calm window of 5s before the faults, or none after",
+                "no idle window of 5s before the faults, or none after",
             );
         }
         let bound = before * TOLERANCE;

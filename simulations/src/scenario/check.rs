@@ -105,7 +105,7 @@ impl Scenario {
         for (i, hang_up) in self.wills.hang_ups.iter().enumerate() {
             let path = |field| [&list[..], &[PathStep::Item(i), PathStep::Key(field)]].concat();
             if !self.wills.enabled {
-                let problem = "need wills; set `wills.enabled = true`".to_owned();
+                let problem = "need fast crash detection; set `wills.enabled = true`".to_owned();
                 return Err(Wrong { path: list.to_vec(), problem });
             }
             within_time(path("at"), hang_up.at, Duration::ZERO, self.duration)?;

@@ -64,7 +64,7 @@ impl Scenario {
             (None, _) => Ok(()),
             (Some(_), None) => Err("there is no fault to come back from; add one".to_owned()),
             (Some(_), Some(first)) if first < calm => Err(format!(
-                "the first fault, at {}, leaves no calm before it; let it come at {} or later",
+                "the first fault, at {}, leaves no idle time before it; let it come at {} or later",
                 show(first),
                 show(calm)
             )),
@@ -127,7 +127,10 @@ mod tests {
                 "[regression]\nseeds = []\nfound = \"x\"\nmended = \"y\"",
                 "regression.seeds: is empty",
             ),
-            ("idle_within = \"9s\"", "expect.idle_within: the first fault, at 3s, leaves no calm"),
+            (
+                "idle_within = \"9s\"",
+                "expect.idle_within: the first fault, at 3s, leaves no idle time",
+            ),
         ] {
             let error = error(bad).unwrap_or_default();
             assert!(error.contains(problem), "{bad}: {error}");

@@ -296,7 +296,7 @@ async fn the_log_of_a_newer_program_is_refused() {
     let refused = Voter::start("a", voters, disk.path(), cluster.link("a")).await.unwrap_err();
     assert!(matches!(refused, StartError::Newer { format: 2, .. }), "{refused:?}");
     let text = refused.to_string();
-    assert!(text.contains("has format 2, and this program knows formats up to 1: start"), "{text}");
+    assert!(text.contains("has format 2, and this release knows formats up to 1: start"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,8 @@ impl AgentArbiter {
             (Ok(voters), _) => voters,
             (Err(error), Some(_)) => return Err(Failure::input("voter", error)),
             (Err(error), None) => {
-                let text = format!("this agent knows no arbiter: {error} (--voter)");
+                let text =
+                    format!("this agent is not set up for leader election: {error} (--voter)");
                 return Ok(AgentArbiter::none(node, text));
             }
         };
@@ -63,7 +64,7 @@ impl AgentArbiter {
             return Ok(Contest::new(node.clone(), Arc::new(AgentArbiter::Client(client))));
         };
         if options.is_plain() && !node.address().ip().is_loopback() {
-            let problem = "a voter needs an encrypted cluster, because strangers could elect leaders; \
+            let problem = "a voter needs an encrypted cluster, or any host could elect leaders; \
                            start all agents with a ticket";
             return Err(Failure::input("arbiter", problem));
         }

@@ -131,7 +131,7 @@ fn trouble(group: &str, status: &Status) -> Option<String> {
     if status.is_paused {
         let leader = status.leader.as_deref().unwrap_or("nobody");
         return Some(format!(
-            "{group} is PAUSED: {leader} holds the seat, and nothing fails over; end that with `headcount resume {group}`"
+            "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {group}`"
         ));
     }
     let hosts = list(&status.waits_for);
@@ -144,9 +144,10 @@ fn trouble(group: &str, status: &Status) -> Option<String> {
         }
         Obstacle::TooFew(_) => format!("it waits for the position of {hosts}; start them"),
         Obstacle::Behind => {
-            "all hosts that stand exceed --max-lag; bring the last leader back".to_owned()
+            "all candidates exceed --max-lag; bring the last leader back".to_owned()
         }
-        _ => "no host with enough data stands; see why --check fails on the furthest".to_owned(),
+        _ => "no candidate has enough data; see why --check fails on the most up-to-date host"
+            .to_owned(),
     };
     Some(format!(
         "nobody leads {group}: {why}, or risk lost writes with `headcount lead --group {group} --accept-loss`"

@@ -81,7 +81,7 @@ impl Collector for Leaders {
         let groups = GroupView::all(&self.0);
         let help = "1 while a group is paused.";
         flag(&mut encoder, "group_paused", help, &groups, |it| it.paused)?;
-        let help = "1 while nobody holds the seat of a group.";
+        let help = "1 while a group has no leader.";
         flag(&mut encoder, "group_vacant", help, &groups, |it| it.leader.is_none())?;
         let help = "What a member lacks of its leader's data.";
         lag(&mut encoder, "group_lag_bytes", help, &groups, |it| Some(it.lag_bytes? as f64))?;

@@ -170,7 +170,7 @@ pub(crate) fn not_started(error: NodeError) -> Failure {
         false => address.to_string(),
     };
     Failure::Input(format!(
-        "other hosts can reach this agent, and it has no key to keep strangers out\n\n\
+        "other hosts can reach this agent, and it has no encryption key to keep them out\n\n\
          Run this once for the whole cluster, with the address of the first member:\n\n  \
          headcount ticket --new --seed {seed}\n\n\
          Then start every member with what it prints:\n\n  \

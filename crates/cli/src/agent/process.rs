@@ -18,7 +18,7 @@ impl Collector for ProcessCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         // A part of /proc may be hidden from the process. Its metrics are then absent.
         if let Some(stat) = Stat::read() {
-            let help = "Processor time of the process, user and system, in seconds";
+            let help = "CPU time of the process, user and system, in seconds";
             encode(&mut encoder, "cpu_seconds", help, &ConstCounter::new(stat.cpu_seconds))?;
             let help = "Resident memory of the process in bytes";
             encode(&mut encoder, "resident_memory_bytes", help, &ConstGauge::new(stat.resident))?;

@@ -19,29 +19,31 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
 
-    /// Command that prints how fit the service is to lead: a number. The fittest candidate is next. A service whose
-    /// command fails does not stand
+    /// Command that prints the service's priority as a number. The candidate with the highest number leads next. A
+    /// service whose command fails does not compete
     #[arg(long, value_name = "COMMAND")]
     fitness: Option<String>,
 
-    /// A service with a lower fitness does not stand
+    /// A service whose --fitness command prints a lower number does not compete
     #[arg(long, value_name = "NUMBER", requires = "fitness", allow_negative_numbers = true)]
     min_fitness: Option<Fitness>,
 
-    /// Command that prints how far the service's copy of the data is: `TIMELINE OFFSET`, then `primary` if it accepts
-    /// writes. The furthest host is next. With HEADCOUNT_VACANT=1, it must first stop receiving from the last leader
+    /// Command that prints the replication position: `TIMELINE OFFSET`, followed by `primary` if the service accepts
+    /// writes. The most up-to-date host leads next. With HEADCOUNT_VACANT=1, it must first stop replicating from the
+    /// old leader
     #[arg(long, value_name = "COMMAND", conflicts_with = "fitness", requires_all = ["hosts", "state"])]
     position: Option<String>,
 
-    /// The members that have a copy and may lead, the leader included
+    /// The members that have a copy of the data and may lead, including the leader
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', requires = "position")]
     hosts: Vec<String>,
 
-    /// The leader acknowledges a write once this many other hosts have it. Nobody leads who may lack such a write
+    /// Number of replicas that must have a write before the leader acknowledges it. A host that may lack such a write
+    /// is not promoted
     #[arg(long, value_name = "COUNT", requires = "position")]
     sync: Option<usize>,
 
-    /// Nobody leads who is further behind the last position that the leader has told
+    /// A host that is further than this behind the leader's last reported position is not promoted
     #[arg(long, value_name = "BYTES", requires = "position")]
     max_lag: Option<u64>,
 
@@ -59,16 +61,16 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "COMMAND")]
     on_follow: Option<String>,
 
-    /// Command that ends a service which was not demoted in time, such as `kill -9`. Runs just before another member
-    /// can lead. Without it, there may be two leaders then
+    /// Command that stops a service by force if it was not demoted in time, such as `kill -9`. Runs just before another
+    /// member can lead. Without it, a failed demotion can leave two leaders
     #[arg(long, value_name = "COMMAND")]
     fence: Option<String>,
 
-    /// Ends a command that takes longer, with all that it has started. It has failed then
+    /// Time limit for each command. A command that exceeds it is killed with its child processes, and counts as failed
     #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = input::duration)]
     command_timeout: Duration,
 
-    /// The same for --on-follow, which may copy data. The service does not stand meanwhile. Default:
+    /// Time limit for --on-follow, which may copy data. The service does not compete while it runs. Default:
     /// --command-timeout
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     follow_timeout: Option<Duration>,

@@ -285,7 +285,7 @@ async fn wait_for_lock(
             return Ok(lock);
         }
         if !std::mem::replace(&mut told, true) {
-            say(group, "waits for the guard of an earlier `headcount lead`");
+            say(group, "waits for the watchdog of an earlier `headcount lead`");
         }
         if timeout(LOCK_INTERVAL, stop(orders)).await.is_ok() {
             return Ok(None);

@@ -60,7 +60,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     agent: Agent,
 
-    /// How long a dead leader keeps its seat. The same for all candidates
+    /// Length of the leader's lease: failover after a crash takes up to this long. The same for all candidates
     #[arg(long, default_value = "3s", value_name = "DURATION", value_parser = input::duration)]
     lease: Duration,
 
@@ -71,8 +71,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 
-    /// Lets the furthest host that is there lead a group that waits for others, and exits. Writes that only the
-    /// others have are lost
+    /// Lets the most up-to-date running host lead a group that is waiting for other hosts, and exits. Writes that only
+    /// the other hosts have are lost
     #[arg(long, conflicts_with_all = ["position", "on_promote", "on_demote"])]
     accept_loss: bool,
 }
@@ -104,10 +104,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         supervisor.watch.started(time_since_boot());
         let (process, orders) = match start_guard(order, supervisor.stops).await {
             Ok(guard) => guard,
-            Err(error) if order == BEGIN => return Err(Failure::input("guard", error)),
+            Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
                 // A command could not start either. The next guard demotes the service if the lease is over.
-                say(group, &format!("cannot start a guard: {error}"));
+                say(group, &format!("cannot start the watchdog: {error}"));
                 supervisor.pause().await?;
                 continue;
             }
@@ -121,7 +121,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             }
             // The guard has printed why.
             Some(code) if code != PANIC => std::process::exit(code),
-            _ => say(group, &format!("the guard has died ({status}); another takes over")),
+            _ => say(group, &format!("the watchdog has died ({status}); another takes over")),
         }
     }
 }
@@ -157,19 +157,19 @@ impl Supervisor<'_> {
                     match self.watch.look(time_since_boot(), lock::read(&self.paths.commands)) {
                         Step::Wait => {}
                         Step::Kill => {
-                            say(group, "the guard stands still");
+                            say(group, "the watchdog is stalled");
                             // Fails only if it has exited.
                             let _ = process.start_kill();
                         }
                         Step::Leave => {
-                            let problem = "the service is not demoted; the guard goes on trying";
+                            let problem = "the service is not demoted; the watchdog keeps trying";
                             return Err(Failure::Unmet(format!("group {group}: {problem}")));
                         }
                     }
                 }
             }
         };
-        status.map_err(|error| Failure::input("guard", error))
+        status.map_err(|error| Failure::input("watchdog", error))
     }
 
     /// Waits before another attempt to start a guard.
@@ -179,7 +179,9 @@ impl Supervisor<'_> {
         }
         if self.watch.look(time_since_boot(), None) == Step::Leave {
             let group = self.group;
-            return Err(Failure::Unmet(format!("group {group}: no guard can demote the service")));
+            return Err(Failure::Unmet(format!(
+                "group {group}: no watchdog can demote the service"
+            )));
         }
         Ok(())
     }

@@ -83,7 +83,7 @@ pub(crate) struct ResignArgs {
     #[command(flatten)]
     of: Group,
 
-    /// The member that leads next, unless another has more data. Waits for that
+    /// The member that should lead next, unless another has more data. Waits for the handover
     #[arg(long, value_name = "NAME")]
     to: Option<String>,
 }
@@ -148,7 +148,8 @@ pub(crate) struct ResumeArgs {
     #[arg(long)]
     force: bool,
 
-    /// Drops the seat and the values of the group, once `headcount lead` runs nowhere. Its services stay as they are
+    /// Deletes the leadership and the values of the group. Stop every `headcount lead` first. The services are not
+    /// changed
     #[arg(long, conflicts_with = "force")]
     forget: bool,
 }
@@ -183,7 +184,7 @@ pub(super) async fn accept_loss(agent: &Agent, group: &str) -> Result<(), Failur
     match of.wait(|it| it.leader.is_some()).await?.leader {
         Some(leader) => output::line(&format!("{leader} leads {group}")),
         None => Err(Failure::Unmet(format!(
-            "no host stands for {group} yet, and the first that does will lead; see the logs of `headcount lead`"
+            "{group} has no candidate yet, and its first candidate will lead; see the logs of `headcount lead`"
         ))),
     }
 }
@@ -200,7 +201,7 @@ pub(crate) struct ValueArgs {
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
 
-    /// Keeps a value that is there. Of several hosts that try at once, all print the same
+    /// Sets the value only if there is none. If several hosts try at once, all print the same value
     #[arg(long, requires = "value")]
     if_absent: bool,
 

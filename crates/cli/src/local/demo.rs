@@ -117,7 +117,7 @@ impl Demo {
             }
         }
         self.screen
-            .line("end: all views must be equal, and every node must hear so from its peers")?;
+            .line("end: all views must be equal, and the peers of every node must confirm that")?;
         let mut views = Vec::new();
         self.until("equal views that all peers confirm", |cluster| {
             let snapshot = cluster.snapshot();

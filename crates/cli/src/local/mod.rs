@@ -95,6 +95,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 /// What to try after the demo, as commands for the way in which this process was started.
 fn next_steps() -> String {
     let program = match std::env::var_os("CARGO") {
+        Some(_) if cfg!(debug_assertions) => "cargo run --",
         Some(_) => "cargo run --release --",
         None => "headcount",
     };
@@ -113,7 +114,8 @@ async fn keep(cluster: &Cluster, json: bool) -> Result<(), Failure> {
     let listeners = Listeners::bind(HttpAddress::At((Ipv4Addr::LOCALHOST, 0).into()), None)?;
     let mut signals = Signals::listen()?;
     let sessions = Sessions::start(node.clone(), cluster.template(), DEFAULT_SESSIONS.into());
-    let contest = AgentArbiter::none(node, "the demo has no arbiter; start agents".to_owned());
+    let contest =
+        AgentArbiter::none(node, "the demo has no leader election; start agents".to_owned());
     let mut endpoint = Endpoint::start(listeners, node.clone(), sessions.clone(), contest)?;
     let address = endpoint.address();
     let text = format!(

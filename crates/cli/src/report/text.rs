@@ -61,13 +61,13 @@ pub(super) fn headline(report: &ReportView) -> Vec<String> {
     let means: Vec<String> =
         means.into_iter().filter_map(|(what, mean)| Some(format!("{} {what}", mean?))).collect();
     lines.push(match means.as_slice() {
-        [] => format!("{counted}: too few to tell a mean time between failures or to recover"),
+        [] => format!("{counted}: too few to estimate a mean time between failures or to recovery"),
         means => format!("{counted}; mean times: {}", means.join(", ")),
     });
     let worst = cluster.availability_min_member.as_deref();
     match (cluster.availability_mean, cluster.availability_min, worst) {
         _ if *watched_s < AVAILABILITY_AFTER_S => {
-            lines.push("availability: too short to tell, ask after an hour".to_owned());
+            lines.push("availability: shown after an hour of observation".to_owned());
         }
         (Some(mean), Some(least), Some(worst)) => {
             let (mean, least) = (percent(mean), percent(least));
@@ -160,7 +160,7 @@ pub(super) mod tests {
         let lines = shown(&example());
         assert_eq!(lines[0], "2 members observed by n0 for 6 h 40 min: 1 up, 1 down");
         let few =
-            "2 failures, 1 return: too few to tell a mean time between failures or to recover";
+            "2 failures, 1 return: too few to estimate a mean time between failures or to recovery";
         assert_eq!(lines[1], few);
         assert_eq!(lines[2], "availability: mean 97.50 %, lowest 95.00 % (<a>)");
         let rows: Vec<Vec<String>> =
@@ -186,7 +186,7 @@ pub(super) mod tests {
             history.record(at_ms, MemberId::of("a"), &name, None, what);
         }
         let lines = shown(&ReportView::new("n0", &history.report(12_000)));
-        assert_eq!(lines[2], "availability: too short to tell, ask after an hour");
+        assert_eq!(lines[2], "availability: shown after an hour of observation");
         assert!(lines[4..].iter().all(|line| !line.contains('%')), "{lines:?}");
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..11")]
     seeds: Range<u64>,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

@@ -23,7 +23,7 @@ pub(crate) enum Command {
     /// Runs scenarios with many seeds and lists the failed runs, each with the command that repeats
     /// it
     Sweep(sweep::Args),
-    /// Runs scenarios drawn at random, and reduces those that fail
+    /// Runs randomly generated scenarios, and shrinks those that fail
     Swarm(swarm::Args),
     /// Prints the messages and events of a run, filtered by node or member
     Replay(replay::Args),

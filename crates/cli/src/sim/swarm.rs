@@ -28,7 +28,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     changes: Changes,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

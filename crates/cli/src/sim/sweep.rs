@@ -36,7 +36,7 @@ pub(crate) struct Args {
     #[arg(long, default_value = "quick", value_parser = ["quick", "long", "huge", "all"])]
     class: String,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

@@ -192,7 +192,7 @@ fn two_of_three_voters_have_quorum_and_one_has_not() {
     eventually("the metric changes", || measured("headcount_quorum{basis=\"voters\"} 1"));
     assert!(measured("event=\"quorum_changed\""));
     b.kill();
-    let expected = "NO QUORUM  hears 1 of 3 voters, and needs 2\n  not heard: b and c\n";
+    let expected = "NO QUORUM  reaches 1 of 3 voters, and needs 2\n  not heard: b and c\n";
     eventually("a loses quorum", || {
         let ended = headcount(&["quorum", "--agent", &a.http]);
         ended.stdout == expected && ended.code == Some(1)

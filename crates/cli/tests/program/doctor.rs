@@ -200,7 +200,7 @@ fn a_node_that_hears_nobody_does_not_speak_for_the_cluster() {
     eventually("three members", || a.view()["live"] == 3);
     others.iter().for_each(|agent| agent.signal("STOP"));
     let members = || headcount(&["members", "--agent", &a.http]);
-    eventually("a is isolated", || members().stdout.starts_with("ISOLATED  a hears no other"));
+    eventually("a is isolated", || members().stdout.starts_with("ISOLATED  a has no contact"));
     assert!(!members().stdout.contains('●'), "nobody is up for sure");
     assert_eq!(members().code, Some(1));
     others.iter().for_each(|agent| agent.signal("CONT"));

@@ -109,7 +109,7 @@ fn a_service_below_the_least_fitness_does_not_stand() {
     let voter = Voter::start();
     voter.write("fitness", "-6");
     let mut lead = voter.candidate_with(&["--fitness", "cat fitness", "--min-fitness", "-5"]);
-    lead.says("does not stand");
+    lead.says("does not compete");
     assert_eq!(voter.token(), None);
     voter.write("fitness", "-5");
     voter.leader();

@@ -53,7 +53,7 @@ fn a_guard_that_stands_still_is_replaced_and_the_service_is_demoted() {
     let mut candidate = voter.candidate();
     leads(&voter);
     assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
-    candidate.says("the guard stands still");
+    candidate.says("the watchdog is stalled");
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
 
@@ -80,7 +80,7 @@ fn the_next_program_waits_for_the_guard_of_a_killed_one() {
     candidate.kill();
     eventually("the guard demotes it", || voter.written("log").ends_with("promoted\nbegins\n"));
     let mut next = voter.candidate_with(&options);
-    next.says("waits for the guard of an earlier `headcount lead`");
+    next.says("waits for the watchdog of an earlier `headcount lead`");
     eventually("it leads", || voter.written("log").matches("promoted").count() == 2);
     let one_after_the_other = "begins\nends\npromoted\nbegins\nends\nbegins\nends\npromoted\n";
     assert_eq!(voter.written("log"), one_after_the_other);

@@ -223,7 +223,7 @@ impl Clerk {
             }
             Order::Delete(key) => _ = ledger.values.remove(key),
             Order::Pause if seat.is_none() && hosts.is_none() && !ledger.is_kept() => {
-                return Err(format!("nobody leads {group} or stands for it; check its name"));
+                return Err(format!("{group} has no leader and no candidate; check its name"));
             }
             Order::Pause => ledger.pause = Pause::On,
             Order::Resume | Order::ForceResume if pause == Pause::Off => {}
@@ -246,7 +246,7 @@ impl Clerk {
                 }
                 None => {
                     return Err(format!(
-                        "{member} does not stand for {group}; choose another member, or see its log"
+                        "{member} is not a candidate for {group}; choose another member, or see its log"
                     ));
                 }
             },

@@ -42,7 +42,7 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
         ("stream", p.exchanges_stream),
     ];
     family(encoder, "exchanges", help, "method", ConstCounter::new, exchanges)?;
-    let help = "Entries dropped because a queue was full: datagrams to send, claims to gossip, and pings for \
+    let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, and pings for \
                 other members (ping-req)";
     let dropped = [
         ("outbox", p.outbox_dropped),
@@ -71,10 +71,14 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 33] {
         ("datagram_received_bytes", "Bytes received in datagrams", p.bytes_received),
         ("stream_sent_bytes", "Bytes sent on streams", p.stream_bytes_sent),
         ("stream_received_bytes", "Bytes received on streams", p.stream_bytes_received),
-        ("claims_refused", "Claims dropped because they exceeded a limit", p.claims_refused),
+        (
+            "claims_refused",
+            "Membership updates dropped because they exceeded a limit",
+            p.claims_refused,
+        ),
         (
             "newer_claims_sent",
-            "Newer claims sent back to peers that gossiped outdated ones",
+            "Newer membership updates sent back to peers that gossiped outdated ones",
             p.newer_claims_sent,
         ),
         ("probes", "Probes started", p.probes),
@@ -96,11 +100,19 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 33] {
         ),
         ("refutations", "Suspicions about this node that it refuted", p.refutations),
         ("failures_declared", "Members that this node itself declared failed", p.failures_declared),
-        ("failures_proven", "Failures accepted at once because of a will", p.failures_proven),
-        ("wills_taken", "Wills of other members that this node took", p.wills_taken),
+        (
+            "failures_proven",
+            "Failures accepted at once through fast crash detection",
+            p.failures_proven,
+        ),
+        (
+            "wills_taken",
+            "Processes that this node agreed to watch for fast crash detection",
+            p.wills_taken,
+        ),
         (
             "verifications",
-            "Death claims that this node first verified with the member itself",
+            "Failure reports that this node first verified with the member itself",
             p.verifications,
         ),
         (

@@ -43,11 +43,11 @@ fn view(encoder: &mut DescriptorEncoder<'_>, listing: &Listing) -> fmt::Result {
     let partial = count(|member| !member.unreachable_from().is_empty());
     gauge(encoder, "members_partial", help, partial)?;
     let agreement = members.agreement();
-    gauge(encoder, "peers_heard", "Peers heard recently", agreement.heard)?;
+    gauge(encoder, "peers_heard", "Peers in recent contact", agreement.heard)?;
     gauge(
         encoder,
         "peers_agreeing",
-        "Peers heard recently that hold the same view as this node",
+        "Peers in recent contact that have the same view as this node",
         agreement.agree,
     )
 }
@@ -62,7 +62,7 @@ fn health(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::Result {
     gauge(encoder, "members_missing", help, missing)?;
     let contacts = node.contacts().all();
     let worst = contacts.iter().map(|(_, contact)| contact.warning).max().unwrap_or(0);
-    let help = "Highest early warning among the members heard recently, 0 to 1";
+    let help = "Highest early warning among the members in recent contact, 0 to 1";
     gauge(encoder, "warning_max", help, f64::from(worst) / 100.0)?;
     let own = f64::from(node.condition().warning) / 100.0;
     gauge(encoder, "warning", "Early warning about this node itself, 0 to 1", own)?;
@@ -94,7 +94,7 @@ fn condition(encoder: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt:
         ("member", "1 while this node is a member in its own view", member),
         (
             "isolated",
-            "1 while this node hears no other member although it knows some",
+            "1 while this node receives nothing from other members although it knows some",
             condition.isolated,
         ),
     ] {

@@ -70,8 +70,8 @@ impl Event {
             Event::DatagramsPass(_) => write!(f, "UDP passes between this node and {name} again"),
             Event::StillHeard { from, .. } => write!(
                 f,
-                "{name} failed, and is still heard from {from}: it waits until its links are good, or \
-                 nobody reaches it at {address}"
+                "{name} failed, but still sends from {from}: either it is waiting to rejoin, or \
+                 nobody can reach it at {address}"
             ),
             _ => write!(f, "{}: {name}", self.name()),
         }
@@ -109,8 +109,12 @@ impl Event {
                 )?;
                 by.as_ref().map_or(Ok(()), |by| write!(f, ", changed by {by}"))
             }
-            Event::Agreed { heard } => write!(f, "all {heard} peers heard agree"),
-            Event::Diverged { agree, heard } => write!(f, "{agree} of {heard} peers heard agree"),
+            Event::Agreed { heard } => {
+                write!(f, "{heard} of {heard} recently contacted peers have the same view")
+            }
+            Event::Diverged { agree, heard } => {
+                write!(f, "{agree} of {heard} recently contacted peers have the same view")
+            }
             Event::QuorumChanged { verdict, quorum } => {
                 let (heard, of) = (quorum.heard, quorum.of);
                 write!(f, "quorum: {}, {heard} of {of} voters heard", verdict.as_str())?;
@@ -134,8 +138,8 @@ impl Event {
 
     fn about_this_node(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Isolated => f.write_str("this node hears no other member; check its network"),
-            Event::Reconnected => f.write_str("this node hears other members again"),
+            Event::Isolated => f.write_str("this node has no contact with any other member; check its network"),
+            Event::Reconnected => f.write_str("this node is in contact with other members again"),
             Event::Returned => f.write_str("this node is a member again"),
             Event::Evicted => f.write_str(
                 "an operator evicted this node; it can rejoin when the eviction expires",
@@ -155,13 +159,13 @@ impl Event {
                  network, or choose a smaller datagram budget"
             ),
             Event::WillUsed => f.write_str(
-                "this node was declared dead with its own will, and gives no more wills until it restarts; if a \
-                 proxy stands between the members, switch wills off",
+                "fast crash detection wrongly declared this node dead, and stays off for it until it restarts; if a \
+                 proxy carries the traffic between members, set --will off",
             ),
 Event::NotReached { address } => write!(
                 f,
-                "no member reaches this node at {address}, though it hears them; advertise another address, \
-                 or open the port in the firewall"
+                "no member reaches this node at {address}, although it receives their packets; advertise \
+                 another address, or open the port in the firewall"
             ),
             Event::BackingOff { reason, wait } => write!(
                 f,

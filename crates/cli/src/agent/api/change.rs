@@ -290,5 +290,5 @@ pub(super) fn parse<T>(
 }
 
 fn no_member() -> Refusal {
-    Refusal::unavailable("this node is no member; GET /readyz tells why")
+    Refusal::unavailable("this node is not a member; GET /readyz gives the reason")
 }

@@ -100,9 +100,9 @@ impl From<NodeError> for Refusal {
         match error {
             NodeError::UnknownMember(name) => Refusal::unknown_member(&name),
             NodeError::NoAnswer { .. } => Refusal::no_answer(error),
-            NodeError::Stopped => {
-                Refusal::unavailable("this node has stopped; ask another agent, or start it anew")
-            }
+            NodeError::Stopped => Refusal::unavailable(
+                "this node has stopped; ask another agent, or restart this one",
+            ),
             NodeError::Bind { .. } | NodeError::Randomness(_) => Refusal::unavailable(error),
             error => Refusal::invalid(error),
         }

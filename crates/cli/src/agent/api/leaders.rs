@@ -80,7 +80,7 @@ impl LeaderView {
         let LeaderView { group, member, .. } = self;
         self.followers.as_ref().filter(|followers| followers.is_empty()).map(|_| {
             let text = format!(
-                "{member} leads {group}, and nobody takes over if it fails: no other host stands for the seat; \
+                "{member} leads {group}, and nobody takes over if it fails: no other host is a candidate; \
                  start `headcount lead --group {group}` on another host, or see there why its check fails"
             );
 Problem::custom("no_follower", text)

@@ -48,8 +48,8 @@ pub(crate) struct Options {
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
     tcp_only: Option<bool>,
 
-    /// Whether wills make a killed process known within milliseconds. Switch them off if a proxy carries all traffic
-    /// between the members. Default: on
+    /// Fast crash detection, which reports a killed process within milliseconds. Turn it off if a proxy carries all
+    /// traffic between the members. Default: on
     #[arg(long, value_name = "on|off", value_parser = input::boolean)]
     will: Option<bool>,
 
@@ -66,11 +66,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     seed_file: Option<PathBuf>,
 
-    /// Becomes ready only when it sees this many members. 1: begins a cluster if all seeds lead to itself
+    /// Becomes ready only when it sees this many members. With 1, an agent whose only seed is itself starts a cluster
     #[arg(long, value_name = "MEMBERS", value_parser = input::count)]
     bootstrap_expect: Option<usize>,
 
-    /// File with a ticket, which has the cluster's name, seeds and keys; - reads the standard input. The
+    /// File with a ticket (a join token with the cluster's name, seeds and keys); - reads the standard input. The
     /// variable HEADCOUNT_TICKET takes the ticket itself
     #[arg(long, value_name = "FILE")]
     ticket_file: Option<PathBuf>,
@@ -126,13 +126,13 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::sessions")]
     sessions: Option<u16>,
 
-    /// How long a member may be silent before it is declared failed. Default: 5s
+    /// How long a member may be silent before it is declared failed. A joining agent adopts its cluster's value;
+    /// `headcount set` changes that. Default: 5s
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     detection_time: Option<Duration>,
 
-    /// Protocol period (probe interval), the same on every member. Default: a fifth of the
-    /// detection time
+    /// Protocol period (probe interval) of a new cluster. Default: a fifth of the detection time
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     period: Option<Duration>,
@@ -159,8 +159,8 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::voters")]
     voter: Vec<String>,
 
-    /// Makes this member one of the voters that grant groups their leaders, and keeps their log in this
-    /// directory. Needs 1, 3 or 5 times --voter, the same on every member
+    /// Makes this member a voter in leader elections, with its Raft log in this directory. Needs 1, 3 or 5 --voter
+    /// names, the same on every member
     #[arg(long, value_name = "DIR")]
     arbiter: Option<PathBuf>,
 
@@ -168,7 +168,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MEMBERS", conflicts_with = "voter", value_parser = input::count)]
     expected_size: Option<usize>,
 
-    /// How long failed and left members stay in the member list. Default: 5m
+    /// How long failed and departed members are gossiped, and how long a member that left is listed. At least one
+    /// period. Default: 5m
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     tombstone_ttl: Option<Duration>,
@@ -177,7 +178,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", value_parser = input::count)]
     datagram_budget: Option<usize>,
 
-    /// How long a failed member counts as missing if it does not return. Default: 24h
+    /// How long a failed member is listed and counts as missing if it does not return. Default: 24h
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     missing_ttl: Option<Duration>,

@@ -230,7 +230,7 @@ impl Service {
         let fitness: Fitness = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
         if let Some(least) = self.rules.min_fitness.filter(|least| fitness < *least) {
             return Err(format!(
-                "printed {fitness}, so the service does not stand: --min-fitness is {least}"
+                "printed {fitness}, so the service does not compete: --min-fitness is {least}"
             ));
         }
         (self.fitness, self.is_fit) = (Some(fitness), true);

@@ -301,7 +301,7 @@ impl Service {
         match &answer {
             Ok(_) => _ = self.told.remove("agent"),
             Err(problem) => {
-                self.complain(now, "agent", &format!("no answer about the seat: {problem}"))
+                self.complain(now, "agent", &format!("no answer to the lease request: {problem}"))
             }
         }
         if matches!(answer, Ok(Answer::Granted(_))) {
@@ -334,7 +334,7 @@ impl Service {
             Role::Leader { .. } => {
                 let deadline = self.campaign.deadline().unwrap_or(now);
                 if self.is_due(now, deadline) {
-                    self.step_down(now, Reason::Lost, "the seat is lost");
+                    self.step_down(now, Reason::Lost, "its lease was not renewed");
                 } else if let Some(why) = self.stops.clone() {
                     self.step_down(now, Reason::Stop, &why);
                 } else if self.campaign.must_resign() {
@@ -419,7 +419,7 @@ impl Service {
     fn withdraw(&mut self, now: Time) {
         if std::mem::take(&mut self.has_asked) {
             self.next.push_back(Action::Withdraw);
-            let withdrawn = ArbiterError::Unreachable("the claim was withdrawn".to_owned());
+            let withdrawn = ArbiterError::Unreachable("the lease request was withdrawn".to_owned());
             self.campaign.answered(now, Err(withdrawn));
         }
     }

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "n3")]
     observer: Option<String>,
 
-    /// Number of parallel runs. Default: one per processor
+    /// Number of parallel runs. Default: one per CPU
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 

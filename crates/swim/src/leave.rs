@@ -1,15 +1,19 @@
 //! Leaving: this node says that it leaves, and waits until some peers have acknowledged it.
 //!
 //! ```text
-//!   leave ── ping with the claim `left` to 8 random peers ──┬─ acks ─────> Departed
+//!   leave ── ping with the claim `left` to 8 random peers ──┬─ acks, and the view is the same ─────> Departed
 //!            ^                                              │
+//!            ├─ again, newcomers first ─────────────────────┼─ acks, but a member has left or joined
 //!            └─ again, then to other peers instead ─────────┴─ silence
 //! ```
-//! Peers that acknowledged the claim gossip it to the others.
+//! Peers that acknowledged the claim gossip it to the others, unless they are leaving too. In a redeployment all
+//! members that a node knows may be leaving, while it has not yet heard of those that replace them. So the pings also
+//! carry the latest joins and leaves, and a change of the view makes earlier acks void.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use headcount_state::MemberId;
+use headcount_state::{MemberId, Record, Status, Time};
 
 use crate::ground::context::Context;
 use crate::ground::pings::Purpose;
@@ -22,20 +26,33 @@ const ACKS_WANTED: usize = 8;
 /// A peer that answers none of this many pings is replaced by another one.
 const ATTEMPTS: u32 = 3;
 
+/// After this many rounds of pings every ack counts, so that a view that keeps changing does not hold a node up.
+const STRICT_ROUNDS: u32 = 5;
+
+/// A ping carries at most this many members that have joined lately, and this many that have left.
+const JOINS_CARRIED: usize = 4;
+const LEAVES_CARRIED: usize = 8;
+
 /// The acknowledgements of a node that leaves.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leaving {
     wanted: usize,
+    rounds: u32,
     /// Peers that have not answered yet, with the number of pings.
     asked: BTreeMap<MemberId, u32>,
     acknowledged: BTreeSet<MemberId>,
+    /// The id of the view in the latest round, and when the first round in that view began.
+    view: Option<(u64, Time)>,
+    /// The peers that have acknowledged a ping of that view.
+    acknowledged_in_view: BTreeSet<MemberId>,
+    done: bool,
     reported: bool,
 }
 
 impl Leaving {
     /// The node leaves a cluster in which it has this many peers.
     pub(crate) fn new(peers: usize) -> Leaving {
-        Leaving { wanted: peers.min(ACKS_WANTED), ..Leaving::default() }
+        Leaving { wanted: peers.min(ACKS_WANTED), done: peers == 0, ..Leaving::default() }
     }
 
     pub(crate) fn acknowledged(&self) -> usize {
@@ -44,57 +61,108 @@ impl Leaving {
 
     /// Pings the silent peers again, and others in place of those that stayed silent too often.
     pub(crate) fn ask_for_acks(&mut self, cx: &mut Context<'_>) {
-        self.asked.retain(|_, attempts| *attempts < ATTEMPTS);
+        self.rounds = self.rounds.saturating_add(1);
+        self.done = self.done || self.has_enough(cx);
+        if self.done {
+            return;
+        }
+        let joins = latest(cx, JOINS_CARRIED, |record| record.is_live());
+        let leaves = latest(cx, LEAVES_CARRIED, |record| record.claim.status() == Status::Left);
+        self.asked.retain(|peer, attempts| *attempts < ATTEMPTS && cx.peers.contains(*peer));
+        if !self.is_in_view(cx) {
+            // Newcomers are the members most likely to stay.
+            if self.view.is_some() && self.is_strict() {
+                joins.iter().for_each(|peer| _ = self.asked.entry(*peer).or_default());
+            }
+            self.view = Some((cx.table.summary().view_id, cx.now));
+            self.acknowledged_in_view.clear();
+        }
+        let (wanted, counted) = self.counted(cx);
         let mut asked: Vec<MemberId> = self.asked.keys().copied().collect();
-        let contacted: Vec<MemberId> = asked.iter().chain(&self.acknowledged).copied().collect();
+        let contacted: Vec<MemberId> = asked.iter().chain(counted).copied().collect();
         let mut others = Vec::new();
-        cx.peers.sample(
-            cx.rng,
-            self.wanted.saturating_sub(contacted.len()),
-            &contacted,
-            &mut others,
-        );
+        cx.peers.sample(cx.rng, wanted.saturating_sub(contacted.len()), &contacted, &mut others);
         asked.extend(others);
         if asked.is_empty() {
             // No peer is left to ask: the acknowledgements so far must do.
-            self.wanted = self.acknowledged.len();
+            self.done = true;
             return;
         }
+        let news = [vec![cx.table.own_id()], joins, leaves].concat();
         let (interval, patience) = (cx.config.gossip_interval, cx.config.period);
         for peer in asked {
             *self.asked.entry(peer).or_default() += 1;
             if let Some(ping) = cx.prepare_ping(peer, Purpose::Leave, interval, patience) {
-                cx.send_ping(ping, vec![cx.table.own_id()]);
+                cx.send_ping(ping, news.iter().copied().filter(|id| *id != peer).collect());
             }
         }
         cx.timers.set(Timer::Leave, Some(cx.now + interval));
     }
 
-    pub(crate) fn ack(&mut self, peer: MemberId) {
+    /// A peer has answered a ping that was sent at this time.
+    pub(crate) fn ack(&mut self, cx: &mut Context<'_>, peer: MemberId, sent: Time) {
         self.asked.remove(&peer);
         self.acknowledged.insert(peer);
+        if self.view.is_some_and(|(_, since)| sent >= since) {
+            self.acknowledged_in_view.insert(peer);
+        }
+        self.done = self.done || self.has_enough(cx);
+        if !self.done && self.is_strict() && self.asked.is_empty() {
+            self.ask_for_acks(cx);
+        }
     }
 
     /// True once, when enough peers have acknowledged.
     pub(crate) fn take_done(&mut self) -> bool {
-        let done = self.acknowledged.len() >= self.wanted && !self.reported;
-        self.reported |= done;
-        done
+        self.done && !std::mem::replace(&mut self.reported, true)
     }
+
+    fn has_enough(&self, cx: &Context<'_>) -> bool {
+        let (wanted, counted) = self.counted(cx);
+        counted.len() >= wanted && (self.is_in_view(cx) || !self.is_strict())
+    }
+
+    /// How many acks are needed, and the peers whose acks count.
+    fn counted(&self, cx: &Context<'_>) -> (usize, &BTreeSet<MemberId>) {
+        match self.is_strict() {
+            true => (cx.peers.len().min(ACKS_WANTED), &self.acknowledged_in_view),
+            false => (self.wanted, &self.acknowledged),
+        }
+    }
+
+    fn is_strict(&self) -> bool {
+        self.rounds <= STRICT_ROUNDS
+    }
+
+    fn is_in_view(&self, cx: &Context<'_>) -> bool {
+        self.view.is_some_and(|(id, _)| id == cx.table.summary().view_id)
+    }
+}
+
+/// Up to `count` other members that match and whose claims are younger than the detection time, the latest first.
+fn latest(cx: &Context<'_>, count: usize, matches: impl Fn(&Record<'_>) -> bool) -> Vec<MemberId> {
+    let is_recent = |record: &Record<'_>| cx.now.since(record.since) < cx.config.detection_time;
+    let records = cx.table.records().filter(|it| it.id() != cx.table.own_id());
+    let records = records.filter(|it| is_recent(it) && matches(it));
+    let mut recent: Vec<(Reverse<Time>, MemberId)> =
+        records.map(|record| (Reverse(record.since), record.id())).collect();
+    recent.sort_unstable();
+    recent.into_iter().take(count).map(|(_, id)| id).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::{START, ground};
+    use crate::ground::fixture::{START, ground, id};
 
     #[test]
     fn leaving_is_done_once_when_enough_peers_have_acknowledged_it() {
-        let peer = MemberId::of("peer");
+        let mut ground = ground(2);
         let mut leaving = Leaving::new(1);
+        leaving.ask_for_acks(&mut ground.at(START));
 
         assert!(!leaving.take_done());
-        leaving.ack(peer);
+        leaving.ack(&mut ground.at(START), id(1), START);
         assert!(leaving.take_done());
         assert!(!leaving.take_done(), "reported already");
         assert_eq!(leaving.acknowledged(), 1);
@@ -108,10 +176,13 @@ mod tests {
     #[test]
     fn a_silent_peer_is_asked_again_and_then_replaced() {
         let mut ground = ground(100);
-        let mut leaving = Leaving::new(1);
-        (0..=ATTEMPTS).for_each(|_| leaving.ask_for_acks(&mut ground.at(START)));
-        let pings = ground.outbox.take();
-        let to_first: Vec<bool> = pings.iter().map(|ping| ping.peer == pings[0].peer).collect();
-        assert_eq!(to_first, [true, true, true, false]);
+        let mut leaving = Leaving::new(99);
+        let round = |_| {
+            leaving.ask_for_acks(&mut ground.at(START));
+            ground.outbox.take().iter().filter_map(|ping| ping.peer).collect()
+        };
+        let asked: Vec<BTreeSet<MemberId>> = (0..=ATTEMPTS).map(round).collect();
+        let as_at_first: Vec<bool> = asked.iter().map(|peers| *peers == asked[0]).collect();
+        assert_eq!((asked[0].len(), as_at_first), (ACKS_WANTED, vec![true, true, true, false]));
     }
 }

@@ -7,6 +7,7 @@ mod faults;
 mod freezes;
 mod health;
 mod inspection;
+mod leaves;
 mod links;
 mod planted;
 mod quorum;

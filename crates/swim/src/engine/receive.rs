@@ -174,9 +174,9 @@ impl Engine {
         let not_me = target.is_some() && !is_target;
         // The ack has this node's own record if the sender does not know this process, or pinged
         // another one. It always has it in rejoin back-off: it says that this node has failed, so
-        // nobody needs to verify that.
+        // nobody needs to verify that. And when this node leaves: a sender that leaves too must not rely on it.
         let backing_off = self.ground.table.standing() == Standing::BackingOff;
-        if (!is_target || backing_off)
+        if (!is_target || backing_off || self.ground.leaving)
             && own_record(&self.ground.table).is_some()
             && !outdated.contains(&own.id)
         {
@@ -244,7 +244,7 @@ impl Engine {
         match ping.purpose {
             Purpose::Relay(sender, _) => self.ground.at(now).forward_ack(sender, ack),
             Purpose::Leave if !ack.not_me => {
-                self.leaving.ack(ping.id);
+                self.leaving.ack(&mut self.ground.at(now), ping.id, ping.sent);
                 self.report_departure();
             }
             Purpose::Size => self.spread.large_ping_acked(now),

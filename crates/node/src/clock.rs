@@ -85,6 +85,40 @@ impl Total {
     }
 }
 
+/// Notices when the wall clock moves against the engine's clock. It reads the system's clocks and not tokio's, whose
+/// time may be virtual.
+#[derive(Debug)]
+pub(crate) struct WallSteps {
+    origin: std::time::Instant,
+    /// The Unix time of the origin, as of the last step.
+    origin_ms: i64,
+}
+
+impl WallSteps {
+    /// Smaller changes add up until they count.
+    const NOISE_MS: u64 = 1_000;
+
+    pub(crate) fn start() -> WallSteps {
+        let mut steps = WallSteps { origin: std::time::Instant::now(), origin_ms: 0 };
+        steps.take();
+        steps
+    }
+
+    /// The Unix time in milliseconds, if the wall clock has stepped since this last returned one.
+    pub(crate) fn take(&mut self) -> Option<u64> {
+        self.take_at(unix_millis(), self.origin.elapsed() + suspended())
+    }
+
+    fn take_at(&mut self, unix_ms: u64, elapsed: Duration) -> Option<u64> {
+        let origin_ms = unix_ms.wrapping_sub(elapsed.as_millis() as u64).cast_signed();
+        if origin_ms.abs_diff(self.origin_ms) < WallSteps::NOISE_MS {
+            return None;
+        }
+        self.origin_ms = origin_ms;
+        Some(unix_ms)
+    }
+}
+
 /// Unix time in milliseconds. Generations start from it.
 pub(crate) fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -113,6 +147,16 @@ mod tests {
         let since = clock.now() - age;
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(clock.now().since(since), age + Duration::from_secs(1));
+    }
+
+    #[test]
+    fn steps_and_drift_of_the_wall_clock_are_noticed_once() {
+        let mut steps = WallSteps { origin: std::time::Instant::now(), origin_ms: 5_000_000 };
+        let readings =
+            [(5_001_000, 1), (5_002_600, 2), (5_004_200, 3), (1_405_200, 4), (1_406_200, 5)];
+        let taken =
+            readings.map(|(unix_ms, secs)| steps.take_at(unix_ms, Duration::from_secs(secs)));
+        assert_eq!(taken, [None, None, Some(5_004_200), Some(1_405_200), None]);
     }
 
     #[test]

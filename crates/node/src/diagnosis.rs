@@ -191,8 +191,7 @@ impl Facts<'_> {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
             let text = format!(
-                "the clock of this node is {by} {side} those of its peers; correct the one that is wrong, and \
-                 restart that node"
+                "the clock of this node is {by} {side} those of its peers; correct the one that is wrong"
             );
             problems.push(Problem::new("clock", text));
         }

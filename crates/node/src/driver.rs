@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use crate::answers::Answers;
-use crate::clock::Clock;
+use crate::clock::{Clock, WallSteps};
 use crate::command::Command;
 use crate::connection::{Connection, ConnectionError, StreamKeys};
 use crate::endpoint::{Endpoint, lacks_descriptors};
@@ -53,6 +53,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) engine: Engine,
     pub(crate) clock: Clock,
+    pub(crate) wall_steps: WallSteps,
     pub(crate) join_attempts: JoinAttempts,
     pub(crate) departure: Departure,
     /// Callers waiting for the census result.
@@ -384,6 +385,9 @@ impl<T: Transport> Driver<T> {
         self.event_log.flush_due(instant);
         if instant >= self.next_report {
             self.next_report = instant + report_interval(self.engine.config().period);
+            if let Some(unix_ms) = self.wall_steps.take() {
+                self.engine.set_wall_clock(now, unix_ms);
+            }
             self.join_attempts.expire(instant);
             self.join_attempts.begin_alone(instant);
             self.sealing.choose_key(now, self.engine.table());

@@ -141,7 +141,12 @@ impl Table {
         self.unix_millis(now).saturating_add(MAX_GENERATION_LEAD)
     }
 
-    /// The Unix time in milliseconds, by the owner's clock at its start.
+    /// Sets the time of [`Table::unix_millis`], because the owner's clock was corrected.
+    pub fn set_unix_millis(&mut self, now: Time, unix_ms: u64) {
+        self.unix_origin = unix_ms.max(EARLIEST_CLOCK).saturating_sub(now.as_millis());
+    }
+
+    /// The Unix time in milliseconds, by the owner's clock at its start or its last correction.
     pub fn unix_millis(&self, now: Time) -> u64 {
         self.unix_origin.saturating_add(now.as_millis())
     }

@@ -151,9 +151,7 @@ impl Node {
         let will = Will::new(self.name.id(), u128::from(drawn).to_le_bytes());
         let instance = if with_will { will.instance() } else { Instance::from_u64(drawn) };
         let instance = instance.ok_or("it drew no instance; use another seed")?;
-        let behind_ms = u64::try_from(self.clock_behind.as_millis()).unwrap_or(u64::MAX);
-        let right = (EPOCH_MS + now.as_millis()).saturating_sub(behind_ms);
-        let generation = right.saturating_add_signed(self.jumped_us / 1_000);
+        let generation = self.unix_ms(now);
         let (life, will) = self.resumes.take().unwrap_or((Life { generation, instance }, will));
         self.life = Some((life, will));
         let own = Identity {
@@ -172,6 +170,13 @@ impl Node {
             engine.enable_wills(will);
         }
         Ok((engine, life.instance))
+    }
+
+    /// The time on the wall clock of the host.
+    fn unix_ms(&self, now: Time) -> u64 {
+        let behind_ms = u64::try_from(self.clock_behind.as_millis()).unwrap_or(u64::MAX);
+        let right = (EPOCH_MS + now.as_millis()).saturating_sub(behind_ms);
+        right.saturating_add_signed(self.jumped_us / 1_000)
     }
 
     /// Whether datagrams to this address reach its process, if one runs.
@@ -201,8 +206,12 @@ impl Node {
     pub(crate) fn set_clocks(&mut self, now: Time, jump_us: i64, fast_ppm: i64) {
         self.jumped_us = self.jumped_us.saturating_add(jump_us);
         self.fast_ppm = fast_ppm;
+        let unix_ms = self.unix_ms(now);
         if let Some(running) = self.running.as_mut() {
             running.clock.set_rate(now, fast_ppm);
+            if jump_us != 0 {
+                running.engine.set_wall_clock(running.clock.local(now), unix_ms);
+            }
         }
     }
 

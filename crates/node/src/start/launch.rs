@@ -12,6 +12,7 @@ use tracing::Instrument;
 use super::prepare::Prepared;
 use crate::advertise;
 use crate::answers::Answers;
+use crate::clock::WallSteps;
 use crate::command::Command;
 use crate::diagnosis;
 use crate::driver::{Departure, Driver, report, report_interval};
@@ -74,6 +75,7 @@ impl Prepared {
             commands: command_queue,
             engine: self.engine,
             clock,
+            wall_steps: WallSteps::start(),
             join_attempts,
             departure: Departure::default(),
             census_replies: Vec::new(),

@@ -132,6 +132,12 @@ impl Engine {
         self.load = percent.map(|load| load.min(100));
     }
 
+    /// The wall clock shows this Unix time at `now`. Call this when that clock has stepped or drifted.
+    /// [`Engine::clock_difference_ms`] follows at once. The ends of bans follow if the peers have the new time too.
+    pub fn set_wall_clock(&mut self, now: Time, unix_ms: u64) {
+        self.view.wall_clock.set(&self.ground.at(now), unix_ms);
+    }
+
     /// Replaces the seeds. This node contacts a seed whenever it, or a part of the cluster, may be
     /// cut off. Seeds only help to find members; a change of the seeds removes none.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {

@@ -103,7 +103,20 @@ impl Engine {
     }
 
     pub(super) fn compare_clocks(&mut self, now: Time, peer: MemberId, unix_ms: u64) {
-        if let Some(ahead) = self.view.wall_clock.compare(&self.ground.at(now), peer, unix_ms) {
+        self.view.wall_clock.compare(&self.ground.at(now), peer, unix_ms);
+        self.report_clock();
+    }
+
+    /// Once per period.
+    pub(super) fn follow_wall_clock(&mut self, now: Time) {
+        if let Some(unix_ms) = self.view.wall_clock.follow(&mut self.ground.at(now)) {
+            self.ground.table.set_unix_millis(now, unix_ms);
+        }
+        self.report_clock();
+    }
+
+    fn report_clock(&mut self) {
+        if let Some(ahead) = self.view.wall_clock.take_new_difference() {
             let by = Duration::from_millis(ahead.unsigned_abs());
             self.events.push_back(Event::ClockDiffers { by, behind: ahead > 0 });
         }

@@ -106,7 +106,8 @@ impl Engine {
             }
             Step::Hello(hello) => {
                 let (parameters, bans) = (Some(self.parameters()), self.bans().to_vec());
-                Frame::Hello(Hello { parameters, bans, ..hello })
+                let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
+                Frame::Hello(Hello { parameters, bans, unix_ms, ..hello })
             }
             Step::Frame(frame) => frame,
         };

@@ -1,6 +1,7 @@
 //! Engines on a simulated network.
 
 mod addresses;
+mod clocks;
 mod detection;
 mod exchange;
 mod gossip;

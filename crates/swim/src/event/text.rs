@@ -148,8 +148,7 @@ impl Event {
                 let side = if *behind { "behind" } else { "ahead of" };
                 write!(
                     f,
-                    "this node's clock is {} {side} those of its peers; correct the one that is wrong, \
-                     and restart that node",
+                    "this node's clock is {} {side} those of its peers; correct the one that is wrong",
                     rough_duration(*by)
                 )
             }

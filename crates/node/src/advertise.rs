@@ -1,6 +1,6 @@
 //! Chooses the address that a node advertises to other members.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use tokio::net::lookup_host;
@@ -10,13 +10,25 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::error::NodeError;
 use crate::problem::Problem;
 use crate::seeds::resolve;
-use crate::transport::udp::source_for;
 
 /// Timeout for resolving names during a start.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// At most this many seeds are examined for the local address that reaches them.
 const SEEDS_MAX: usize = 32;
+
+/// Where the advertised address came from. That decides whether it may change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A configured IP address, or the bound address.
+    Fixed,
+    /// A configured host name, with its port if it has one.
+    Name(String),
+    /// The routes of the host.
+    Route,
+    /// Loopback, because the host had no route to other hosts.
+    NoRoute,
+}
 
 /// Returns the configured address, or one detected from the bound address and the routes to the
 /// seeds. A fresh host always gets an address. The log says which was chosen and why.
@@ -27,14 +39,20 @@ pub(crate) async fn choose(
     setting: Option<&str>,
     bound: SocketAddr,
     seeds: &[String],
-) -> Result<SocketAddr, NodeError> {
-    let (address, reason) = match setting {
-        Some(text) => (configured(text, bound).await?, "it is configured".to_owned()),
-        None if !bound.ip().is_unspecified() => (bound, "it is the bound address".to_owned()),
-        None => detected(bound, seeds).await,
+) -> Result<(SocketAddr, Origin), NodeError> {
+    let listens_on_all = bound.ip().is_unspecified();
+    let (address, origin, reason) = match setting {
+        Some(text) => {
+            let is_ip = text.parse::<IpAddr>().is_ok() || text.parse::<SocketAddr>().is_ok();
+            let may_change = listens_on_all && !is_ip;
+            let origin = if may_change { Origin::Name(text.to_owned()) } else { Origin::Fixed };
+            (configured(text, bound).await?, origin, "it is configured".to_owned())
+        }
+        None if listens_on_all => detected(bound, seeds).await,
+        None => (bound, Origin::Fixed, "it is the bound address".to_owned()),
     };
     tracing::info!(%address, "other members reach this node at {address}: {reason}");
-    Ok(address)
+    Ok((address, origin))
 }
 
 /// The problem of a node that listens to other hosts, and tells them an address that they cannot reach.
@@ -57,7 +75,7 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
 
 /// Parses an address written as `ip`, `ip:port`, `host` or `host:port`. Without a port, or with
 /// port 0, it takes the bound port.
-async fn configured(text: &str, bound: SocketAddr) -> Result<SocketAddr, NodeError> {
+pub(crate) async fn configured(text: &str, bound: SocketAddr) -> Result<SocketAddr, NodeError> {
     let problem = |problem: String| NodeError::setting("advertise", text, problem);
     let found: Vec<SocketAddr> = if let Ok(ip) = text.parse::<IpAddr>() {
         vec![SocketAddr::new(ip, bound.port())]
@@ -93,28 +111,28 @@ async fn configured(text: &str, bound: SocketAddr) -> Result<SocketAddr, NodeErr
     Ok(address)
 }
 
-async fn detected(bound: SocketAddr, seeds: &[String]) -> (SocketAddr, String) {
+async fn detected(bound: SocketAddr, seeds: &[String]) -> (SocketAddr, Origin, String) {
     let mut local = None;
     for (seed, source) in source_addresses(bound, seeds).await {
         let found = (SocketAddr::new(source, bound.port()), seed);
         if !source.is_loopback() {
-            return (found.0, format!("it reaches the seed {}", found.1));
+            return (found.0, Origin::Route, format!("it reaches the seed {}", found.1));
         }
         local.get_or_insert(found);
     }
     if let Some((address, seed)) = local
         && seeds.iter().all(|seed| is_local(seed))
     {
-        return (address, format!("all seeds are on this host, for example {seed}"));
+        return (address, Origin::Route, format!("all seeds are on this host, for example {seed}"));
     }
     for outside in outside_addresses(bound) {
-        if let Some(source) = usable_source(bound, outside).await {
+        if let Some(source) = usable_source(bound, outside) {
             let address = SocketAddr::new(source, bound.port());
-            return (address, "it reaches other networks".to_owned());
+            return (address, Origin::Route, "it reaches other networks".to_owned());
         }
     }
     let reason = "this host has no route to other hosts; set `advertise` if it has one";
-    (SocketAddr::from((Ipv4Addr::LOCALHOST, bound.port())), reason.to_owned())
+    (SocketAddr::from((Ipv4Addr::LOCALHOST, bound.port())), Origin::NoRoute, reason.to_owned())
 }
 
 /// Finds the local address from which each seed is reached, in the order of the seeds. Seeds that
@@ -125,7 +143,7 @@ async fn source_addresses(bound: SocketAddr, seeds: &[String]) -> Vec<(&str, IpA
         lookups.spawn(async move {
             let mut source_addresses = Vec::new();
             for to in resolve(&seed).await.unwrap_or_default() {
-                source_addresses.extend(usable_source(bound, to).await);
+                source_addresses.extend(usable_source(bound, to));
             }
             let best = source_addresses
                 .iter()
@@ -146,9 +164,13 @@ async fn source_addresses(bound: SocketAddr, seeds: &[String]) -> Vec<(&str, IpA
 }
 
 /// The local address from which `to` is reached, if a socket bound to all addresses of `bound`'s
-/// family can use it.
-async fn usable_source(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr> {
-    let source = source_for(to).await.ok()?.ip();
+/// family can use it. No datagram is sent.
+pub(crate) fn usable_source(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(to).ok()?;
+    let source = socket.local_addr().ok()?.ip();
     (!source.is_unspecified() && (bound.is_ipv6() || source.is_ipv4())).then_some(source)
 }
 
@@ -161,7 +183,7 @@ pub(crate) fn is_local(seed: &str) -> bool {
 
 /// Addresses reserved for documentation (RFC 5737, RFC 3849). They lie behind the default route,
 /// and no host has them.
-fn outside_addresses(bound: SocketAddr) -> Vec<SocketAddr> {
+pub(crate) fn outside_addresses(bound: SocketAddr) -> Vec<SocketAddr> {
     let v4 = SocketAddr::from((Ipv4Addr::new(192, 0, 2, 1), 9));
     let v6 = SocketAddr::from((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9));
     if bound.is_ipv4() { vec![v4] } else { vec![v4, v6] }
@@ -177,7 +199,7 @@ mod tests {
 
     async fn chosen(setting: Option<&str>, bound: &str, seeds: &[&str]) -> SocketAddr {
         let seeds: Vec<String> = seeds.iter().map(|seed| (*seed).to_owned()).collect();
-        choose(setting, at(bound), &seeds).await.expect("an address")
+        choose(setting, at(bound), &seeds).await.expect("an address").0
     }
 
     #[tokio::test]

@@ -122,7 +122,9 @@ impl Builder {
     /// - the local address from which other networks are reached,
     /// - loopback.
     ///
-    /// The log says which address was chosen and why.
+    /// The log says which address was chosen and why. If a default address leaves the host, as with DHCP, the
+    /// node takes another from which it reaches a member. A host name is then resolved again. An IP address
+    /// that is given here or to [`Builder::bind`] never changes.
     pub fn advertise(mut self, address: impl ToString) -> Builder {
         self.advertise = Some(address.to_string());
         self

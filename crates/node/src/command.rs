@@ -46,8 +46,8 @@ pub(crate) enum Command {
     SetKeys(KeyList),
     /// Ask every live member for its view.
     Census(oneshot::Sender<Census>),
-    /// Send an encoded request to the member at this address. Keep the connection here, if given.
-    Ask(SocketAddr, Vec<u8>, oneshot::Sender<Result<Reply, StreamEnd>>, Option<Kept>),
+    /// Send an encoded request to a member.
+    Ask(Ask),
     /// Send news about keys to a member.
     SendStoreNews(MemberId, Bytes),
     /// Leave the cluster. The reply is the number of peers that acknowledged.
@@ -60,4 +60,17 @@ pub(crate) enum Command {
     Freeze(oneshot::Receiver<()>),
     /// Stop the node.
     Shutdown,
+}
+
+/// A request to a member.
+#[derive(Debug)]
+pub(crate) struct Ask {
+    pub(crate) to: SocketAddr,
+    /// The encoded request.
+    pub(crate) request: Vec<u8>,
+    pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
+    /// Where the connection stays open for further requests.
+    pub(crate) kept: Option<Kept>,
+    /// The member answers at once, so a timeout is the fault of the network. A service may take its time.
+    pub(crate) is_prompt: bool,
 }

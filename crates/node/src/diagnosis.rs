@@ -75,6 +75,7 @@ pub(crate) fn seed_is_itself() -> Problem {
 /// What a node knows when it is asked for its problems.
 pub(crate) struct Facts<'a> {
     pub(crate) name: &'a Name,
+    pub(crate) tcp_only: bool,
     pub(crate) condition: Condition,
     pub(crate) members: &'a Members,
     pub(crate) seeds: &'a SeedProblems,
@@ -169,8 +170,9 @@ impl Facts<'_> {
             let own = self.members.get(self.name.as_str()).map(|own| own.address().to_string());
             let text = format!(
                 "no member reaches this node at its address {}, though it hears them; advertise another address, \
-                 or open the port for UDP and TCP",
-                own.unwrap_or_default()
+                 or open the port for {}",
+                own.unwrap_or_default(),
+                if self.tcp_only { "TCP" } else { "UDP and TCP" }
             );
             problems.push(Problem::new("not_reached", text));
         }
@@ -223,7 +225,7 @@ impl Facts<'_> {
         }
         let problem = match member.status() {
             Status::Failed => self.of_failed(member),
-            Status::Alive | Status::Suspect => of_live(member)?,
+            Status::Alive | Status::Suspect => of_live(member, self.tcp_only)?,
             _ => return None,
         };
         Some(problem.about(member.name()))
@@ -298,13 +300,23 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     })
 }
 
-fn of_live(member: &Member) -> Option<Problem> {
+/// The problem of a TCP-only node with a member that answers streams and no datagrams.
+pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
+    let text = "it accepts streams, but does not answer the pings of this TCP-only node; start all members with \
+                --tcp-only, and upgrade those that are behind a proxy";
+    Problem::new("no_datagrams", text).about(member.name())
+}
+
+fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
     let port = member.address().port();
     if let Some(host) = member.namesake() {
         let text = format!(
             "a process at {host} has the same name and waits for it; stop that process, or rename it"
         );
         return Some(Problem::new("name_conflict", text));
+    }
+    if member.has_lost_datagrams() && tcp_only {
+        return Some(no_datagrams_over_tcp(member));
     }
     if member.has_lost_datagrams() {
         let text = format!(
@@ -363,6 +375,7 @@ mod tests {
             parts,
             quorum,
             name: &name,
+            tcp_only: false,
             condition,
             members: &members,
             seeds,

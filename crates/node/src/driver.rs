@@ -13,6 +13,7 @@ use headcount_swim::{Census, Engine, Event, SeedError, StoreInput, StreamEnd, Tr
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use crate::address_watch::AddressWatch;
 use crate::answers::Answers;
 use crate::clock::{Clock, WallSteps};
 use crate::command::Command;
@@ -26,6 +27,7 @@ use crate::sealing::Sealing;
 use crate::seeds::{ResolvedSeeds, Seeds};
 use crate::shared::DriverReport;
 use crate::stats::{NodeStats, Parameters, SocketStats};
+use crate::stream_faults::StreamFaults;
 use crate::streams::{StreamInput, Streams};
 use crate::transport::Transport;
 use crate::wills::{WillInput, Wills};
@@ -48,6 +50,8 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) endpoint: Endpoint<T>,
     pub(crate) sealing: Sealing,
     pub(crate) streams: Streams<T::Stream>,
+    pub(crate) stream_faults: StreamFaults,
+    pub(crate) address_watch: AddressWatch,
     pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
     pub(crate) commands: mpsc::Receiver<Command>,
@@ -208,6 +212,9 @@ impl<T: Transport> Driver<T> {
         let now = self.clock.now();
         let (id, reply) = match input {
             StreamInput::Opened => return self.endpoint.stats.streams_opened += 1,
+            StreamInput::Dialled(dialled) => {
+                return self.stream_faults.record(dialled, &self.engine, self.clock);
+            }
             StreamInput::Accepted { from, connection } => return self.serve(now, from, connection),
             StreamInput::Requested(connection) => {
                 return self.streams.answer(connection, self.answers.clone());
@@ -255,6 +262,7 @@ impl<T: Transport> Driver<T> {
             self.join_attempts.check_seeds(&resolved.all);
         }
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
+        self.address_watch.set_seeds(&resolved.all);
         self.engine.set_seeds(resolved.all);
         if self.publisher.is_ready() {
             return;
@@ -303,9 +311,9 @@ impl<T: Transport> Driver<T> {
                 self.census_replies.push(reply);
                 self.engine.take_census(now);
             }
-            Command::Ask(to, request, reply, kept) => {
+            Command::Ask(ask) => {
                 let keys = StreamKeys::of(self.sealing.sealer());
-                self.streams.ask(to, keys, &self.endpoint.transport, request, reply, kept);
+                self.streams.ask(ask, keys, &self.endpoint.transport);
             }
             Command::SendStoreNews(to, news) => self.engine.send_store_news(to, news),
             Command::Leave(reply) => {
@@ -350,13 +358,10 @@ impl<T: Transport> Driver<T> {
         if tick {
             self.engine.tick(now);
         }
-        while let Some(open) = self.engine.poll_stream() {
-            let keys = StreamKeys::of(self.sealing.sealer());
-            if !self.streams.open(open, keys, &self.endpoint.transport) {
-                self.endpoint.stats.streams_refused += 1;
-                self.engine.stream_closed(now, open.id, too_many_streams());
-            }
+        if instant >= self.next_report {
+            self.follow_address(instant);
         }
+        self.open_streams(now);
         self.transmit();
         while let Some(step) = self.engine.poll_will() {
             self.wills.carry_out(
@@ -390,6 +395,7 @@ impl<T: Transport> Driver<T> {
             }
             self.join_attempts.expire(instant);
             self.join_attempts.begin_alone(instant);
+            self.stream_faults.report(instant, &self.engine);
             self.sealing.choose_key(now, self.engine.table());
             let report = report(&self.engine, self.endpoint.stats, &self.sealing, now);
             self.publisher.publish_report(&self.engine, now, report);
@@ -397,6 +403,29 @@ impl<T: Transport> Driver<T> {
         }
         self.publisher.publish_changes(&self.engine, instant, now);
         self.update_readiness();
+    }
+
+    fn open_streams(&mut self, now: Time) {
+        while let Some(open) = self.engine.poll_stream() {
+            let keys = StreamKeys::of(self.sealing.sealer());
+            if !self.streams.open(open, keys, &self.endpoint.transport) {
+                self.endpoint.stats.streams_refused += 1;
+                self.engine.stream_closed(now, open.id, too_many_streams());
+            }
+        }
+    }
+
+    fn follow_address(&mut self, instant: Instant) {
+        let Some(address) = self.address_watch.check(instant, &self.engine) else { return };
+        let old = self.engine.table().own_attributes().address;
+        match self.engine.set_address(self.clock.at(instant), address) {
+            Ok(()) => {
+                tracing::info!(%address, %old, "this node has moved from {old} to {address}");
+                self.join_attempts.set_advertised(address);
+            }
+            // The members' pings to the old address fail, which is reported as `not_reached`.
+            Err(error) => tracing::info!(%address, "this node cannot move to {address}: {error}"),
+        }
     }
 
     fn update_readiness(&mut self) {
@@ -430,6 +459,13 @@ impl<T: Transport> Driver<T> {
     fn handle_event(&mut self, event: Event) {
         self.event_log.log(Instant::now(), &event);
         match &event {
+            Event::Seed { address, result: Err(SeedError::Myself) }
+                if self.join_attempts.retries_after_reaching_self(*address) =>
+            {
+                let now = self.clock.now();
+                self.engine.join(now, *address);
+                return self.open_streams(now);
+            }
             Event::Seed { address, result } => self.join_attempts.end(*address, result),
             Event::Census(census) => {
                 for waiting in self.census_replies.drain(..) {
@@ -477,6 +513,7 @@ pub(crate) fn report(
     protocol.bytes_sent += seal.overhead_sent;
     protocol.bytes_received += seal.overhead_received;
     DriverReport {
+        address: engine.table().own_attributes().address,
         stats: NodeStats { protocol, sockets, seal },
         standing: engine.standing(),
         local_health: engine.local_health(),

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::Level;
 use tracing::field::display;
 
+use crate::diagnosis::no_datagrams_over_tcp;
 use crate::restarts::Restarts;
 
 /// A burst of equal events ends when there was none for this long.
@@ -27,6 +28,7 @@ const LINES_MAX: usize = 3;
 pub(crate) struct EventLog {
     /// Events about members are logged at debug level only.
     quiet: bool,
+    tcp_only: bool,
     bursts: Vec<Burst>,
     restarts: Restarts,
 }
@@ -56,11 +58,24 @@ macro_rules! log {
 
 impl EventLog {
     /// `quiet`: all events about members are logged at debug level.
-    pub(crate) fn new(quiet: bool) -> EventLog {
-        EventLog { quiet, bursts: Vec::new(), restarts: Restarts::default() }
+    pub(crate) fn new(quiet: bool, tcp_only: bool) -> EventLog {
+        EventLog { quiet, tcp_only, bursts: Vec::new(), restarts: Restarts::default() }
     }
 
     pub(crate) fn log(&mut self, now: Instant, event: &Event) {
+        // The texts of these events speak of UDP.
+        match event {
+            Event::DatagramsLost { member, .. } if self.tcp_only && !self.quiet => {
+                let problem = no_datagrams_over_tcp(member);
+                let (event, member) = (event.name(), member.name());
+                return log!(Level::WARN, %event, %member, problem = %problem.kind, "{problem}");
+            }
+            Event::DatagramsPass(member) if self.tcp_only && !self.quiet => {
+                let (event, member) = (event.name(), member.name());
+                return tracing::info!(%event, %member, "{member} answers pings again");
+            }
+            _ => {}
+        }
         self.log_due_failures(now);
         self.restarts.filter(now, event.clone()).for_each(|event| self.add(now, &event));
     }
@@ -277,7 +292,7 @@ mod tests {
             .with_target(false)
             .finish();
         tracing::subscriber::with_default(log, || {
-            work(&mut EventLog::new(false), Instant::now());
+            work(&mut EventLog::new(false, false), Instant::now());
         });
         let text = String::from_utf8(lines.0.lock().expect("no panic").clone()).expect("text");
         text.lines().map(|line| line.trim().to_owned()).collect()

@@ -62,8 +62,9 @@ impl JoinReport {
         self.seeds.iter().map(members).max().unwrap_or(0)
     }
 
-    fn record_answer(&mut self, from: SocketAddr, result: &Result<usize, SeedError>) {
-        for report in self.seeds.iter_mut().filter(|report| report.address == Some(from)) {
+    /// `dialled` is the address that this node connected to, whichever member has answered there.
+    fn record_answer(&mut self, dialled: SocketAddr, result: &Result<usize, SeedError>) {
+        for report in self.seeds.iter_mut().filter(|report| report.address == Some(dialled)) {
             report.outcome = match result {
                 Ok(members) => SeedOutcome::Joined { members: *members },
                 Err(error) => SeedOutcome::Failed(error.clone()),
@@ -133,15 +134,15 @@ pub(crate) async fn join(
                     });
                 }
             }
-            Some((from, result)) = answers.recv() => report.record_answer(from, &result),
+            Some((dialled, result)) = answers.recv() => report.record_answer(dialled, &result),
             () = commands.closed() => {
                 let pending = report.seeds.iter_mut().filter(|r| r.outcome == SeedOutcome::Pending);
                 pending.for_each(|report| report.outcome = SeedOutcome::Failed(stopped()));
             }
         }
     }
-    while let Ok((from, result)) = answers.try_recv() {
-        report.record_answer(from, &result);
+    while let Ok((dialled, result)) = answers.try_recv() {
+        report.record_answer(dialled, &result);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Join attempts under way, one per seed address, and the callers waiting for their outcome.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,6 +20,10 @@ pub(crate) type SeedAnswer = (SocketAddr, Result<usize, SeedError>);
 /// level only.
 const FAILING_MAX: usize = 1_024;
 
+/// A seed counts as this node itself once this many connections in a row have led here. A load balancer with one other
+/// member behind it does that once in 256 times.
+const SELF_ANSWERS: u32 = 8;
+
 #[derive(Debug)]
 pub(crate) struct JoinAttempts {
     /// This node's own addresses: bound and advertised.
@@ -29,9 +33,9 @@ pub(crate) struct JoinAttempts {
     open: BTreeMap<SocketAddr, Attempt>,
     /// The seeds that fail, and why. The first failure of each is logged.
     problems: SeedProblems,
-    /// Seeds through which this node last reached itself. They are still tried: behind a load
-    /// balancer's address, another member may answer next time.
-    reached_self: BTreeSet<SocketAddr>,
+    /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
+    /// load balancer's address, another member may answer next time.
+    reached_self: BTreeMap<SocketAddr, u32>,
     joined: bool,
     /// Not ready before it sees this many members.
     expected: usize,
@@ -64,7 +68,7 @@ impl JoinAttempts {
             attempt_timeout,
             open: BTreeMap::new(),
             problems: SeedProblems::default(),
-            reached_self: BTreeSet::new(),
+            reached_self: BTreeMap::new(),
             joined: false,
             expected: 0,
             complete: true,
@@ -129,6 +133,10 @@ impl JoinAttempts {
         self.joined && self.complete
     }
 
+    pub(crate) fn set_advertised(&mut self, address: SocketAddr) {
+        self.own[1] = address;
+    }
+
     /// Whether `seed` is an address of this node.
     pub(crate) fn is_self(&self, seed: SocketAddr) -> bool {
         let (seed, [bound, _]) = (canonical(seed), self.own);
@@ -140,7 +148,9 @@ impl JoinAttempts {
     /// Logs one warning if they all lead to this node.
     pub(crate) fn check_seeds(&mut self, seeds: &[SocketAddr]) {
         self.problems.failing.retain(|seed, _| seeds.contains(seed));
-        let is_self = |seed: &SocketAddr| self.is_self(*seed) || self.reached_self.contains(seed);
+        let is_self = |seed: &SocketAddr| {
+            self.is_self(*seed) || self.reached_self.get(seed) == Some(&SELF_ANSWERS)
+        };
         let resolved = self.problems.unresolved.is_empty();
         let alone = !self.joined && resolved && !seeds.is_empty() && seeds.iter().all(is_self);
         if alone && self.expected == 1 {
@@ -175,6 +185,16 @@ impl JoinAttempts {
         new
     }
 
+    /// A connection to `seed` has led to this node. Returns true if the attempt goes on with a new connection.
+    pub(crate) fn retries_after_reaching_self(&mut self, seed: SocketAddr) -> bool {
+        if self.reached_self.len() >= FAILING_MAX && !self.reached_self.contains_key(&seed) {
+            return false;
+        }
+        let answers = self.reached_self.entry(seed).or_default();
+        *answers = (*answers + 1).min(SELF_ANSWERS);
+        *answers < SELF_ANSWERS
+    }
+
     /// Ends an attempt and replies to its callers.
     pub(crate) fn end(&mut self, seed: SocketAddr, result: &Result<usize, SeedError>) {
         if is_refusal(result) && !self.let_in {
@@ -193,9 +213,6 @@ impl JoinAttempts {
                 }
             }
             Err(SeedError::Myself) => {
-                if self.reached_self.len() < FAILING_MAX {
-                    self.reached_self.insert(seed);
-                }
                 tracing::debug!(peer = %seed, "seed is this node itself; trying others");
             }
             Err(error) => {
@@ -308,6 +325,7 @@ mod tests {
         join_attempts.check_seeds(&[]);
         join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
         assert!(!join_attempts.problems.only_self);
+        while join_attempts.retries_after_reaching_self(balancer) {}
         join_attempts.end(balancer, &Err(SeedError::Myself));
         join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer, other]);
         assert!(!join_attempts.problems.only_self);

@@ -59,6 +59,7 @@
 //! name), `address`, `status` (alive, suspect, failed, left), `peer` (an address), `direction`
 //! (send, receive, accept), `error` and `problem` (its kind in [`Node::problems`]).
 
+mod address_watch;
 mod advertise;
 mod answers;
 mod builder;
@@ -100,6 +101,7 @@ mod shared;
 mod start;
 pub mod stats;
 pub mod store;
+mod stream_faults;
 mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::command::Command;
+use crate::command::{Ask, Command};
 use crate::contacts::Contacts;
 use crate::diagnosis::Facts;
 use crate::discovery::check_seeds;
@@ -51,7 +51,7 @@ pub struct Node {
 pub(crate) struct Inner {
     pub(crate) cluster: String,
     pub(crate) name: Name,
-    pub(crate) address: SocketAddr,
+    pub(crate) tcp_only: bool,
     pub(crate) bound: SocketAddr,
     pub(crate) shared: Arc<Shared>,
     pub(crate) store: Store,
@@ -92,9 +92,10 @@ impl Node {
         self.inner.name.as_str()
     }
 
-    /// The advertised address, at which other members reach this node by UDP and TCP.
+    /// The advertised address, at which other members reach this node by UDP and TCP. It can change while the node
+    /// runs, unless an IP address is configured: see [`crate::Builder::advertise`].
     pub fn address(&self) -> SocketAddr {
-        self.inner.address
+        self.inner.shared.report.load().address
     }
 
     /// The bound address. Its port is the real one, even if the node was bound to port 0.
@@ -240,6 +241,7 @@ impl Node {
         let ban = self.bans().into_iter().find(|ban| ban.name == *name);
         let facts = Facts {
             name,
+            tcp_only: self.inner.tcp_only,
             condition: self.condition(),
             members: &members,
             seeds: &shared.seed_problems.load(),
@@ -519,6 +521,7 @@ impl Node {
         let member = self.member(name).ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
         let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
         let cluster = ClusterId::of(self.cluster());
+        let is_prompt = !matches!(request, Request::Call { .. });
         let request = encode_request_from(cluster, Some(&self.inner.name), request);
         if request.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
             return Err(no_answer("the request exceeds 4 MiB; split it".to_owned()));
@@ -529,7 +532,14 @@ impl Node {
             return Ok(reply);
         }
         let (reply, answer) = oneshot::channel();
-        self.command(Command::Ask(member.address(), request, reply, kept.cloned())).await?;
+        self.command(Command::Ask(Ask {
+            to: member.address(),
+            request,
+            reply,
+            kept: kept.cloned(),
+            is_prompt,
+        }))
+        .await?;
         match answer.await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(end)) => Err(no_answer(request::describe(end))),

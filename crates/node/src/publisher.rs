@@ -230,6 +230,7 @@ pub(crate) mod tests {
 
     fn publisher(engine: &Engine) -> (Publisher, Events) {
         let report = DriverReport {
+            address: engine.table().own_attributes().address,
             stats: NodeStats::default(),
             standing: engine.standing(),
             local_health: 0,

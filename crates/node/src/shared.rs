@@ -1,5 +1,6 @@
 //! State that the driver writes and the handles of a node read.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -57,6 +58,7 @@ pub(crate) struct Bans {
 /// State of the driver itself, refreshed at least once a period.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DriverReport {
+    pub(crate) address: SocketAddr,
     pub(crate) stats: NodeStats,
     pub(crate) standing: Standing,
     pub(crate) local_health: u8,

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +16,13 @@ use headcount_wire::{Will, frame_length, is_request};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::answers::Answers;
+use crate::command::Ask;
 use crate::connection::{Connection, ConnectionError, StreamKeys};
-use crate::kept::Kept;
 use crate::request::{self, Reply};
+use crate::stream_faults::{Dialled, Outcome};
 use crate::transport::Transport;
 
 /// At most this many open streams in each direction.
@@ -51,7 +53,11 @@ pub(crate) enum StreamInput<S> {
     Frame { id: StreamId, frame: Vec<u8>, reply: oneshot::Sender<StreamStep> },
     /// The stream ended before the engine closed it.
     Ended { id: StreamId, end: StreamEnd },
+    /// A stream or a request of this node is over.
+    Dialled(Dialled),
 }
+
+type Connecting<S> = Pin<Box<dyn Future<Output = io::Result<S>> + Send>>;
 
 /// The stream tasks and the channel of their messages. Dropping this ends them all.
 ///
@@ -129,22 +135,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         transport: &T,
     ) -> bool {
         let (to_driver, limits) = (self.to_driver.clone(), self.limits);
-        let attempts: Vec<_> = keys.order().iter().map(|_| transport.connect(open.to)).collect();
-        let connect = async move {
-            match timeout(limits.dial, Connection::open(&keys, attempts)).await {
-                Ok(connected) => connected.map_err(end_of_error),
-                Err(_) => Err(timed_out("the connection did not open", limits.dial)),
-            }
-        };
+        let (connect, began) = (self.dial(open.to, keys, transport), Instant::now());
         let run = async move {
-            let task = StreamTask::new(open.id, to_driver);
-            match connect.await {
+            let task = StreamTask::new(open.id, to_driver.clone());
+            let outcome = match connect.await {
                 Ok(stream) => {
                     task.send(StreamInput::Opened);
-                    task.run(stream, limits.total, limits.total).await;
+                    task.run(stream, limits.total, limits.total).await
                 }
-                Err(end) => task.end_with(end),
-            }
+                Err(end) => {
+                    task.end_with(end.clone());
+                    Outcome::NotOpened(request::describe(end))
+                }
+            };
+            // Fails only if the driver has ended.
+            let _ = to_driver.send(StreamInput::Dialled(Dialled { to: open.to, began, outcome }));
         };
         spawn(&mut self.opened, STREAMS_MAX, run)
     }
@@ -194,29 +199,53 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
     pub(crate) fn serve(&mut self, id: StreamId, connection: Connection<S>) -> bool {
         let (task, limits) = (StreamTask::new(id, self.to_driver.clone()), self.limits);
         // A short timeout for the first frame, so that silent connections do not keep others out.
-        let task = task.run(connection, limits.dial, limits.total);
+        let task = async move { _ = task.run(connection, limits.dial, limits.total).await };
         spawn(&mut self.accepted, STREAMS_MAX, task)
     }
 
-    /// Sends an encoded request to the member at an address, over a new connection. With `kept`, that stays open for
-    /// further ones.
-    pub(crate) fn ask<T: Transport<Stream = S>>(
-        &mut self,
+    /// Opens a connection within the dial timeout.
+    fn dial<T: Transport<Stream = S>>(
+        &self,
         to: SocketAddr,
         keys: StreamKeys,
         transport: &T,
-        request: Vec<u8>,
-        mut reply: oneshot::Sender<Result<Reply, StreamEnd>>,
-        kept: Option<Kept>,
+    ) -> impl Future<Output = Result<Connection<S>, StreamEnd>> + Send + 'static + use<S, T> {
+        let limit = self.limits.dial;
+        let attempt = |_| Box::pin(transport.connect(to)) as Connecting<S>;
+        let attempts: Vec<_> = keys.order().iter().map(attempt).collect();
+        async move {
+            match timeout(limit, Connection::open(&keys, attempts)).await {
+                Ok(connected) => connected.map_err(end_of_error),
+                Err(_) => Err(timed_out("the connection did not open", limit)),
+            }
+        }
+    }
+
+    /// Sends a request over a new connection.
+    pub(crate) fn ask<T: Transport<Stream = S>>(
+        &mut self,
+        ask: Ask,
+        keys: StreamKeys,
+        transport: &T,
     ) {
-        let limits = self.limits;
-        let attempts: Vec<_> = keys.order().iter().map(|_| transport.connect(to)).collect();
+        let Ask { to, request, mut reply, kept, is_prompt } = ask;
+        let (to_driver, limits) = (self.to_driver.clone(), self.limits);
+        let (connect, began) = (self.dial(to, keys, transport), Instant::now());
+        // Fails only if the driver has ended.
+        let report =
+            move |outcome| _ = to_driver.send(StreamInput::Dialled(Dialled { to, began, outcome }));
         let ask = async move {
-            let connected = timeout(limits.dial, Connection::open(&keys, attempts)).await;
-            let mut connection = connected
-                .map_err(|_| timed_out("the connection did not open", limits.dial))?
-                .map_err(end_of_error)?;
+            let mut connection = connect.await.inspect_err(|end| {
+                report(Outcome::NotOpened(request::describe(end.clone())));
+            })?;
             let answer = timeout(limits.total, request::ask(&mut connection, &request)).await;
+            report(match &answer {
+                Ok(Ok(Reply::Body(body))) => {
+                    Outcome::Opened { largest_bytes: body.len().max(request.len()) }
+                }
+                Err(_) if is_prompt => Outcome::Stalled,
+                _ => Outcome::Opened { largest_bytes: 0 },
+            });
             let answer = answer.map_err(|_| timed_out("no answer came", limits.total))?;
             Ok((answer.map_err(end_of_error)?, connection))
         };
@@ -318,24 +347,33 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
 
     /// Carries frames until the driver closes the stream. `first` is the timeout for the peer's
     /// first frame, `total` that for the whole stream.
-    async fn run(mut self, mut stream: Connection<S>, first: Duration, total: Duration) {
-        match timeout(total, self.carry_frames(&mut stream, first)).await {
-            Ok(Ok(())) => {
+    async fn run(mut self, mut stream: Connection<S>, first: Duration, total: Duration) -> Outcome {
+        let deadline = Instant::now() + total;
+        match timeout_at(deadline, self.carry_frames(&mut stream, first)).await {
+            Ok(Ok(largest_bytes)) => {
                 self.end = None;
                 stream.close().await;
+                Outcome::Opened { largest_bytes }
             }
-            Ok(Err(end)) => self.end_with(end),
-            Err(_) => self.end_with(timed_out("the stream did not finish", total)),
+            Ok(Err(end)) => {
+                self.end_with(end);
+                let has_timed_out = Instant::now() >= deadline;
+                if has_timed_out { Outcome::Stalled } else { Outcome::Opened { largest_bytes: 0 } }
+            }
+            Err(_) => {
+                self.end_with(timed_out("the stream did not finish", total));
+                Outcome::Stalled
+            }
         }
     }
 
-    /// Carries out steps until the driver closes the stream.
+    /// Carries out steps until the driver closes the stream. Returns the size of the largest frame received.
     async fn carry_frames(
         &self,
         stream: &mut Connection<S>,
         first: Duration,
-    ) -> Result<(), StreamEnd> {
-        let mut is_first = true;
+    ) -> Result<usize, StreamEnd> {
+        let (mut is_first, mut largest_bytes) = (true, 0);
         let mut step = self.request_step(|id, reply| StreamInput::Next { id, reply }).await;
         loop {
             step = match step {
@@ -350,10 +388,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
                     } else {
                         read_frame(stream).await?
                     };
-                    is_first = false;
+                    (is_first, largest_bytes) = (false, largest_bytes.max(frame.len()));
                     self.request_step(|id, reply| StreamInput::Frame { id, frame, reply }).await
                 }
-                StreamStep::Close => return Ok(()),
+                StreamStep::Close => return Ok(largest_bytes),
             };
         }
     }
@@ -421,7 +459,6 @@ mod tests {
     use headcount_wire::ClusterId;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::Instant;
 
     use crate::publisher::tests::engine;
 

@@ -1,5 +1,6 @@
 //! Real processes and sockets, end to end.
 
+mod addresses;
 mod agents;
 mod balancing;
 mod churn;

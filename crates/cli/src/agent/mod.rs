@@ -69,7 +69,7 @@ async fn serve(
     let Some(node) = start(&options, &configuration, &mut signals).await? else { return Ok(()) };
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));
-    let sessions = Sessions::start(node.clone(), template, sessions_max);
+    let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));

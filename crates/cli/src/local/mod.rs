@@ -113,7 +113,8 @@ async fn keep(cluster: &Cluster, json: bool) -> Result<(), Failure> {
     let Some(node) = cluster.first() else { return Ok(()) };
     let listeners = Listeners::bind(HttpAddress::At((Ipv4Addr::LOCALHOST, 0).into()), None)?;
     let mut signals = Signals::listen()?;
-    let sessions = Sessions::start(node.clone(), cluster.template(), DEFAULT_SESSIONS.into());
+    let sessions =
+        Sessions::start(node.clone(), cluster.template(), false, DEFAULT_SESSIONS.into());
     let contest =
         AgentArbiter::none(node, "the demo has no leader election; start agents".to_owned());
     let mut endpoint = Endpoint::start(listeners, node.clone(), sessions.clone(), contest)?;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::prepare::Prepared;
-use crate::advertise;
+use crate::address_watch::AddressWatch;
 use crate::answers::Answers;
 use crate::clock::WallSteps;
 use crate::command::Command;
@@ -34,8 +34,9 @@ use crate::service::Services;
 use crate::shared::Shared;
 use crate::stats::SocketStats;
 use crate::store::{Link, Store, StoreTask};
+use crate::stream_faults::StreamFaults;
 use crate::streams::{StreamLimits, Streams};
-use crate::transport::Transport;
+use crate::transport::{Transport, is_tcp_only};
 use crate::wills::Wills;
 
 /// A node without seeds looks for the peers of its last run for this many periods.
@@ -52,6 +53,9 @@ impl Prepared {
     pub(super) fn launch(mut self, transport: impl Transport) -> Node {
         let (cluster, period) = (self.engine.config().cluster, self.engine.config().period);
         let problems = self.announce();
+        let advertised = (self.address, self.origin.clone());
+        let address_watch = AddressWatch::new(advertised, self.bound, problems.reporter());
+        let tcp_only = is_tcp_only(&transport);
         let join_attempts = self.plan_join(&problems);
         let sealing = Sealing::new(cluster, &self.keys, self.name.id(), &problems);
         let (shared, publisher) = self.publish(&sealing, join_attempts.has_joined(), problems);
@@ -70,6 +74,8 @@ impl Prepared {
             answers: answers.clone(),
             sealing,
             streams: Streams::new(limits),
+            stream_faults: StreamFaults::new(limits.total, answers.shared.problems.reporter()),
+            address_watch,
             wills: Wills::new(cluster, limits.dial),
             seeds,
             commands: command_queue,
@@ -79,7 +85,7 @@ impl Prepared {
             join_attempts,
             departure: Departure::default(),
             census_replies: Vec::new(),
-            event_log: EventLog::new(settings.quiet),
+            event_log: EventLog::new(settings.quiet, tcp_only),
             next_report: Instant::now() + report_interval(period),
             publisher,
         };
@@ -88,7 +94,7 @@ impl Prepared {
         Node::new(Inner {
             cluster: settings.cluster,
             name,
-            address: self.address,
+            tcp_only,
             bound: self.bound,
             shared,
             store,
@@ -108,8 +114,7 @@ impl Prepared {
         let seeds = self.seeds.chosen.len() + self.seeds.fixed.len() + self.saved.peers.len();
         tracing::info!(%address, %bound, seeds, keys = %self.keys.ids(), "this node has started");
         let problems = ReportedProblems::default();
-        let of_names = diagnosis::of_names(&self.settings.cluster, self.name.as_str());
-        for problem in of_names.into_iter().chain(advertise::problem(address, bound)) {
+        for problem in diagnosis::of_names(&self.settings.cluster, self.name.as_str()) {
             problems.report_until_restart(problem);
         }
         problems

@@ -8,7 +8,7 @@ use headcount_swim::{Electorate, Engine, Identity};
 use headcount_wire::{MIN_BUDGET, Will, store_room};
 
 use super::NewProcess;
-use crate::advertise;
+use crate::advertise::{self, Origin};
 use crate::builder::Builder;
 use crate::clock::Clock;
 use crate::discovery::check_seeds;
@@ -47,6 +47,7 @@ pub(super) struct Prepared {
     pub(super) instance: Instance,
     pub(super) bound: SocketAddr,
     pub(super) address: SocketAddr,
+    pub(super) origin: Origin,
     pub(super) seeds: SeedSettings,
     pub(super) keys: KeyList,
     pub(super) history: OpenedHistory,
@@ -75,7 +76,8 @@ impl Builder {
         let history = OpenedHistory::open(self.history_file.clone(), &self.cluster).await?;
 
         let (bound, all_seeds) = (transport.bound, seeds.all());
-        let address = advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
+        let (address, origin) =
+            advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
         let is_local = [bound, address].iter().all(|address| address.ip().is_loopback())
             && all_seeds.iter().all(|seed| advertise::is_local(seed));
         let keys = match keys {
@@ -103,6 +105,7 @@ impl Builder {
             instance: life.instance,
             bound,
             address,
+            origin,
             seeds,
             keys,
             history,

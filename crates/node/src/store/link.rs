@@ -9,7 +9,7 @@ use headcount_wire::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::command::Command;
+use crate::command::{Ask, Command};
 
 /// The way from the store to its peers. It does not keep the node running.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl Link {
     pub(super) async fn ask(&self, to: SocketAddr, message: Message) -> Option<Message> {
         let (reply, answer) = oneshot::channel();
         let request = encode_request(self.cluster, &Request::Store(message));
-        self.command(Command::Ask(to, request, reply, None));
+        self.command(Command::Ask(Ask { to, request, reply, kept: None, is_prompt: true }));
         decode_store_message(&answer.await.ok()?.ok()?.body()?).ok()
     }
 

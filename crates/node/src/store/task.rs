@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use headcount_state::{Instance, MemberId};
-use headcount_store::{Message, Output};
+use headcount_state::{Instance, MemberId, rough_duration};
+use headcount_store::{Lag, Message, Output};
 use headcount_swim::{StoreInput, follow_members};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -17,7 +18,10 @@ use crate::shared::Shared;
 use crate::store::Store;
 
 /// The timer when nothing is due. A timer cannot wait for ever.
-const IDLE: std::time::Duration = std::time::Duration::from_secs(3_600);
+const IDLE: Duration = Duration::from_secs(3_600);
+
+/// While a member lags, the task checks this often whether it still does.
+const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// With less room than this, the shared maps count as full.
 const MAPS_ROOM_MIN_BYTES: usize = 1 << 20;
@@ -39,10 +43,10 @@ impl StoreTask {
             self.store.change(headcount_store::Store::set_complete);
         }
         let maps = self.shared.problems.reporter();
+        let (lagging, mut pause) = (self.shared.problems.reporter(), IDLE);
         loop {
-            let due = self.store.lock().poll_timeout();
-            let due =
-                due.map_or_else(|| Instant::now() + IDLE, |at| self.store.inner.clock.instant(at));
+            let (due, latest) = (self.store.lock().poll_timeout(), Instant::now() + pause);
+            let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
             tokio::select! {
                 event = self.events.next() => match event {
@@ -68,6 +72,9 @@ impl StoreTask {
             });
             self.send();
             maps.set(self.full_maps());
+            let lag = self.store.lock().lag(now);
+            pause = if lag.is_some() { LAG_INTERVAL } else { IDLE };
+            lagging.set(lag.map(keys_differ));
         }
     }
 
@@ -102,6 +109,16 @@ impl StoreTask {
             }
         }
     }
+}
+
+fn keys_differ(Lag { member, owner, duration, .. }: Lag) -> Problem {
+    let what = owner.map_or("a shared map".to_owned(), |owner| format!("the keys of {owner}"));
+    let text = format!(
+        "changes to {what} have not reached it for {}, although small messages do; check that the network carries \
+         full-size packets (MTU) and TCP, and that all members have the same limit for their keys",
+        rough_duration(duration)
+    );
+    Problem::new("keys_differ", text).about(member)
 }
 
 impl Drop for StoreTask {

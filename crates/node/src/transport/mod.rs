@@ -9,6 +9,7 @@ mod sockets;
 mod tcp;
 pub(crate) mod udp;
 
+use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
 
@@ -18,6 +19,11 @@ pub use inbox::Inbox;
 pub(crate) use sockets::Sockets;
 pub use tcp::Tcp;
 pub use udp::Udp;
+
+/// Whether this is the transport that uses no UDP.
+pub(crate) fn is_tcp_only(transport: &dyn Any) -> bool {
+    transport.is::<Tcp>() || matches!(transport.downcast_ref(), Some(Sockets::Tcp(_)))
+}
 
 /// Carries datagrams and streams between this node and its peers. Peers are named by addresses.
 ///

@@ -203,13 +203,6 @@ fn configure_and_bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     socket.bind(&address.into())
 }
 
-/// The local address from which `to` is reached. No datagram is sent.
-pub(crate) async fn source_for(to: SocketAddr) -> io::Result<SocketAddr> {
-    let socket = UdpSocket::bind((unspecified_for(to), 0)).await?;
-    socket.connect(to).await?;
-    socket.local_addr()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 mod calls;
 mod member_keys;
 mod memory;
+mod networks;
 mod node;
 mod own_writes;
 mod problems;

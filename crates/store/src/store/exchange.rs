@@ -121,6 +121,7 @@ impl Store {
         self.expire(now);
         self.expire_entries(now);
         self.forgotten.tick(now);
+        self.differences.expire(now);
         if now >= self.exchange.next_news
             && let Some(news) = self.news(now)
         {
@@ -202,6 +203,7 @@ impl Store {
         for theirs in &message.held {
             self.hear_of_own(Some(peer), theirs);
             let Some(own) = self.own_side(theirs.item) else { continue };
+            self.differences.compare(now, (self.own.member, own), (peer, *theirs));
             if message.more {
                 // It stands for a change. An answer with what is newer here would bring another one, without end while
                 // somebody writes.

@@ -2,6 +2,7 @@
 
 mod compare;
 mod exchange;
+mod lag;
 mod maps;
 mod own;
 mod pull;
@@ -23,6 +24,8 @@ use crate::shared::Shared;
 use crate::snapshot::Keys;
 use crate::topic::Sent;
 use exchange::Exchange;
+use lag::Differences;
+pub use lag::Lag;
 pub use own::{Batch, KeyRevision};
 
 /// What became of a delta.
@@ -48,6 +51,7 @@ pub struct Store {
     /// The keys of this process that expire.
     expiries: DelayMap<Key, ()>,
     exchange: Exchange,
+    differences: Differences,
     members: BTreeMap<MemberId, Member>,
     forgotten: Forgotten,
     /// The members by the number of their last change.
@@ -89,6 +93,7 @@ impl Store {
             rules: Rules::default(),
             expiries: DelayMap::default(),
             exchange: Exchange::new(now, own.member, seed),
+            differences: Differences::default(),
             members: BTreeMap::new(),
             forgotten: Forgotten::default(),
             changes: BTreeMap::new(),

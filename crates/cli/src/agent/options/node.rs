@@ -19,6 +19,10 @@ impl Options {
         Options { name, advertise, zone, state, history, ..own }.builder().quiet()
     }
 
+    pub(crate) fn is_advertised(&self) -> bool {
+        self.advertise.is_some()
+    }
+
     /// A builder for the agent's node.
     pub(crate) fn builder(self) -> Builder {
         let of_ticket = self.ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());

@@ -48,6 +48,9 @@ struct Inner {
     agent: Node,
     /// Options for the node of a session. Name, tags and zone are still missing.
     template: Builder,
+    /// Whether the agent's address is configured. Otherwise a session finds the same address by the route to the
+    /// agent, and can follow when it changes.
+    is_advertised: bool,
     /// Maximum number of live sessions.
     sessions_max: usize,
     state: Mutex<State>,
@@ -125,19 +128,23 @@ struct SessionInfo {
 
 impl Sessions {
     /// Accepts up to `sessions_max` sessions beside `agent`, and starts the task that expires them.
-    /// Their nodes are built from `template`.
-    pub(crate) fn start(agent: Node, template: Builder, sessions_max: usize) -> Sessions {
+    /// Their nodes are built from `template`. `is_advertised`: the agent's address is configured.
+    pub(crate) fn start(
+        agent: Node,
+        template: Builder,
+        is_advertised: bool,
+        sessions_max: usize,
+    ) -> Sessions {
         // Each node uses the agent's addresses with a free port.
         let template = template
             .bind(SocketAddr::new(agent.bound().ip(), 0))
-            .advertise(agent.address().ip())
-            .seeds([agent.address()])
             // Wills would take four times the file descriptors, and say nothing of the session's own process.
             .will(false)
             .event_buffer(EVENT_BUFFER);
         let inner = Inner {
             agent,
             template,
+            is_advertised,
             sessions_max,
             state: Mutex::default(),
             deadlines_changed: Notify::new(),
@@ -226,6 +233,10 @@ impl Sessions {
         };
         let mut builder = self.inner.template.clone().name(id).serving(published.serving);
         builder = builder.zone(&published.zone).tags(published.tags.clone());
+        builder = builder.seeds([agent.address()]);
+        if self.inner.is_advertised {
+            builder = builder.advertise(agent.address().ip());
+        }
         if let Some(load) = settings.load {
             builder = builder.load(load);
         }

@@ -1,0 +1,134 @@
+//! Notices when the advertised address stops being right, and finds another if the node may choose it.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+use headcount_swim::Engine;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::advertise::{self, Origin};
+use crate::problem::{Problem, ProblemReporter};
+
+/// The routes to at most this many members and seeds are examined.
+const ROUTES_MAX: usize = 32;
+
+#[derive(Debug)]
+pub(crate) struct AddressWatch {
+    origin: Origin,
+    bound: SocketAddr,
+    /// An address behind NAT never belongs to this host, so it cannot leave the host.
+    was_on_host: bool,
+    seeds: Vec<SocketAddr>,
+    /// The lookup of a configured name, while it runs.
+    lookup: JoinSet<Option<SocketAddr>>,
+    next_check: Instant,
+    problem: ProblemReporter,
+}
+
+impl AddressWatch {
+    pub(crate) fn new(
+        (address, origin): (SocketAddr, Origin),
+        bound: SocketAddr,
+        problem: ProblemReporter,
+    ) -> AddressWatch {
+        problem.set(advertise::problem(address, bound));
+        AddressWatch {
+            origin,
+            bound,
+            was_on_host: !address.ip().is_loopback() && !is_missing(address),
+            seeds: Vec::new(),
+            lookup: JoinSet::new(),
+            next_check: Instant::now(),
+            problem,
+        }
+    }
+
+    pub(crate) fn set_seeds(&mut self, seeds: &[SocketAddr]) {
+        self.seeds = seeds.iter().take(ROUTES_MAX).copied().collect();
+    }
+
+    /// Checks the address, at most once a period. Returns the address that the node must move to.
+    pub(crate) fn check(&mut self, now: Instant, engine: &Engine) -> Option<SocketAddr> {
+        if now < self.next_check {
+            return None;
+        }
+        self.next_check = now + engine.config().period;
+        let address = engine.table().own_attributes().address;
+        let is_lost = self.was_on_host && is_missing(address);
+        // The old address may linger, and an address that was chosen during an outage may be the wrong one.
+        let is_doubtful = is_lost || engine.is_not_reached() || engine.is_isolated();
+        let next = match self.origin.clone() {
+            Origin::NoRoute => self.by_routes(address, engine),
+            Origin::Route if is_doubtful && self.was_on_host => self.by_routes(address, engine),
+            Origin::Name(name) if is_lost => self.by_name(name),
+            _ => None,
+        };
+        if next.is_some() && self.origin == Origin::NoRoute {
+            (self.origin, self.was_on_host) = (Origin::Route, true);
+        }
+        let lost = (is_lost && next.is_none()).then(|| self.lost(address));
+        self.problem.set(lost.or_else(|| advertise::problem(next.unwrap_or(address), self.bound)));
+        next
+    }
+
+    /// A local address from which a member or a seed is reached, unless the present address is one of them.
+    fn by_routes(&self, address: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
+        let members = engine.table().live().map(|record| record.attributes.address);
+        let members = members.filter(|member| member.ip() != address.ip()).take(ROUTES_MAX);
+        let seeds = self.seeds.iter().copied().filter(|seed| seed.ip() != address.ip());
+        let mut targets: Vec<SocketAddr> = members.chain(seeds).collect();
+        if targets.is_empty() {
+            targets = advertise::outside_addresses(self.bound);
+        }
+        let sources = targets.into_iter().filter_map(|to| advertise::usable_source(self.bound, to));
+        let sources: Vec<IpAddr> = sources.filter(|source| is_routable(*source)).collect();
+        let first = sources.first().filter(|_| !sources.contains(&address.ip()))?;
+        Some(SocketAddr::new(*first, address.port()))
+    }
+
+    /// The result of the last lookup, if that is an address of this host. Starts the next lookup otherwise.
+    fn by_name(&mut self, name: String) -> Option<SocketAddr> {
+        let found = self.lookup.try_join_next().and_then(Result::ok).flatten();
+        let found = found.filter(|found| is_routable(found.ip()) && !is_missing(*found));
+        if found.is_none() && self.lookup.is_empty() {
+            let bound = self.bound;
+            self.lookup.spawn(async move { advertise::configured(&name, bound).await.ok() });
+        }
+        found
+    }
+
+    fn lost(&self, address: SocketAddr) -> Problem {
+        let remedy = match &self.origin {
+            Origin::Route | Origin::NoRoute => {
+                "no other address has a route to the members, so check the host's network"
+                    .to_owned()
+            }
+            Origin::Name(name) => format!("restore it, or let {name:?} resolve to the new address"),
+            Origin::Fixed => {
+                "restore it, or restart this node with another address to bind and advertise"
+                    .to_owned()
+            }
+        };
+        let text = format!("the advertised address {} has left this host; {remedy}", address.ip());
+        Problem::new("address_lost", text)
+    }
+}
+
+/// Whether the host says that it does not have this address. No datagram is sent.
+fn is_missing(address: SocketAddr) -> bool {
+    // A host may allow binding to any address (`ip_nonlocal_bind`). It still finds no route from a foreign one.
+    let routed = UdpSocket::bind((address.ip(), 0)).and_then(|socket| socket.connect(address));
+    routed.is_err_and(|error| {
+        matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable)
+    })
+}
+
+/// A host without a DHCP lease may give itself a link-local address.
+fn is_routable(ip: IpAddr) -> bool {
+    let is_link_local = match ip {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    !ip.is_loopback() && !is_link_local
+}

@@ -1,0 +1,147 @@
+//! Finds members that answer datagrams while the streams to them keep failing.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_state::{MemberId, Status, rough_duration};
+use headcount_swim::Engine;
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+use crate::problem::{Problem, ProblemReporter};
+
+/// The faults of at most this many addresses are remembered.
+const ADDRESSES_MAX: usize = 64;
+
+/// A message with more bytes than this takes a full-size packet on Ethernet.
+const LARGE_BYTES: usize = 1_500;
+
+/// Failures are a problem once they have lasted this many periods.
+const LASTING_PERIODS: u32 = 15;
+
+/// A fault is over when no stream has failed for this many stream timeouts.
+const QUIET_TIMEOUTS: u32 = 3;
+
+/// What became of a stream that this node opened.
+#[derive(Debug)]
+pub(crate) struct Dialled {
+    pub(crate) to: SocketAddr,
+    pub(crate) began: Instant,
+    pub(crate) outcome: Outcome,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Outcome {
+    /// No connection opened, for this reason.
+    NotOpened(String),
+    /// The connection opened, and then timed out although the peer needs no time to answer.
+    Stalled,
+    /// The connection opened. If it did its job, the size of its largest message.
+    Opened { largest_bytes: usize },
+}
+
+#[derive(Debug)]
+pub(crate) struct StreamFaults {
+    faults: BTreeMap<SocketAddr, Fault>,
+    quiet: Duration,
+    problem: ProblemReporter,
+}
+
+/// Streams to one member that failed one after the other, in the same way.
+#[derive(Debug)]
+struct Fault {
+    member: MemberId,
+    latest: Outcome,
+    count: u32,
+    since: Instant,
+    last: Instant,
+}
+
+impl Fault {
+    fn is_stall(&self) -> bool {
+        matches!(self.latest, Outcome::Stalled)
+    }
+}
+
+impl StreamFaults {
+    pub(crate) fn new(stream_timeout: Duration, problem: ProblemReporter) -> StreamFaults {
+        StreamFaults { faults: BTreeMap::new(), quiet: stream_timeout * QUIET_TIMEOUTS, problem }
+    }
+
+    pub(crate) fn record(&mut self, dialled: Dialled, engine: &Engine, clock: Clock) {
+        let Dialled { to, began, outcome } = dialled;
+        if let Outcome::Opened { largest_bytes } = outcome {
+            // Small messages pass an MTU black hole.
+            let is_over = |fault: &Fault| !fault.is_stall() || largest_bytes > LARGE_BYTES;
+            if self.faults.get(&to).is_some_and(is_over) {
+                self.faults.remove(&to);
+            }
+            return;
+        }
+        // The streams to a silent member fail too. That is for the failure detector to judge.
+        let lately = clock.at(began) - engine.config().period;
+        let mut heard = engine.contacts().filter(|(_, heard)| heard.at >= lately).map(|(id, _)| id);
+        let Some(member) = heard.find(|id| engine.table().peer_address(*id) == Some(to)) else {
+            return;
+        };
+        let new = Fault { member, latest: outcome, count: 1, since: began, last: Instant::now() };
+        let has_room = self.faults.len() < ADDRESSES_MAX;
+        match self.faults.get_mut(&to) {
+            // One outage, or one pause of this process, ends all streams that are open.
+            Some(old) if began < old.last => {}
+            Some(old) if old.member == member && old.is_stall() == new.is_stall() => {
+                *old = Fault { count: old.count.saturating_add(1), since: old.since, ..new };
+            }
+            Some(old) => *old = new,
+            None if has_room => _ = self.faults.insert(to, new),
+            None => {}
+        }
+    }
+
+    /// Forgets the faults that are over, and reports the one that has lasted longest.
+    pub(crate) fn report(&mut self, now: Instant, engine: &Engine) {
+        self.faults.retain(|address, fault| {
+            let record = engine.table().get(fault.member);
+            let is_there = record.is_some_and(|record| {
+                record.claim.status() == Status::Alive && record.attributes.address == *address
+            });
+            is_there && now.saturating_duration_since(fault.last) < self.quiet
+        });
+        let span = engine.config().period * LASTING_PERIODS;
+        let lasts = |fault: &Fault| fault.count > 1 && fault.last - fault.since >= span;
+        let lasting = || self.faults.iter().filter(|(_, fault)| lasts(fault));
+        let longest = lasting().min_by_key(|(_, fault)| fault.since);
+        self.problem.set(longest.and_then(|(address, fault)| {
+            let name = &engine.table().get(fault.member)?.attributes.name;
+            Some(problem(*address, fault, lasting().count() - 1).about(name))
+        }));
+    }
+}
+
+fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
+    let span = rough_duration(fault.last - fault.since);
+    let others = match others {
+        0 => String::new(),
+        1 => ", and streams to 1 other member fail too".to_owned(),
+        _ => format!(", and streams to {others} other members fail too"),
+    };
+    match &fault.latest {
+        Outcome::NotOpened(reason) => Problem::new(
+            "no_streams",
+            format!(
+                "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}; open \
+                 port {} for TCP, or large values and calls do not arrive",
+                address.port()
+            ),
+        ),
+        _ => Problem::new(
+            "mtu",
+            format!(
+                "it answers pings and accepts connections, but transfers have stalled for {span}{others}: the \
+                 network probably drops large packets (an MTU black hole); lower the MTU of the hosts' \
+                 interfaces, or let ICMP \"packet too big\" messages pass"
+            ),
+        ),
+    }
+}

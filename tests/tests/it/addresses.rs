@@ -1,0 +1,142 @@
+//! Agents on hosts whose address changes.
+
+use headcount_tests::{Agent, Host, Namespace, eventually, in_namespace, program, request};
+use serde_json::json;
+use tempfile::TempDir;
+
+const OLD: &str = "10.99.0.3";
+const NEW: &str = "10.99.0.33";
+
+/// Three hosts, with agents on the first two.
+struct Site {
+    peers: [Agent; 2],
+    hosts: [Host; 3],
+    sockets: TempDir,
+}
+
+impl Site {
+    fn new(net: &Namespace, flags: &[&str]) -> Site {
+        let hosts = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2"), ("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let peers = [(0, "a"), (1, "b")].map(|(at, name)| start(&hosts[at], name, &sockets, flags));
+        Site { peers, hosts, sockets }
+    }
+
+    fn start_third(&self, flags: &[&str]) -> Agent {
+        start(&self.hosts[2], "c", &self.sockets, flags)
+    }
+
+    /// Adds or deletes an address of the third host.
+    fn address(&self, action: &str, ip: &str) {
+        let arguments = ["address", action, &format!("{ip}/24"), "dev", "eth0"];
+        assert!(self.hosts[2].command("ip").args(arguments).status().expect("ip runs").success());
+    }
+
+    fn await_member(&self, name: &str, ip: &str) {
+        eventually(&format!("{name} is alive at {ip}"), || {
+            self.peers.iter().all(|peer| {
+                peer.members().iter().any(|(member, status, address)| {
+                    member == name && status == "alive" && address.starts_with(&format!("{ip}:"))
+                })
+            })
+        });
+    }
+}
+
+fn start(host: &Host, name: &str, sockets: &TempDir, flags: &[&str]) -> Agent {
+    let mut command = host.command(program());
+    command.args(["agent", "--plain", "--name", name, "--period", "200ms", "--http", "off"]);
+    command.args(["--seed", "10.99.0.1:7946", "--bootstrap-expect", "1"]).args(flags);
+    command.arg("--socket").arg(sockets.path().join(name));
+    Agent::spawn(name, command)
+}
+
+fn reports(agent: &Agent, kind: &str) -> bool {
+    let health = request(&agent.api(), "GET", "/v1/health", "").1;
+    health.contains(&format!("\"{kind}\""))
+}
+
+fn check(test: &str, body: impl FnOnce(&Namespace)) {
+    program(); // A build may need the network.
+    in_namespace(test, body);
+}
+
+fn follows_a_new_address(net: &Namespace, flags: &[&str]) {
+    let site = Site::new(net, flags);
+    let agent = site.start_third(flags);
+    assert_eq!(request(&agent.api(), "PUT", "/v1/state/key", "value").0, 204);
+    agent.put_session("early", &json!({"ttl": "10m"}));
+    site.await_member("early", OLD);
+
+    site.address("delete", OLD);
+    eventually("it says so", || reports(&agent, "address_lost"));
+    site.address("add", NEW);
+    site.await_member("c", NEW);
+    site.await_member("early", NEW);
+    agent.put_session("late", &json!({"ttl": "10m"}));
+    site.await_member("late", NEW);
+    eventually("it has kept its keys", || {
+        request(&site.peers[0].api(), "GET", "/v1/state/key?member=c", "").1 == "value"
+    });
+    eventually("all is well", || agent.get("/v1/health")["problems"] == json!([]));
+}
+
+#[test]
+fn an_agent_and_its_sessions_follow_a_new_address() {
+    check("an_agent_and_its_sessions_follow_a_new_address", |net| follows_a_new_address(net, &[]));
+}
+
+#[test]
+fn a_tcp_only_agent_follows_a_new_address() {
+    check("a_tcp_only_agent_follows_a_new_address", |net| {
+        follows_a_new_address(net, &["--tcp-only"]);
+    });
+}
+
+#[test]
+fn an_agent_that_starts_before_its_network_leaves_loopback() {
+    check("an_agent_that_starts_before_its_network_leaves_loopback", |net| {
+        let site = Site::new(net, &[]);
+        site.address("delete", OLD);
+        let agent = site.start_third(&[]);
+        assert!(reports(&agent, "local_address"));
+        site.address("add", NEW);
+        site.await_member("c", NEW);
+        assert!(!reports(&agent, "local_address"));
+    });
+}
+
+#[test]
+fn an_advertised_name_is_resolved_again() {
+    check("an_advertised_name_is_resolved_again", |net| {
+        let site = Site::new(net, &[]);
+        let names = site.sockets.path().join("hosts");
+        let resolve_to = |ip| std::fs::write(&names, format!("{ip} c.test\n")).unwrap();
+        resolve_to(OLD);
+        let mut mount = site.hosts[2].command("mount");
+        assert!(mount.arg("--bind").arg(&names).arg("/etc/hosts").status().unwrap().success());
+        let _agent = site.start_third(&["--advertise", "c.test"]);
+        site.await_member("c", OLD);
+        resolve_to(NEW);
+        site.address("delete", OLD);
+        site.address("add", NEW);
+        site.await_member("c", NEW);
+    });
+}
+
+#[test]
+fn an_advertised_ip_address_stays_and_its_loss_is_reported() {
+    check("an_advertised_ip_address_stays_and_its_loss_is_reported", |net| {
+        let site = Site::new(net, &[]);
+        let agent = site.start_third(&["--advertise", OLD]);
+        site.await_member("c", OLD);
+        site.address("delete", OLD);
+        site.address("add", NEW);
+        eventually("it fails", || site.peers[0].get("/v1/members/c")["status"] == "failed");
+        assert!(reports(&agent, "address_lost"));
+        assert_eq!(agent.get("/v1/members/c")["address"], format!("{OLD}:7946"));
+        site.address("add", OLD);
+        site.await_member("c", OLD);
+        eventually("the problem ends", || !reports(&agent, "address_lost"));
+    });
+}

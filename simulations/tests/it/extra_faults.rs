@@ -12,7 +12,9 @@ fn read(faults: &str) -> Result<Scenario, String> {
 /// The trace of `n0` for ten seconds after `secs`.
 fn trace(simulation: &mut Simulation, secs: u32) -> Vec<String> {
     simulation.run_for(secs * SEC);
-    simulation.record(Selection { node: Some("n0".to_owned()), ..Selection::default() }).unwrap();
+    simulation
+        .record(Selection { node: Some("n0".to_owned()), ..Selection::default() })
+        .expect("a node");
     simulation.run_for(10 * SEC);
     simulation.recorded().iter().map(ToString::to_string).collect()
 }

@@ -12,7 +12,7 @@ fn failures(old: usize, after: Duration, seed: u64) -> f64 {
     let scenario = Scenario::new("redeployment", old, 40 * SEC)
         .fault(Fault::Join { at: 10 * SEC, count: 1 })
         .fault(Fault::leave(10 * SEC + after, Targets::nodes(&[&all])));
-    Simulation::new(&scenario, seed).unwrap().run().metrics["failed_events"]
+    Simulation::new(&scenario, seed).expect("a valid scenario").run().metrics["failed_events"]
 }
 
 #[test]

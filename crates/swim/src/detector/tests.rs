@@ -80,6 +80,7 @@ impl Cluster {
             since: self.now,
             accuser: update.accuser,
             evidence: update.evidence,
+            heard: None,
             live: self.ground.table.live_len(),
             detection_time: self.ground.config.detection_time,
         };

@@ -25,7 +25,8 @@ fn power_off(net: &mut Net, node: usize) {
 /// Starts a member with a new name at the address of a node.
 fn replace(net: &mut Net, node: usize) {
     let own = identity(&format!("new{node}"), address(node), 2_000, 500 + node as u64);
-    net.engines[node] = Some(Engine::new(config(), own, 50 + node as u64, net.now).unwrap());
+    net.engines[node] =
+        Some(Engine::new(config(), own, 50 + node as u64, net.now).expect("an engine"));
     net.passes = Box::new(|_, _| true);
     net.join(node, 0);
 }

@@ -5,6 +5,7 @@
 //! of one, and has an example over QUIC.
 
 mod inbox;
+mod port_probe;
 mod sockets;
 mod tcp;
 pub(crate) mod udp;
@@ -81,6 +82,7 @@ pub trait Transport: Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send + 'static;
 
     /// Whether the host at this address refuses datagrams, because nothing listens there. The future need not end otherwise.
+    /// Only a refusal of the flow that [`Transport::send`] uses counts, because a firewall may reject new flows.
     ///
     /// A [will](crate::Builder::will) proves a death only if this is true and [`Transport::connect`] is refused next. So a
     /// transport that sends datagrams over its connections answers true. By default no death is proven.

@@ -66,7 +66,15 @@ impl Transport for Sockets {
     }
 
     fn refuses_datagrams(&self, to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
-        let (is_tcp, source) = (matches!(self, Sockets::Tcp(_)), self.local().ip());
-        async move { is_tcp || super::udp::refuses_datagrams(source, to).await }
+        let by_udp = match self {
+            Sockets::Udp(udp) => Some(udp.refuses_datagrams(to)),
+            Sockets::Tcp(_) => None,
+        };
+        async move {
+            match by_udp {
+                Some(is_refused) => is_refused.await,
+                None => true,
+            }
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::future::{Ready, ready};
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -10,7 +11,8 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
 use crate::error::NodeError;
-use crate::transport::Transport;
+use crate::transport::port_probe::{self, Diverted};
+use crate::transport::{Inbox, Transport};
 
 /// Attempts to find a port that is free for both TCP and UDP.
 const PORT_ATTEMPTS: usize = 32;
@@ -30,6 +32,8 @@ pub struct Udp {
     udp: UdpSocket,
     /// The same socket, to read datagrams that tokio has not polled for yet.
     std_udp: net::UdpSocket,
+    /// Datagrams that a port probe received in place of the socket.
+    diverted: Arc<Diverted>,
     tcp: TcpListener,
     local: SocketAddr,
 }
@@ -55,7 +59,8 @@ impl Udp {
         let udp = std_udp.try_clone().and_then(UdpSocket::from_std).map_err(failed)?;
         // Before tokio has polled a new socket once, every send fails with `WouldBlock`.
         udp.writable().await.map_err(failed)?;
-        Ok(Udp { udp, std_udp, tcp, local })
+        let diverted = Arc::new(Inbox::new(port_probe::DIVERTED_MAX));
+        Ok(Udp { udp, std_udp, diverted, tcp, local })
     }
 
     /// Maps IPv4 addresses to IPv6 if the socket is an IPv6 socket.
@@ -78,11 +83,20 @@ impl Transport for Udp {
     }
 
     async fn readable(&self) {
-        // An error here is reported again by the next receive.
-        let _ = self.udp.readable().await;
+        tokio::select! {
+            biased;
+            // An error here is reported again by the next receive.
+            _ = self.udp.readable() => {}
+            () = self.diverted.ready() => {}
+        }
     }
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        if let Some((datagram, from)) = self.diverted.pop() {
+            let length = datagram.len().min(buffer.len());
+            buffer[..length].copy_from_slice(&datagram[..length]);
+            return Ok((length, canonical(from)));
+        }
         // After a pause of this process, tokio may not know yet that datagrams are there. Then it does
         // not call the closure. If it does, it learns from the error that all were read.
         let mut asked = false;
@@ -113,7 +127,7 @@ impl Transport for Udp {
     }
 
     fn refuses_datagrams(&self, to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
-        refuses_datagrams(self.local.ip(), to)
+        port_probe::is_refused(&self.std_udp, self.to_socket_family(to), self.diverted.clone())
     }
 }
 
@@ -125,22 +139,6 @@ pub(crate) async fn connect(source: IpAddr, to: SocketAddr) -> io::Result<TcpStr
     // Best effort: without it, a will may get lost.
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
     socket.connect(to).await.map(without_delay)
-}
-
-/// Sends an empty datagram, and waits for ICMP's "port unreachable". Only a connected socket is told of that.
-pub(crate) async fn refuses_datagrams(source: IpAddr, to: SocketAddr) -> bool {
-    let knock = async {
-        let source = if source.is_ipv4() == to.is_ipv4() { source } else { unspecified_for(to) };
-        let socket = UdpSocket::bind((source, 0)).await?;
-        socket.connect(to).await?;
-        socket.send(&[]).await?;
-        socket.recv(&mut [0]).await
-    };
-    knock.await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-}
-
-fn unspecified_for(to: SocketAddr) -> IpAddr {
-    if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 /// Avoids delays of small frames (Nagle's algorithm), as far as the system allows it.
@@ -194,7 +192,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr
     Ok((tcp, local))
 }
 
-fn configure_and_bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+pub(super) fn configure_and_bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     if address.is_ipv6() {
         // The unspecified IPv6 address accepts IPv4 peers too.
         socket.set_only_v6(!address.ip().is_unspecified())?;
@@ -279,5 +277,22 @@ mod tests {
         assert!(within(50).await.is_err());
         drop(peer);
         assert_eq!(within(30_000).await, Ok(true));
+    }
+
+    /// A stateful firewall may reject new flows, and let the one of the pings pass.
+    #[tokio::test]
+    async fn a_port_probe_uses_the_flow_of_the_pings_and_loses_no_datagram() {
+        for own in ["127.0.0.1:0", "0.0.0.0:0"] {
+            let mut udp = Udp::bind(at(own)).await.expect("free ports");
+            let peer = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+            let address = peer.local_addr().expect("bound");
+            let probe = tokio::spawn(udp.refuses_datagrams(address));
+            let (_, from) = peer.recv_from(&mut [0]).await.expect("the probe");
+            assert_eq!(from.port(), udp.local().port());
+            peer.send_to(b"ack", from).await.expect("sent");
+            assert!(!probe.await.expect("no panic"));
+            assert_eq!(from_of_next(&mut udp).await, address);
+            assert!(!SockRef::from(&udp.std_udp).reuse_address().expect("a socket"));
+        }
     }
 }

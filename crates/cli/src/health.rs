@@ -102,7 +102,12 @@ fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
     };
     let summary = terminal.wrap(&format!("{title}  {summary}"), 2);
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
+    let unreachable = view.members.iter().filter(|member| member.unreachable).count();
     let cause = match health.cause.as_deref() {
+        Some("cut_off") if unreachable * 2 >= *missing => Some(
+            "members that this node cannot reach count as missing, although no other member confirms their failure"
+                .to_owned(),
+        ),
         Some("cut_off") => Some(format!(
             "at least half of the {missing} missing members fell silent at the same time: probably a network partition"
         )),

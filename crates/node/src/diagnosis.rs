@@ -315,6 +315,11 @@ fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
         );
         return Some(Problem::new("name_conflict", text));
     }
+    if member.is_unreachable() {
+        let text = "this node cannot reach it, and the cluster has not declared it failed; check its machine, and \
+                    the network between the two";
+        return Some(Problem::new("unreachable", text));
+    }
     if member.has_lost_datagrams() && tcp_only {
         return Some(no_datagrams_over_tcp(member));
     }
@@ -324,11 +329,6 @@ fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
              and use one family of addresses"
         );
         return Some(Problem::new("no_datagrams", text));
-    }
-    if member.is_unreachable() {
-        let text =
-            "this node does not reach it, though others do; check the network between the two";
-        return Some(Problem::new("unreachable", text));
     }
     let reporters = member.unreachable_from().len();
     (reporters > 0).then(|| {

@@ -361,6 +361,8 @@ impl<T: Transport> Driver<T> {
         if instant >= self.next_report {
             self.follow_address(instant);
         }
+        // Packing a datagram may open a stream, and a stream that cannot open may cause a datagram.
+        self.transmit();
         self.open_streams(now);
         self.transmit();
         while let Some(step) = self.engine.poll_will() {

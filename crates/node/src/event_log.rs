@@ -244,7 +244,7 @@ fn plural(event: &Event) -> Option<&'static str> {
         Event::Recovered(_) => "are back after a failure",
         Event::Restarted(_) => "restarted as new processes",
         Event::RecoveryEnded(_) => "are stable again and may receive work",
-        Event::Unreachable(_) => "are alive, but this node cannot reach them",
+        Event::Unreachable(_) => "cannot be reached from this node",
         Event::Reachable(_) => "are reached by this node again",
         Event::ReachabilityChanged(_) => "are reached by more or fewer members than before",
         Event::Left(_) => "left",

@@ -74,6 +74,15 @@ pub struct Stats {
     pub streams_refused: u64,
     /// Ping-reqs dropped because too many pings were pending.
     pub relays_dropped: u64,
+    /// Queries that got no answer: the sender is no live member here, or too many queries were open.
+    pub queries_dropped: u64,
+    /// Answers that went without their records, because the request came from another address than the
+    /// sender's recorded one, and that address was not verified. Table exchanges send the records later.
+    pub records_withheld: u64,
+    /// Datagrams sent over streams, because UDP did not reach their recipient.
+    pub datagrams_tunneled: u64,
+    /// Datagrams that should have gone over a stream too, but found none in time.
+    pub tunnel_dropped: u64,
     /// Round trips of pings.
     pub round_trips: RoundTrips,
 }

@@ -11,6 +11,8 @@ pub(crate) enum Timer {
     Period,
     /// Once per period: checks for isolation, and reports what changed in the view.
     Look,
+    /// This node has heard nobody for a while, and pings for a sign of life.
+    Sign,
     /// A query of another member is answered.
     Query,
     /// An investigation takes its next step.
@@ -42,10 +44,11 @@ pub(crate) enum Timer {
 }
 
 impl Timer {
-    const ALL: [Timer; 17] = [
+    const ALL: [Timer; 18] = [
         Timer::Ping,
         Timer::Period,
         Timer::Look,
+        Timer::Sign,
         Timer::Query,
         Timer::Investigation,
         Timer::LinkTest,

@@ -112,6 +112,11 @@ impl Message<'_> {
         });
     }
 
+    /// One element of the field `datagrams` of a stream frame.
+    pub(crate) fn datagram_element(&mut self, datagram: &[u8]) {
+        self.bytes(14, datagram);
+    }
+
     fn heartbeat(&mut self, heartbeat: &Heartbeat) {
         let Heartbeat { sender, seq, view, sync, dead, vitals, clock, epoch, grade, store } =
             *heartbeat;

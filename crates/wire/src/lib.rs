@@ -56,8 +56,9 @@ pub use sketch::{SYMBOL_BYTES, SketchPart, sketch_room, wants_room};
 pub use store::{decode_store_message, encode_store_message, store_room};
 pub use stream::{
     ChunkBuilder, Frame, Hello, MAX_FRAME_BYTES, MAX_REFUSE_DETAIL_BYTES, MAX_REFUSE_OTHERS,
-    MIN_CHUNK_BYTES, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame, decode_frame_with,
-    encode_frame, frame_length,
+    MIN_CHUNK_BYTES, Purpose, Refuse, RefuseCode, StreamFrame, TUNNEL_BYTES, decode_frame,
+    decode_frame_with, decode_frame_with_datagrams, encode_frame, encode_frame_with_datagrams,
+    frame_length,
 };
 pub use target::{Process, Target};
 pub use update::update_bytes;

@@ -17,6 +17,10 @@ use crate::{proto, update};
 /// The largest stream frame, without the length before it.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024;
 
+/// The most bytes of datagrams in one frame. With their lengths and the frame's own fields, they fit
+/// [`MAX_FRAME_BYTES`].
+pub const TUNNEL_BYTES: usize = 48 * 1024;
+
 /// The smallest budget of a chunk. Every update fits, so an exchange always makes progress.
 pub const MIN_CHUNK_BYTES: usize = 4 * 1024;
 
@@ -175,6 +179,20 @@ pub fn encode_frame(cluster: ClusterId, frame: &StreamFrame) -> Bytes {
     writer.finish()
 }
 
+/// Encodes a ping or an ack with whole datagrams, for a peer that UDP does not reach. The datagrams
+/// must have at most [`TUNNEL_BYTES`] together. Older releases skip them.
+pub fn encode_frame_with_datagrams(
+    cluster: ClusterId,
+    frame: &StreamFrame,
+    datagrams: &[Bytes],
+) -> Bytes {
+    let mut writer = FrameWriter::stream(cluster);
+    writer.payload().heartbeat_field(&frame.heartbeat);
+    writer.payload().frame(&frame.frame);
+    datagrams.iter().for_each(|datagram| writer.payload().datagram_element(datagram));
+    writer.finish()
+}
+
 /// Decodes the length before a frame: the number of bytes to pass to [`decode_frame`].
 ///
 /// # Errors
@@ -206,11 +224,23 @@ pub fn decode_frame_with(
     bytes: &[u8],
     pool: &AttributesPool,
 ) -> Result<StreamFrame, DecodeError> {
+    decode_frame_with_datagrams(cluster, bytes, pool).map(|(frame, _)| frame)
+}
+
+/// Like [`decode_frame_with`]. Also returns the datagrams that the frame carries, not yet decoded.
+///
+/// # Errors
+/// As [`decode_frame`].
+pub fn decode_frame_with_datagrams(
+    cluster: ClusterId,
+    bytes: &[u8],
+    pool: &AttributesPool,
+) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
     if bytes.len() > MAX_FRAME_BYTES {
         return Err(DecodeError::TooLong);
     }
     let payload = header::open(cluster, bytes)?;
-    read_fast(payload, pool).map_or_else(|| read(payload), Ok)
+    read_fast(payload, pool).map_or_else(|| read(payload), |chunk| Ok((chunk, Vec::new())))
 }
 
 /// Decodes a chunk that a Headcount node encoded. Same result as [`read`], in less time. `None` for
@@ -222,7 +252,7 @@ fn read_fast(payload: &[u8], pool: &AttributesPool) -> Option<StreamFrame> {
 }
 
 /// Decodes any payload.
-fn read(payload: &[u8]) -> Result<StreamFrame, DecodeError> {
+fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
     let decoded = proto::StreamFrame::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(decoded.heartbeat)?;
     let frame = match decoded.frame.ok_or(DecodeError::invalid("frame"))? {
@@ -240,7 +270,7 @@ fn read(payload: &[u8]) -> Result<StreamFrame, DecodeError> {
         },
         ProtoFrame::Ack(ack) => Frame::Ack { nonce: ack.nonce, not_me: ack.not_me },
     };
-    Ok(StreamFrame { heartbeat, frame })
+    Ok((StreamFrame { heartbeat, frame }, decoded.datagrams.into_iter().map(Bytes::from).collect()))
 }
 
 fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {

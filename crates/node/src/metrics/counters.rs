@@ -42,12 +42,13 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
         ("stream", p.exchanges_stream),
     ];
     family(encoder, "exchanges", help, "method", ConstCounter::new, exchanges)?;
-    let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, and pings for \
-                other members (ping-req)";
+    let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, pings for \
+                other members (ping-req), and datagrams that waited for a stream";
     let dropped = [
         ("outbox", p.outbox_dropped),
         ("dissemination", p.dissemination_dropped),
         ("pings", p.relays_dropped),
+        ("tunnel", p.tunnel_dropped),
     ];
     family(encoder, "buffer_dropped", help, "buffer", ConstCounter::new, dropped)
 }
@@ -62,7 +63,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 33] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 36] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -80,6 +81,21 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 33] {
             "newer_claims_sent",
             "Newer membership updates sent back to peers that gossiped outdated ones",
             p.newer_claims_sent,
+        ),
+        (
+            "datagrams_tunneled",
+            "Datagrams sent over streams because UDP did not reach their recipient",
+            p.datagrams_tunneled,
+        ),
+        (
+            "queries_dropped",
+            "Queries about members that this node did not answer",
+            p.queries_dropped,
+        ),
+        (
+            "records_withheld",
+            "Answers sent without records because the address was not verified",
+            p.records_withheld,
         ),
         ("probes", "Probes started", p.probes),
         ("probes_failed", "Probes without any ack", p.probes_failed),

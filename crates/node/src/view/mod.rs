@@ -139,7 +139,7 @@ pub struct MemberView {
     /// The member has returned after a failure and gets no work yet.
     #[serde(default)]
     pub recovering: bool,
-    /// The member is alive, but this node cannot reach it.
+    /// The member has not been declared failed, but this node cannot reach it.
     #[serde(default)]
     pub unreachable: bool,
     /// No datagram passes between this node and the member, and only streams do.

@@ -36,7 +36,7 @@ impl FailureDetector {
         let id = claim.id;
         Observed {
             verifying: self.verifications.contains(id),
-            unreachable: id != own && self.reach.is_unreachable(id),
+            unreachable: id != own && self.is_unreachable(id),
             datagrams_lost: self.links.get(id).has_lost_datagrams(),
             reporters: if claim.is_live() {
                 self.reach.reporters(id).collect()
@@ -45,6 +45,16 @@ impl FailureDetector {
             },
             ..Observed::default()
         }
+    }
+
+    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
+    pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
+        self.reach.is_unreachable(id) || self.silences.is_unreachable(id)
+    }
+
+    /// The number of members that are unreachable because they have long been silent.
+    pub(crate) fn silent_members(&self) -> usize {
+        self.silences.unreachable()
     }
 
     /// The claim of a member's death, while it is being verified.

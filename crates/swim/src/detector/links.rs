@@ -60,11 +60,25 @@ impl LinkRecord {
         self.timeout_from(timing.hasty_floor(), timing)
     }
 
+    /// The upper limit of both. A ping through a tunnel gets this long, because its connection must open first.
+    pub(crate) fn longest_timeout(&self, timing: &Timing) -> Duration {
+        let mean = self.meter.round_trip().mean();
+        mean.map_or(timing.ceiling(), |mean| timing.ceiling().max(mean * 3))
+    }
+
     fn timeout_from(&self, floor: Duration, timing: &Timing) -> Duration {
-        let ceiling = timing.ceiling();
-        let round_trip = self.meter.round_trip();
-        let longest = round_trip.mean().map_or(ceiling, |mean| ceiling.max(mean * 3));
-        round_trip.timeout().unwrap_or(ceiling).clamp(floor, longest)
+        let timeout = self.meter.round_trip().timeout().unwrap_or(timing.ceiling());
+        timeout.clamp(floor, self.longest_timeout(timing))
+    }
+
+    /// The number of pings in a row that were lost as datagrams, whatever streams say.
+    pub(crate) fn datagrams_lost_in_a_row(&self) -> u8 {
+        self.lost
+    }
+
+    /// Whether the peer has answered over a stream since its last ack in a datagram, and a datagram was lost before.
+    pub(crate) fn needed_stream(&self) -> bool {
+        self.lost > self.failed
     }
 
     /// Latency, jitter and loss.
@@ -188,6 +202,12 @@ impl Links {
         self.pooled.condition()
     }
 
+    /// The peer that answered a ping last, among those that `counts`.
+    pub(crate) fn answered_last(&self, counts: impl Fn(MemberId) -> bool) -> Option<MemberId> {
+        let answered = self.iter().filter(|(peer, link)| link.acked.is_some() && counts(*peer));
+        answered.max_by_key(|(_, link)| link.acked).map(|(peer, _)| peer)
+    }
+
     /// A frame of the peer arrived.
     pub(crate) fn heard(&mut self, now: Time, peer: MemberId) {
         let Some(link) = self.links.get_mut(&peer) else { return };
@@ -224,7 +244,11 @@ impl Links {
         let is_bad = loss > LOSS_DOUBTFUL * f64::from(count);
         let mut changed = Vec::new();
         for (peer, link) in &mut self.links {
-            let lost = link.loses_all_datagrams(lately) && (link.datagrams_lost || !is_bad);
+            // Only an ack in a datagram ends the report. A host that has died sends none.
+            let lost = match link.datagrams_lost {
+                true => link.lost >= DATAGRAMS_LOST,
+                false => link.loses_all_datagrams(lately) && !is_bad,
+            };
             if lost != link.datagrams_lost {
                 link.datagrams_lost = lost;
                 let now = match lost {

@@ -33,20 +33,23 @@ mod tests;
 use std::time::Duration;
 
 use headcount_state::{ChangeKind, Evidence, Life, MemberId, Reason, Status, Time, Update};
+use headcount_wire::Finding;
 
 use crate::config::Config;
 use crate::ground::context::Context;
-use crate::ground::pings::{Ack, Ping, Purpose};
+use crate::ground::pings::{Ack, Ping, Purpose, Via};
 use crate::lifecycle::{MemberChange, life_cycle_of};
 use links::Links;
 use local_health::LocalHealth;
 use name_conflict::NameConflict;
 use observers::backoff::RejoinBackoff;
+use observers::closed_ports::KeptWills;
 use observers::inbound::Inbound;
 use observers::investigation::{Investigations, Opinion};
 use observers::link_test::LinkTests;
 use observers::query::Queries;
 use observers::self_check::SelfCheck;
+use observers::silence::Silences;
 use observers::timing::Timing;
 use observers::trust::Arrivals;
 use observers::unanswered::NeverAnswered;
@@ -69,7 +72,7 @@ pub(crate) enum Conclusion {
     Verifying(MemberId),
     /// A claim that a member is dead was verified, and is not accepted.
     Dismissed(MemberId),
-    /// This node cannot reach a member, though others can.
+    /// This node cannot reach a live member.
     Unreachable(MemberId),
     /// This node reaches a member again.
     Reachable(MemberId),
@@ -105,6 +108,8 @@ pub(crate) struct FailureDetector {
     unanswered: NeverAnswered,
     arrivals: Arrivals,
     self_check: SelfCheck,
+    silences: Silences,
+    kept_wills: KeptWills,
     backoff: RejoinBackoff,
     inbound: Inbound,
     probe: Option<Probe>,
@@ -117,8 +122,8 @@ pub(crate) struct FailureDetector {
     conclusions: Vec<Conclusion>,
 }
 
-life_cycle_of!(FailureDetector: investigations, queries, link_tests, unanswered, arrivals, backoff, probe,
-    suspicions, verifications, links, reach);
+life_cycle_of!(FailureDetector: investigations, queries, link_tests, unanswered, arrivals, silences, kept_wills,
+    backoff, probe, suspicions, verifications, links, reach);
 
 impl FailureDetector {
     pub(crate) fn new(config: &Config, now: Time) -> FailureDetector {
@@ -131,6 +136,8 @@ impl FailureDetector {
             unanswered: NeverAnswered::default(),
             arrivals: Arrivals::default(),
             self_check: SelfCheck::default(),
+            silences: Silences::default(),
+            kept_wills: KeptWills::default(),
             backoff: RejoinBackoff::default(),
             inbound: Inbound::new(now),
             probe: None,
@@ -194,13 +201,20 @@ impl FailureDetector {
     pub(crate) fn ping_acked(&mut self, cx: &mut Context<'_>, ping: &Ping, ack: &Ack) {
         match ping.purpose {
             Purpose::Probe => self.probe_acked(cx, ping, ack),
-            Purpose::Verify if !ack.not_me => self.verifications.answered(ping.id),
+            Purpose::Verify if ack.not_me => {}
+            Purpose::Verify if ack.via == Via::Stream => {
+                self.verifications.answered_by_stream(ping.id);
+            }
+            Purpose::Verify => {
+                self.verifications.answered(ping.id);
+                self.silences.vouched(ping.id);
+            }
             Purpose::NameConflict => self.name_owner_pinged(cx.now, !ack.not_me),
             purpose if !purpose.is_observation() => {}
             // The process runs but stands aside, perhaps only until it finds its namesake gone.
             _ if ack.not_me && ack.responder == ping.target() => self.observation_late(cx, ping),
             _ if ack.not_me => self.replaced(cx, ping.id, ping.life, ping.address),
-            _ => self.observation_acked(cx, ping),
+            _ => self.observation_acked(cx, ping, ack.via),
         }
     }
 
@@ -227,6 +241,9 @@ impl FailureDetector {
         } else if let Some(subject) = self.link_tests.asked_with(nonce) {
             self.vote(cx, subject, from, opinion.finding);
         } else if let Some(subject) = self.investigations.asked_with(nonce) {
+            if opinion.finding == Finding::Vouch {
+                self.silences.vouched(subject);
+            }
             self.investigations.count(cx.now, subject, from, opinion);
         }
     }

@@ -8,8 +8,10 @@
 //!                                       │ still so after 15 T
 //!                                       v
 //!                        reported in this node's attributes ──> partially reachable, in every view
-//!   isolated for the detection time ──> all members are unreachable from here
+//!   isolated for the detection time ──> all members are unreachable from here, each until its own ack
 //! ```
+//! A member for which nobody vouches either becomes unreachable in `observers/silence.rs`.
+//!
 //! None of this is a status, and no member fails for it: a member that others reach is alive.
 //!
 //! The report is an attribute of the observer, because the member would have to refute a claim although
@@ -22,7 +24,7 @@ use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 use rand::RngExt;
 
 use super::links::LINKS_MAX;
-use super::observers::timing::{CONFIRMED_FOR_LINK_TEST, OWN_LOSS_MAX};
+use super::observers::timing::{CONFIRMED_FOR_LINK_TEST, OWN_LOSS_MAX, RECHECKS_PER_PERIOD};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
@@ -75,6 +77,15 @@ impl Reach {
         self.reporters.get(&id).into_iter().flatten().copied()
     }
 
+    /// The members that any member reports, in id order.
+    pub(super) fn reported(&self) -> impl Iterator<Item = MemberId> {
+        self.reporters.keys().copied()
+    }
+
+    pub(super) fn is_reported(&self, id: MemberId) -> bool {
+        self.reporters.contains_key(&id)
+    }
+
     /// The link to a member is bad. True if the member was reachable.
     pub(super) fn lose(&mut self, now: Time, id: MemberId) -> bool {
         if self.unreachable.len() >= LINKS_MAX || self.unreachable.contains_key(&id) {
@@ -118,16 +129,17 @@ impl Reach {
         changed
     }
 
-    /// This node's report: the members that are unreachable for longest, sorted by id.
-    fn report(&self, now: Time, after: Duration) -> Vec<MemberId> {
+    /// This node's report, sorted by id: the `silent` members, and then those whose links have been bad for longest.
+    fn report(&self, now: Time, after: Duration, mut silent: Vec<MemberId>) -> Vec<MemberId> {
         let unreachable = self.unreachable.iter().map(|(id, at)| (*at, *id));
-        let mut lasting: Vec<(Time, MemberId)> =
-            unreachable.filter(|(since, _)| now.since(*since) >= after).collect();
+        let mut lasting: Vec<(Time, MemberId)> = unreachable
+            .filter(|(since, id)| now.since(*since) >= after && !silent.contains(id))
+            .collect();
         lasting.sort_unstable();
-        let mut ids: Vec<MemberId> = lasting.into_iter().map(|(_, id)| id).collect();
-        ids.truncate(MAX_UNREACHABLE);
-        ids.sort_unstable();
-        ids
+        silent.extend(lasting.into_iter().map(|(_, id)| id));
+        silent.truncate(MAX_UNREACHABLE);
+        silent.sort_unstable();
+        silent
     }
 }
 
@@ -162,8 +174,8 @@ impl FailureDetector {
         }
     }
 
-    /// A member answered in time. If it was unreachable, its link is measured again.
-    pub(super) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
+    /// A member answered. If its link was bad, the link is measured again.
+    pub(crate) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
         if self.reach.unreachable.contains_key(&id) {
             self.measure_own_link(cx, id);
         }
@@ -179,10 +191,11 @@ impl FailureDetector {
     pub(crate) fn follow_reach(&mut self, cx: &mut Context<'_>) {
         let alone = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
         if alone && !self.reach.alone {
-            self.reach.alone = true;
             let peers = cx.table.live().map(|record| record.id());
-            let peers = peers.filter(|id| *id != cx.table.own_id());
-            self.conclusions.extend(peers.map(Conclusion::Unreachable));
+            let peers = peers.filter(|id| *id != cx.table.own_id() && !self.is_unreachable(*id));
+            let peers: Vec<MemberId> = peers.collect();
+            self.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
+            self.reach.alone = true;
         }
         if self.accusations_suppressed(cx) {
             return;
@@ -193,11 +206,18 @@ impl FailureDetector {
         self.update_report(cx);
     }
 
-    /// This node hears members again.
-    pub(crate) fn end_isolation(&mut self, cx: &Context<'_>) {
-        if std::mem::take(&mut self.reach.alone) {
-            let own = cx.table.own_id();
-            let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
+    /// This node hears a member again, which says nothing about the others. The detectors `swim` and `lifeguard` fail
+    /// the silent ones by themselves.
+    pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_>) {
+        if !std::mem::take(&mut self.reach.alone) {
+            return;
+        }
+        let own = cx.table.own_id();
+        let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
+        if cx.has_observers() {
+            peers.for_each(|id| self.silences.assume_unreachable(cx.now, id));
+            self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
+        } else {
             let reachable = peers.filter(|id| !self.reach.unreachable.contains_key(id));
             self.conclusions.extend(reachable.map(Conclusion::Reachable));
         }
@@ -205,9 +225,10 @@ impl FailureDetector {
 
     /// All links are forgotten, and taken for good.
     pub(super) fn assume_all_reachable(&mut self, cx: &Context<'_>) {
-        let unreachable = std::mem::take(&mut self.reach.unreachable);
+        let bad_links = std::mem::take(&mut self.reach.unreachable).into_keys();
+        let unreachable: BTreeSet<MemberId> = bad_links.chain(self.silences.clear()).collect();
         if !self.reach.alone {
-            let known = unreachable.into_keys().filter(|id| cx.table.get(*id).is_some());
+            let known = unreachable.into_iter().filter(|id| cx.table.get(*id).is_some());
             self.conclusions.extend(known.map(Conclusion::Reachable));
         }
     }
@@ -239,7 +260,10 @@ impl FailureDetector {
         if cx.now < self.reach.next_report || !cx.table.is_member() {
             return;
         }
-        let report = self.reach.report(cx.now, cx.config.period * REPORT_AFTER);
+        // Nobody has vouched for a silent subject, so the other members must hear of it without delay.
+        let subjects = self.watch.subjects.iter().copied();
+        let silent = subjects.filter(|id| self.silences.is_unreachable(*id)).collect();
+        let report = self.reach.report(cx.now, cx.config.period * REPORT_AFTER, silent);
         if report != cx.table.own_attributes().unreachable {
             self.reach.next_report = cx.now + cx.config.period * REPORT_EVERY;
             self.conclude(Conclusion::Report(report));
@@ -293,7 +317,7 @@ mod tests {
         for number in 0..=MAX_UNREACHABLE as u64 {
             assert!(reach.lose(secs(100 - number), id(&number.to_string())));
         }
-        let report = |at| reach.report(secs(at), Duration::from_secs(15));
+        let report = |at| reach.report(secs(at), Duration::from_secs(15), Vec::new());
         assert_eq!(report(106), []);
         assert_eq!(report(107), [id("8")]);
         assert_eq!(report(115).len(), MAX_UNREACHABLE);

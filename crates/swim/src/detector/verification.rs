@@ -281,6 +281,7 @@ impl FailureDetector {
         let period = cx.config.period;
         let ping = cx.prepare_ping(subject, Purpose::Verify, period, period * PINGS);
         let Some(ping) = ping else { return };
+        self.expect_answer(cx, subject);
         if let Some(nonce) = cx.send_ping(ping, Vec::new())
             && relays
         {

@@ -67,7 +67,10 @@ impl Engine {
                 self.events.extend(alive.map(Event::Refuted));
             }
             Conclusion::Unreachable(id) => self.report(id, Event::Unreachable),
-            Conclusion::Reachable(id) => self.report(id, Event::Reachable),
+            Conclusion::Reachable(id) => {
+                self.view.isolation_end.count_return();
+                self.report(id, Event::Reachable);
+            }
             Conclusion::ReportersChanged(id) => {
                 let live = self.member(id).filter(Member::is_live);
                 self.events.extend(live.map(Event::ReachabilityChanged));

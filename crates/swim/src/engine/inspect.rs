@@ -74,6 +74,7 @@ impl Engine {
             &self.ground,
             self.detector.suspects(),
             self.view.losses.together(),
+            self.detector.silent_members(),
         )
     }
 

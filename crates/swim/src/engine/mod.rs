@@ -31,6 +31,7 @@ mod report;
 mod store;
 mod streams;
 mod transmit;
+mod tunnel;
 mod upkeep;
 mod wills;
 
@@ -198,6 +199,7 @@ impl Engine {
                 self.detect(now, FailureDetector::begin_period);
             }
             Timer::Look => self.check_standing(now),
+            Timer::Sign => self.detect(now, FailureDetector::ping_for_sign_of_life),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
             Timer::Investigation => {
                 while self.detect(now, FailureDetector::next_investigation_due) {}
@@ -237,6 +239,9 @@ impl Engine {
     /// Handles pings whose timeout is over.
     fn pings_due(&mut self, now: Time) {
         while let Some((nonce, ping)) = self.ground.pings.pop_late(now) {
+            if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease) {
+                self.detector.expect_answer(&self.ground.at(now), ping.id);
+            }
             match ping.purpose {
                 Purpose::Relay(sender, true) => self.ground.at(now).send_nack(sender),
                 Purpose::Size => {
@@ -267,6 +272,7 @@ impl Engine {
         self.view.agreement.set_view(self.ground.table.summary().view_id, now);
         self.ground.set_own_timers();
         self.detector.set_timers(&mut self.ground.timers);
+        self.detector.set_sign_timer(&mut self.ground.at(now));
         self.spread.set_timers(&mut self.ground.timers);
         self.view.set_timers(&mut self.ground.timers);
         self.wills.set_timers(&mut self.ground.timers);

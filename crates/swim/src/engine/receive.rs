@@ -21,9 +21,31 @@ use crate::detector::observers::query::Query;
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::ground::context::own_record;
-use crate::ground::outbox::Outgoing;
+use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::{Ack, Purpose, RelayFor, Via};
 use crate::view::partition::IsolationEnd;
+
+/// How a datagram arrived, and from which address. The address says nothing about who sent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// By UDP.
+    Datagram(SocketAddr),
+    /// Through a tunnel that the peer opened. Answers go back on its stream.
+    Caller(SocketAddr),
+    /// Through a tunnel that this node opened to this address.
+    Server(SocketAddr),
+}
+
+impl Source {
+    fn address(self) -> SocketAddr {
+        let (Source::Datagram(address) | Source::Caller(address) | Source::Server(address)) = self;
+        address
+    }
+
+    fn is_tunnel(self) -> bool {
+        !matches!(self, Source::Datagram(_))
+    }
+}
 
 impl Engine {
     /// Handles a received datagram. Invalid ones and those of other clusters are counted and
@@ -33,21 +55,23 @@ impl Engine {
         self.ground.stats.datagrams_received += 1;
         self.ground.stats.bytes_received += bytes.len() as u64;
         match decode_datagram_with_proofs(self.ground.config.cluster, bytes, &self.attributes) {
-            Ok((datagram, proofs)) => self.receive_datagram(now, from, datagram, &proofs),
+            Ok((datagram, proofs)) => {
+                self.receive_datagram(now, Source::Datagram(from), datagram, &proofs)
+            }
             Err(error) => self.count_refused(&error),
         }
         self.update_timers(now);
     }
 
-    fn receive_datagram(
+    pub(super) fn receive_datagram(
         &mut self,
         now: Time,
-        from: SocketAddr,
+        source: Source,
         datagram: Datagram,
         proofs: &[Will],
     ) {
         let Datagram { heartbeat, body, updates } = datagram;
-        let sender = heartbeat.sender.id;
+        let (sender, from) = (heartbeat.sender.id, source.address());
         self.reconnect.heard(from, heartbeat.sender, self.ground.own);
         if heartbeat.sender == self.ground.own {
             return;
@@ -57,7 +81,9 @@ impl Engine {
         } else {
             self.hear_stranger(now, heartbeat.sender, from.ip());
         }
-        self.detector.datagram_heard(now, sender);
+        if !source.is_tunnel() {
+            self.detector.datagram_heard(now, sender);
+        }
 
         let answers = !self.ground.config.as_memberlist();
         let introduces = matches!(body, Body::Ping { target: None, .. });
@@ -73,9 +99,7 @@ impl Engine {
             self.apply_update_from(now, heartbeat.sender, update)
         });
         let mut outdated: Vec<MemberId> = outdated.filter(|_| answers).collect();
-        let is_verifying = |id| self.detector.verifying(id).is_some();
-        let cx = &mut self.ground.at(now);
-        outdated.extend(self.spread.missing_at_sender(cx, from, &heartbeat, &body, is_verifying));
+        outdated.extend(self.missing_at_sender(now, source, &heartbeat, &body));
         outdated.sort_unstable();
         outdated.dedup();
 
@@ -86,10 +110,10 @@ impl Engine {
             && table.is_peer(sender);
         match body {
             Body::Ping { nonce, target } => {
-                return self.answer_ping(now, from, &heartbeat, nonce, target, outdated);
+                return self.answer_ping(now, source, &heartbeat, nonce, target, outdated);
             }
             Body::Store(_) => return,
-            body => self.pass_on(now, from, &heartbeat, body),
+            body => self.pass_on(now, source, &heartbeat, body),
         }
         let dead = answers
             && self.is_dead_here(&heartbeat)
@@ -99,12 +123,40 @@ impl Engine {
         }
     }
 
+    /// The members about which the sender lacks the latest claims, if the answer to its source address may have them.
+    /// Otherwise a stranger could forge that address, and direct records at a victim.
+    fn missing_at_sender(
+        &mut self,
+        now: Time,
+        source: Source,
+        heartbeat: &Heartbeat,
+        body: &Body,
+    ) -> Vec<MemberId> {
+        let (sender, from) = (heartbeat.sender.id, source.address());
+        let is_verifying = |id| self.detector.verifying(id).is_some();
+        let cx = &mut self.ground.at(now);
+        let missing = self.spread.missing_at_sender(cx, from, heartbeat, body, is_verifying);
+        if missing.is_empty() || matches!(source, Source::Caller(_)) {
+            return missing;
+        }
+        match cx.address_for_records(sender, from) {
+            Some(address) if address == from => return missing,
+            Some(address) => cx.send_news(address, sender, missing),
+            None => cx.stats.records_withheld += 1,
+        }
+        Vec::new()
+    }
+
     /// Passes the body of a datagram to the part that it is for.
-    fn pass_on(&mut self, now: Time, from: SocketAddr, heartbeat: &Heartbeat, body: Body) {
-        let sender = heartbeat.sender.id;
+    fn pass_on(&mut self, now: Time, source: Source, heartbeat: &Heartbeat, body: Body) {
+        let (sender, from) = (heartbeat.sender.id, source.address());
         match body {
             Body::Ack { nonce, responder, not_me } => {
                 let direct = responder.is_none();
+                // This holds even if the ping's copy in a tunnel was answered first.
+                if direct && !source.is_tunnel() {
+                    self.ground.routes.datagrams_pass(sender);
+                }
                 let responder = responder.unwrap_or(heartbeat.sender);
                 let counted = direct
                     && !not_me
@@ -115,7 +167,11 @@ impl Engine {
                         heartbeat.view,
                     );
                 if !counted {
-                    let via = if direct { Via::Datagram(from) } else { Via::Relay };
+                    let via = match source {
+                        _ if !direct => Via::Relay,
+                        Source::Datagram(from) => Via::Datagram(from),
+                        Source::Caller(_) | Source::Server(_) => Via::Stream,
+                    };
                     self.receive_ack(now, heartbeat, &Ack { nonce, responder, not_me, via });
                 }
             }
@@ -125,7 +181,8 @@ impl Engine {
             }
             Body::Nack { nonce } => self.detector.probe_nacked(nonce),
             Body::Query { nonce, subject, since, refused, link_test } => {
-                let query = Query { nonce, subject, since, refused, link_test };
+                let by_tunnel = source.is_tunnel();
+                let query = Query { nonce, subject, since, refused, link_test, by_tunnel };
                 self.detect(now, |detector, cx| detector.receive_query(cx, from, sender, query));
             }
             Body::Opinion { nonce, finding, word: last_ack_age, refused } => {
@@ -156,7 +213,7 @@ impl Engine {
     fn answer_ping(
         &mut self,
         now: Time,
-        from: SocketAddr,
+        source: Source,
         heartbeat: &Heartbeat,
         nonce: u32,
         target: Option<Process>,
@@ -183,7 +240,9 @@ impl Engine {
             outdated.push(own.id);
         }
         let body = Body::Ack { nonce, responder: None, not_me };
-        let ack = Outgoing::new(from, Some(sender), body).with_news(outdated);
+        // An ack takes the way of its ping. If UDP loses it, the sender tries a stream itself.
+        let ack = Outgoing::new(source.address(), Some(sender), body);
+        let ack = ack.with_news(outdated).with_tunnel(Tunnel::Never);
         let same_table = heartbeat.sync == self.ground.table.summary().sync;
         self.ground.at(now).send(ack.without_gossip_if(same_table));
     }
@@ -210,10 +269,10 @@ impl Engine {
         self.ground.last_heard = now;
         if std::mem::take(&mut self.ground.isolated) {
             self.events.push_back(Event::Reconnected);
-            self.detect(now, |detector, cx| detector.end_isolation(cx));
             if silence > self.ground.config.detection_time {
                 self.view.isolation_end = IsolationEnd::at(now);
             }
+            self.detect(now, FailureDetector::end_isolation);
         }
         let record = self.ground.table.get(sender.id).filter(|record| record.is_live());
         let life = record.map(|record| record.claim.life());
@@ -237,6 +296,8 @@ impl Engine {
         if !ack.not_me && ack.via != Via::Relay {
             self.leases.renew_lease(&self.ground.at(now), heartbeat, ping.sent);
             self.settings.follow_epoch(&mut self.ground.at(now), heartbeat);
+            self.ground.routes.verify(now, ping.id, ping.address);
+            self.detect(now, |detector, cx| detector.member_answered(cx, ping.id));
         }
         if !ack.not_me && matches!(ack.via, Via::Datagram(_)) {
             self.ground.stats.round_trips.add(now.since(ping.sent));

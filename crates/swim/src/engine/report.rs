@@ -30,12 +30,9 @@ impl Engine {
         }
         self.ground.lost.expire(now, self.ground.config.missing_ttl);
         let healed = self.ground.lost.take_healed(now, quiet);
-        let all_returned = self
-            .view
-            .isolation_end
-            .has_settled(now, quiet)
-            .then(|| (self.ground.peers.len(), self.ground.lost.len()));
-        if let Some((returned, missing)) = healed.or(all_returned) {
+        let missing = self.ground.lost.len() + self.detector.silent_members();
+        let reached = self.view.isolation_end.take_returned(now, quiet);
+        if let Some((returned, missing)) = healed.or(reached.map(|returned| (returned, missing))) {
             self.view.isolation_end = IsolationEnd::default();
             self.events.push_back(Event::Healed { returned, missing });
         }

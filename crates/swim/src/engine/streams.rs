@@ -2,12 +2,15 @@
 
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use headcount_state::{Time, Update};
 use headcount_wire::{
-    Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with, encode_frame,
+    Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_datagrams,
+    encode_frame, encode_frame_with_datagrams,
 };
 
 use crate::engine::Engine;
+use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::ground::streams::Role;
 use crate::session::end::Ended;
@@ -48,10 +51,10 @@ impl Engine {
         self.wake(now);
         self.ground.stats.stream_bytes_received += frame.len() as u64;
         let Some((role, address)) = self.ground.streams.get(id) else { return };
-        match decode_frame_with(self.ground.config.cluster, frame, &self.attributes) {
-            Ok(frame) => {
+        match decode_frame_with_datagrams(self.ground.config.cluster, frame, &self.attributes) {
+            Ok((frame, datagrams)) => {
                 self.hear_frame(now, role, address, &frame);
-                self.receive_frame(now, id, frame);
+                self.receive_frame(now, id, address, frame, &datagrams);
             }
             Err(error) => {
                 self.count_refused(&error);
@@ -109,6 +112,11 @@ impl Engine {
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
                 Frame::Hello(Hello { parameters, bans, unix_ms, ..hello })
             }
+            Step::Tunnel(frame, datagrams) => {
+                let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
+                let cluster = self.ground.config.cluster;
+                return StreamStep::Send(encode_frame_with_datagrams(cluster, &frame, &datagrams));
+            }
             Step::Frame(frame) => frame,
         };
         let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
@@ -131,7 +139,14 @@ impl Engine {
         }
     }
 
-    fn receive_frame(&mut self, now: Time, id: StreamId, frame: StreamFrame) {
+    fn receive_frame(
+        &mut self,
+        now: Time,
+        id: StreamId,
+        address: SocketAddr,
+        frame: StreamFrame,
+        datagrams: &[Bytes],
+    ) {
         let StreamFrame { heartbeat, frame } = frame;
         match self.sessions.receive(&self.ground.at(now), id, heartbeat.sender, frame) {
             Received::Nothing => {}
@@ -167,7 +182,17 @@ impl Engine {
                 self.end_session(now, id, Some(SeedError::Rejected { code, detail }));
             }
             Received::Updates(updates) => self.apply_from_stream(now, id, &updates),
-            Received::Ping => self.detector.pinged(now),
+            Received::Ping { not_me } => {
+                if !not_me {
+                    self.detector.pinged(now);
+                }
+                let answers = self.answer_tunneled(now, address, heartbeat.sender.id, datagrams);
+                self.sessions.add_answers(id, answers);
+            }
+            Received::TunnelAck => {
+                self.end_session(now, id, None);
+                self.receive_tunneled(now, Source::Server(address), heartbeat.sender.id, datagrams);
+            }
             Received::Ack(ack) => {
                 self.end_session(now, id, None);
                 self.receive_ack(now, &heartbeat, &ack);

@@ -13,7 +13,7 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
-use crate::ground::outbox::{GOSSIP, Outgoing};
+use crate::ground::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
 
@@ -27,7 +27,7 @@ struct PartialDatagram {
 }
 
 impl Engine {
-    /// The next datagram to send.
+    /// The next datagram to send. It may also open a stream, so call [`Engine::poll_stream`] afterwards.
     pub fn poll_transmit(&mut self, now: Time) -> Option<Transmit> {
         loop {
             let mut outgoing = self.ground.outbox.pop()?;
@@ -35,12 +35,20 @@ impl Engine {
             let bytes = datagram.finish();
             self.ground.stats.datagrams_sent += 1;
             self.ground.stats.bytes_sent += bytes.len() as u64;
+            let cx = &mut self.ground.at(now);
+            let by_tunnel = |peer: &MemberId| match outgoing.tunnel {
+                Tunnel::IfNeeded => cx.needs_stream(*peer),
+                tunnel => tunnel == Tunnel::Always,
+            };
+            if let Some(peer) = outgoing.peer.filter(by_tunnel) {
+                self.sessions.tunnels.send(cx, peer, bytes.clone());
+            }
             return Some(Transmit { to: outgoing.to, bytes });
         }
     }
 
     /// Packs a datagram. `None` if the tables go over a stream instead.
-    fn pack(&mut self, now: Time, outgoing: &mut Outgoing) -> Option<DatagramBuilder> {
+    pub(super) fn pack(&mut self, now: Time, outgoing: &mut Outgoing) -> Option<DatagramBuilder> {
         match &mut outgoing.body {
             Body::Gossip { table: Some(part) } => {
                 let part = *part;
@@ -61,7 +69,7 @@ impl Engine {
         // missing anyway, has the same table, or is no live member.
         let exchanges = matches!(outgoing.body, Body::Wants { .. } | Body::More { .. });
         if !outgoing.news.is_empty() {
-            self.send_remaining_news(outgoing, news_packed);
+            self.send_remaining_news(now, outgoing, news_packed);
         } else if outgoing.may_gossip
             && !exchanges
             && self.spread.queued() > 0
@@ -72,15 +80,20 @@ impl Engine {
         Some(datagram)
     }
 
-    /// Queues a further datagram for news that did not fit, to be sent next. Only a live member at
-    /// its recorded address gets it: with a forged sender address, an attacker could otherwise
-    /// direct many datagrams at a victim.
-    fn send_remaining_news(&mut self, outgoing: &mut Outgoing, packed: usize) {
-        let recorded = outgoing.peer.and_then(|peer| self.ground.table.peer_address(peer));
-        if packed < outgoing.news.len() && recorded == Some(outgoing.to) {
-            let remaining = outgoing.news.split_off(packed);
-            let next = Outgoing::new(outgoing.to, outgoing.peer, GOSSIP).with_news(remaining);
-            self.ground.outbox.push_next(next);
+    /// Queues a further datagram for news that did not fit, to be sent next. With a forged source
+    /// address, an attacker could direct many datagrams at a victim if they went to that address.
+    fn send_remaining_news(&mut self, now: Time, outgoing: &mut Outgoing, packed: usize) {
+        if packed == outgoing.news.len() {
+            return;
+        }
+        let cx = self.ground.at(now);
+        match outgoing.peer.and_then(|peer| cx.address_for_records(peer, outgoing.to)) {
+            Some(address) => {
+                let remaining = outgoing.news.split_off(packed);
+                let next = Outgoing::new(address, outgoing.peer, GOSSIP).with_news(remaining);
+                cx.outbox.push_next(next);
+            }
+            None => cx.stats.records_withheld += 1,
         }
     }
 

@@ -81,7 +81,7 @@ impl Engine {
         }
         self.ground.isolated = isolated;
         if !isolated {
-            self.detect(now, |detector, cx| detector.end_isolation(cx));
+            self.detect(now, FailureDetector::end_isolation);
         }
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {

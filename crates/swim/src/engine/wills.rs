@@ -83,5 +83,6 @@ impl Engine {
             self.own_changed(now, change);
         }
         self.wills.follow_members(&self.ground.at(now));
+        self.detector.wills_kept(now, self.wills.executor.members());
     }
 }

@@ -46,7 +46,7 @@ impl Event {
                  rename it"
             ),
             Event::RecoveryEnded(_) => write!(f, "{name} is stable again and may receive work"),
-            Event::Unreachable(_) => write!(f, "{name} is alive, but this node cannot reach it"),
+            Event::Unreachable(_) => write!(f, "this node cannot reach {name}"),
             Event::Reachable(_) => write!(f, "this node reaches {name} again"),
             Event::ReachabilityChanged(_) => match member.unreachable_from().len() {
                 0 => write!(f, "all members reach {name} again"),

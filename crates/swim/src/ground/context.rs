@@ -14,8 +14,9 @@ use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::{Config, Detector, OBSERVERS};
 use crate::ground::lost::LostMembers;
-use crate::ground::outbox::{GOSSIP, Outbox, Outgoing};
+use crate::ground::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
 use crate::ground::pings::{PendingPings, Ping, Purpose};
+use crate::ground::routes::Routes;
 use crate::ground::streams::{Role, Streams};
 use crate::ground::transfer_budget::TransferBudget;
 use crate::stats::Stats;
@@ -35,6 +36,7 @@ pub(crate) struct Context<'a> {
     pub(crate) peers: &'a mut Peers,
     pub(crate) pings: &'a mut PendingPings,
     pub(crate) outbox: &'a mut Outbox,
+    pub(crate) routes: &'a mut Routes,
     pub(crate) streams: &'a mut Streams,
     pub(crate) table_budget: &'a mut TransferBudget,
     pub(crate) timers: &'a mut Timers,
@@ -100,7 +102,9 @@ impl Context<'_> {
     pub(crate) fn send_ping(&mut self, ping: Ping, news: Vec<MemberId>) -> Option<u32> {
         let nonce = self.register_ping(ping)?;
         let body = Body::Ping { nonce, target: Some(ping.target().process) };
-        self.send(Outgoing::new(ping.address, Some(ping.id), body).with_news(news));
+        let outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);
+        let tunnel = if ping.purpose == Purpose::Size { Tunnel::Never } else { Tunnel::IfNeeded };
+        self.send(outgoing.with_tunnel(tunnel));
         Some(nonce)
     }
 

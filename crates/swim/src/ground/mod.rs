@@ -8,6 +8,7 @@ pub(crate) mod lost;
 pub(crate) mod outbox;
 pub(crate) mod pings;
 mod relay;
+mod routes;
 pub(crate) mod streams;
 pub(crate) mod transfer_budget;
 
@@ -25,6 +26,7 @@ use crate::ground::context::Context;
 use crate::ground::lost::LostMembers;
 use crate::ground::outbox::Outbox;
 use crate::ground::pings::PendingPings;
+use crate::ground::routes::Routes;
 use crate::ground::streams::Streams;
 use crate::ground::transfer_budget::TransferBudget;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
@@ -54,6 +56,7 @@ pub(crate) struct Ground {
     pub(crate) peers: Peers,
     pub(crate) pings: PendingPings,
     pub(crate) outbox: Outbox,
+    pub(crate) routes: Routes,
     pub(crate) streams: Streams,
     /// Limits the whole tables that this node sends.
     pub(crate) table_budget: TransferBudget,
@@ -77,6 +80,7 @@ impl Ground {
             peers: Peers::new(table.own_id()),
             pings: PendingPings::default(),
             outbox: Outbox::default(),
+            routes: Routes::default(),
             streams: Streams::default(),
             table_budget: TransferBudget::new(config.period, now),
             timers: Timers::default(),
@@ -103,6 +107,7 @@ impl Ground {
             peers: &mut self.peers,
             pings: &mut self.pings,
             outbox: &mut self.outbox,
+            routes: &mut self.routes,
             streams: &mut self.streams,
             table_budget: &mut self.table_budget,
             timers: &mut self.timers,

@@ -16,6 +16,17 @@ pub(crate) const OUTBOX_MAX: usize = 8_192;
 /// Gossip without a table.
 pub(crate) const GOSSIP: Body = Body::Gossip { table: None };
 
+/// Whether a datagram also goes over a stream. See `session/tunnel.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tunnel {
+    /// If the route to its recipient needs one.
+    IfNeeded,
+    /// Datagrams alone have already failed.
+    Always,
+    /// The datagram tests whether UDP passes.
+    Never,
+}
+
 /// A datagram to be packed.
 #[derive(Clone, Debug)]
 pub(crate) struct Outgoing {
@@ -29,11 +40,13 @@ pub(crate) struct Outgoing {
     pub(crate) symbols: usize,
     /// Whether gossip may fill the rest of the datagram.
     pub(crate) may_gossip: bool,
+    pub(crate) tunnel: Tunnel,
 }
 
 impl Outgoing {
     pub(crate) fn new(to: SocketAddr, peer: Option<MemberId>, body: Body) -> Outgoing {
-        Outgoing { to, peer, body, news: Vec::new(), symbols: 0, may_gossip: true }
+        let tunnel = Tunnel::IfNeeded;
+        Outgoing { to, peer, body, news: Vec::new(), symbols: 0, may_gossip: true, tunnel }
     }
 
     /// A datagram with `count` symbols of this node's sketch, starting at `first`.
@@ -42,9 +55,13 @@ impl Outgoing {
         Outgoing { symbols: count, ..Outgoing::new(to, Some(peer), Body::Sketch(part)) }
     }
 
-    /// Adds no gossip if the recipient has the same table as this node.
-    pub(crate) fn without_gossip_if(self, same_table: bool) -> Outgoing {
-        Outgoing { may_gossip: !same_table, ..self }
+    /// Adds no gossip if the condition holds, for example if the recipient has the same table as this node.
+    pub(crate) fn without_gossip_if(self, condition: bool) -> Outgoing {
+        Outgoing { may_gossip: !condition, ..self }
+    }
+
+    pub(crate) fn with_tunnel(self, tunnel: Tunnel) -> Outgoing {
+        Outgoing { tunnel, ..self }
     }
 
     /// Adds the latest claims about these members.

@@ -38,6 +38,8 @@ pub(crate) enum Purpose {
     Query,
     /// This node has heard nobody for a while.
     Sign,
+    /// The member has long been silent, or others report that. Silence opens no investigation.
+    Recheck,
     /// Over a stream, to learn whether the member accepts streams.
     Greet,
     /// One ping of a link test.
@@ -61,8 +63,11 @@ pub(crate) enum Purpose {
 impl Purpose {
     /// Whether it belongs to the detector `observers`, which drops its pings when it stops judging.
     pub(crate) fn is_observation(self) -> bool {
-        use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Sign, Watch};
-        matches!(self, Watch | Again(_) | Evidence | Query | Sign | Greet | LinkTest | Backoff)
+        use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Recheck, Sign, Watch};
+        matches!(
+            self,
+            Watch | Again(_) | Evidence | Query | Sign | Recheck | Greet | LinkTest | Backoff
+        )
     }
 }
 
@@ -115,7 +120,7 @@ pub(crate) struct Ack {
 pub(crate) enum Via {
     /// By datagram from this address.
     Datagram(SocketAddr),
-    /// On the stream that carried the ping.
+    /// On a stream: that of a probe, or a tunnel.
     Stream,
     /// Passed on by a relay.
     Relay,
@@ -153,13 +158,16 @@ impl PendingPings {
         true
     }
 
-    /// Takes out the ping that an ack answers. Another process than the target must answer from the
-    /// address that was pinged.
+    /// Takes out the ping that an ack answers. The nonce shows that another process than the target
+    /// got the ping, whatever its source address. If relays may know the nonce too, that process must
+    /// answer from the address that was pinged.
     pub(crate) fn answered(&mut self, ack: &Ack) -> Option<Ping> {
         let ping = self.pending[self.place(ack.nonce)?].ping;
         let valid = match (ack.not_me, ack.via) {
             (false, _) => ping.id == ack.responder.id,
-            (true, Via::Datagram(from)) => from == ping.address,
+            (true, Via::Datagram(from)) => {
+                from == ping.address || !matches!(ping.purpose, Purpose::Probe | Purpose::Verify)
+            }
             (true, Via::Stream) => true,
             (true, Via::Relay) => false,
         };
@@ -327,16 +335,19 @@ mod tests {
     }
 
     #[test]
-    fn another_process_must_answer_from_the_address_that_was_pinged() {
+    fn another_process_must_answer_from_the_address_that_was_pinged_if_relays_know_the_nonce() {
         let stranger = Ack { not_me: true, ..ack(1, "y") };
         let elsewhere = Via::Datagram(([127, 0, 0, 1], 2).into());
         for (via, counts) in
             [(stranger.via, true), (Via::Stream, true), (elsewhere, false), (Via::Relay, false)]
         {
             let mut pings = PendingPings::default();
-            pings.insert(1, ping("x"));
+            pings.insert(1, Ping { purpose: Purpose::Probe, ..ping("x") });
             assert_eq!(pings.answered(&Ack { via, ..stranger }).is_some(), counts, "{via:?}");
         }
+        let mut pings = PendingPings::default();
+        pings.insert(1, ping("x"));
+        assert!(pings.answered(&Ack { via: elsewhere, ..stranger }).is_some());
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(crate) enum Role {
     Exchange { peer: MemberId, table_len: usize },
     /// This node sends one ping.
     Probe { nonce: u32, target: Target },
+    /// This node sends datagrams that UDP does not carry.
+    Tunnel { peer: MemberId },
     /// The peer opened the stream.
     Serve,
 }

@@ -146,9 +146,10 @@ impl Member {
         self.observed.recovering_until
     }
 
-    /// Whether this node cannot reach the member, though it is live: others can reach it, or this
-    /// node has heard no member for the detection time. The former is known only for members that
-    /// this node pings, and only with the detector `observers`.
+    /// Whether this node cannot reach the member, though it is live: others can reach it, it has not
+    /// answered this node's pings for three detection times, or this node has heard no member for the
+    /// detection time. The first two are known only for members that this node pings, and only with the
+    /// detector `observers`.
     pub fn is_unreachable(&self) -> bool {
         self.is_live() && self.observed.unreachable
     }

@@ -71,6 +71,14 @@ impl Sessions {
             (Role::Probe { nonce, .. }, Some(SeedError::Refused)) => {
                 Some(Ended::ProbeRefused { nonce })
             }
+            (Role::Tunnel { peer }, error) => {
+                let answered = error.is_none() && session.peer == Some(peer);
+                if answered {
+                    cx.routes.verify(cx.now, peer, address);
+                }
+                self.tunnels.ended(cx, peer, address, answered);
+                None
+            }
             _ => None,
         }
     }

@@ -11,6 +11,8 @@
 //!   probe            caller   ping
 //!                    server         ack close
 //! ```
+//! A probe can also carry datagrams ([`tunnel`]).
+//!
 //! A server refuses a caller while its transfer budget is spent, and names other members. The
 //! caller then tries one of them.
 //!
@@ -26,14 +28,15 @@ mod server;
 mod state;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use headcount_state::{MemberId, Update};
 use headcount_wire::{
-    ChunkBuilder, ClusterId, DecodeError, Frame, Heartbeat, Hello, Purpose, Refuse, RefuseCode,
-    Target, decode_frame,
+    ChunkBuilder, ClusterId, DecodeError, Frame, Heartbeat, Hello, Process, Purpose, Refuse,
+    RefuseCode, Target, decode_frame,
 };
 
 use crate::event::SeedError;
@@ -43,6 +46,7 @@ use crate::ground::streams::Role;
 use crate::session::resume::ResumePoints;
 use crate::session::server::{redirect, refusal, refusal_of};
 use crate::session::state::{Sent, Session};
+use crate::session::tunnel::Tunnels;
 use crate::transport::StreamId;
 
 /// Size of a chunk, in bytes. It is well below the largest frame, so that a slow peer makes
@@ -54,6 +58,7 @@ const CHUNK_BYTES: usize = 32 * 1024;
 pub(crate) struct Sessions {
     open: BTreeMap<StreamId, Session>,
     resume_points: ResumePoints,
+    pub(crate) tunnels: Tunnels,
 }
 
 /// What a session does next. The engine adds the heartbeat to each frame.
@@ -64,6 +69,8 @@ pub(crate) enum Step {
     /// Send [`Sessions::next_chunk`].
     Chunk,
     Frame(Frame),
+    /// Send a ping or an ack with these datagrams.
+    Tunnel(Frame, Vec<Bytes>),
     Receive,
     Close,
 }
@@ -83,8 +90,13 @@ pub(crate) enum Received {
     Refusal(Refuse),
     /// Apply these, and call [`Sessions::outdated`] for each that is older than the table's.
     Updates(Vec<Update>),
-    /// A ping reached this process. The session answers it.
-    Ping,
+    /// A ping reached this process, or was meant for another one. The session answers it: pass the answers to the
+    /// frame's datagrams to [`Sessions::add_answers`].
+    Ping {
+        not_me: bool,
+    },
+    /// The server of a tunnel answered: end the session, and handle the frame's datagrams.
+    TunnelAck,
     /// The ping of this session was answered: end the session.
     Ack(Ack),
     /// End the session.
@@ -105,7 +117,10 @@ impl Sessions {
     pub(crate) fn next_step(&mut self, cx: &mut Context<'_>, id: StreamId) -> Step {
         let Some(session) = session_of(&mut self.open, cx, id) else { return Step::Close };
         if let Some(frame) = session.last_frame.take() {
-            return Step::Frame(frame);
+            return match std::mem::take(&mut session.answers) {
+                answers if answers.is_empty() => Step::Frame(frame),
+                answers => Step::Tunnel(frame, answers),
+            };
         }
         if session.closing {
             return Step::Close;
@@ -117,7 +132,13 @@ impl Sessions {
                 cx.pings.sent_on_stream(nonce, cx.now);
                 return Step::Frame(Frame::Ping { nonce, target: target.process });
             }
-            Role::Probe { .. } => return Step::Receive,
+            Role::Tunnel { peer } if !hello_sent => {
+                // Any process at the address takes the datagrams, as it would by UDP.
+                let life = cx.table.live_life(peer);
+                let target = life.map_or(Process::from_u32(0), |it| Target::of(peer, it).process);
+                return Step::Tunnel(Frame::Ping { nonce: 0, target }, self.tunnels.take(cx, peer));
+            }
+            Role::Probe { .. } | Role::Tunnel { .. } => return Step::Receive,
             Role::Serve if !session.hello_received => return Step::Receive,
             Role::Join { .. } => Purpose::Join,
             Role::Exchange { .. } | Role::Serve => Purpose::Exchange,
@@ -199,12 +220,13 @@ impl Sessions {
             (Role::Serve, Frame::Ping { nonce, target }) => {
                 let not_me = !cx.is_member_process(target);
                 session.finish_with(Frame::Ack { nonce, not_me });
-                if not_me { Received::Nothing } else { Received::Ping }
+                Received::Ping { not_me }
             }
             (Role::Probe { nonce, .. }, Frame::Ack { nonce: echo, not_me }) if echo == nonce => {
                 Received::Ack(Ack { nonce, responder: sender, not_me, via: Via::Stream })
             }
-            (Role::Probe { .. }, _) => Received::End(None),
+            (Role::Tunnel { .. }, Frame::Ack { .. }) => Received::TunnelAck,
+            (Role::Probe { .. } | Role::Tunnel { .. }, _) => Received::End(None),
             (role, Frame::Hello(hello)) if !had_hello => {
                 session.sent = Sent::UpTo(hello.after);
                 Received::Welcome { hello, newcomer: matches!(role, Role::Join { .. }) }
@@ -246,8 +268,16 @@ impl Sessions {
         }
     }
 
+    /// Adds datagrams to the ack with which a session answers a ping.
+    pub(crate) fn add_answers(&mut self, id: StreamId, answers: Vec<Bytes>) {
+        if let Some(session) = self.open.get_mut(&id) {
+            session.answers = answers;
+        }
+    }
+
     pub(crate) fn clear(&mut self) {
         self.open.clear();
+        self.tunnels = Tunnels::default();
     }
 }
 

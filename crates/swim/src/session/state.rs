@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use headcount_state::MemberId;
 use headcount_wire::Frame;
 
@@ -33,6 +34,8 @@ pub(super) struct Session {
     pub(super) outdated_at_peer: BTreeSet<MemberId>,
     /// A frame to send before the stream is closed.
     pub(super) last_frame: Option<Frame>,
+    /// Datagrams that go with the last frame.
+    pub(super) answers: Vec<Bytes>,
     pub(super) closing: bool,
 }
 
@@ -62,6 +65,7 @@ impl Session {
             received_all: false,
             outdated_at_peer: BTreeSet::new(),
             last_frame: None,
+            answers: Vec::new(),
             closing: false,
         }
     }

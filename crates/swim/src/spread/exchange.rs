@@ -79,7 +79,7 @@ impl Spread {
     }
 
     /// The members about which the sender of a datagram is missing the latest claims, as far as the hashes
-    /// in its heartbeat tell.
+    /// in its heartbeat tell. The engine decides to which address they may go.
     pub(crate) fn missing_at_sender(
         &mut self,
         cx: &mut Context<'_>,
@@ -134,9 +134,7 @@ impl Spread {
             true => self.limiter.exchange_due(cx.now, sender),
             false => self.limiter.stranger_exchange_due(cx.now, sender),
         };
-        // With a forged sender address, an attacker could otherwise direct records at a victim.
-        let at_recorded_address = cx.table.peer_address(sender) == Some(from);
-        if at_recorded_address
+        if is_peer
             && !due
             && let Some(mut missing) = cx.table.missing_at_peer(heartbeat.sync)
         {

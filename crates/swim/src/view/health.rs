@@ -59,21 +59,22 @@ impl HealthState {
         self.grades.record(now, observer, grade);
     }
 
-    /// How much of the cluster is up, while this many members are suspected and `together` were lost together.
+    /// How much of the cluster is up, while this many members are suspected, `together` were lost together, and
+    /// `silent` ones are unreachable without a verdict.
     pub(crate) fn cluster(
         &self,
         ground: &Ground,
         suspects: usize,
         together: usize,
+        silent: usize,
     ) -> ClusterHealth {
-        let missing = ground.lost.len();
-        let (live, others) = (ground.table.live_len(), ground.peers.len());
-        let present = if ground.isolated { live.saturating_sub(others) } else { live };
-        let missing = if ground.isolated { missing + others } else { missing };
+        let silent = if ground.isolated { ground.peers.len() } else { silent };
+        let present = ground.table.live_len().saturating_sub(silent);
+        let (missing, cut_off) = (ground.lost.len() + silent, together + silent);
         let cause = match missing {
             0 => None,
             _ if ground.isolated => Some(MissingCause::Isolated),
-            _ if together > 0 && together * 2 >= missing => Some(MissingCause::CutOff),
+            _ if cut_off * 2 >= missing => Some(MissingCause::CutOff),
             _ => Some(MissingCause::Failed),
         };
         let suspect = suspects.min(present);

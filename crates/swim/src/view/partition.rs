@@ -142,15 +142,26 @@ impl LifeCycle for Losses {
 /// The end of an isolation that was long enough to be a partition. An isolated node accuses nobody, so it
 /// has lost no member whose return could show the heal.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct IsolationEnd(Option<Time>);
+pub(crate) struct IsolationEnd {
+    at: Option<Time>,
+    /// Members that have become reachable since.
+    returned: usize,
+}
 
 impl IsolationEnd {
     pub(crate) fn at(now: Time) -> IsolationEnd {
-        IsolationEnd(Some(now))
+        IsolationEnd { at: Some(now), returned: 0 }
     }
 
-    /// Whether an isolation ended at least `quiet` ago.
-    pub(crate) fn has_settled(self, now: Time, quiet: Duration) -> bool {
-        self.0.is_some_and(|at| at + quiet <= now)
+    /// An unreachable member has become reachable.
+    pub(crate) fn count_return(&mut self) {
+        self.returned += 1;
+    }
+
+    /// The number of members that are back, once, `quiet` after the isolation has ended. `None` if none is: a
+    /// newcomer ends an isolation too, but heals nothing.
+    pub(crate) fn take_returned(&mut self, now: Time, quiet: Duration) -> Option<usize> {
+        self.at.take_if(|at| *at + quiet <= now)?;
+        Some(self.returned).filter(|returned| *returned > 0)
     }
 }

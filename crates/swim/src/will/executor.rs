@@ -93,6 +93,11 @@ impl Executor {
         self.executions.retain(|it| it.will.member() != member || sent < it.began);
     }
 
+    /// The members whose wills this node keeps.
+    pub(crate) fn members(&self) -> impl Iterator<Item = MemberId> {
+        self.kept.values().map(|(will, _)| will.member())
+    }
+
     /// Ends an execution, and returns it.
     pub(crate) fn finish(&mut self, id: WillId) -> Option<Execution> {
         self.executions.extract_if(.., |it| it.id == id).next()

@@ -9,6 +9,7 @@ mod links;
 mod membership;
 mod memory;
 mod net;
+mod networks;
 mod observers;
 mod parameters;
 mod quorum;

@@ -624,6 +624,10 @@ pub struct StreamFrame {
     /// The sender's state. Required.
     #[prost(message, optional, tag = "1")]
     pub heartbeat: ::core::option::Option<Heartbeat>,
+    /// Whole datagrams of the sender, each with its header, for a peer that UDP does not reach. A Ping
+    /// has those of the caller, and its Ack has the answers to them. Empty in all other frames.
+    #[prost(bytes = "vec", repeated, tag = "14")]
+    pub datagrams: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     /// The records of a Chunk, or the members named by a Refuse. Empty in all other frames.
     #[prost(message, repeated, tag = "15")]
     pub updates: ::prost::alloc::vec::Vec<Update>,

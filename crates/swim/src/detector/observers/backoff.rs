@@ -9,6 +9,7 @@
 //!   failed n times in 10 min, n >= 2       until the link was good for 30 s * 4^(n-2), at most 10 min
 //!   the link stays bad                     silent: at most 10 min; link: at most 30 min
 //!   lost together with others, or by them  does not count: that was a partition
+//!   failed, refused                        does not count: that was a firewall
 //!   a tenth of all members is out already  rejoins at once: it helps nobody if many stay away
 //! ```
 //! A verdict counts although its suspicion was refuted already, since the refutation may have reached
@@ -240,6 +241,10 @@ impl FailureDetector {
             return false;
         }
         let reason = update.evidence.map_or(Reason::Silent, |evidence| evidence.reason);
+        if reason == Reason::Refused {
+            // This process runs, so a firewall or a proxy refused. That says nothing about its links.
+            return false;
+        }
         let wait = self.backoff.wait_after(cx.now, reason);
         self.backoff.counted = Some(claim.version);
         if wait.is_zero() {
@@ -339,7 +344,7 @@ mod tests {
         let mut wait = |secs, reason| backoff.wait_after(at(secs), reason).as_secs();
         assert_eq!(wait(0, Reason::Silent), 0);
         assert_eq!(wait(10, Reason::Silent), 30);
-        assert_eq!(wait(60, Reason::Refused), 120);
+        assert_eq!(wait(60, Reason::Silent), 120);
         assert_eq!(wait(300, Reason::Link), 480);
         assert_eq!(wait(500, Reason::Silent), 600);
         assert_eq!(wait(1_200, Reason::Link), 10, "after a good while it starts anew");

@@ -63,13 +63,28 @@ pub(super) struct Investigation {
     pub(super) round: Round,
     /// Whether a round ended in which nobody vouched.
     pub(super) silent: bool,
+    /// A round got no answer, so the later ones use streams as well.
+    pub(super) by_tunnel: bool,
+    /// A member that keeps the subject's will has objected to a verdict from a refused connection alone.
+    pub(super) refusal_disputed: bool,
 }
 
 impl Investigation {
     pub(super) fn new(life: Life, silent_since: Time, floor: Time, stage: Stage) -> Investigation {
         let (patience, round) = (Duration::ZERO, Round::default());
         let last_ack = floor;
-        Investigation { life, silent_since, floor, last_ack, patience, stage, round, silent: false }
+        Investigation {
+            life,
+            silent_since,
+            floor,
+            last_ack,
+            patience,
+            stage,
+            round,
+            silent: false,
+            by_tunnel: false,
+            refusal_disputed: false,
+        }
     }
 }
 
@@ -79,7 +94,7 @@ pub(crate) struct Opinion {
     pub(crate) finding: Finding,
     /// How long ago the subject last answered that member.
     pub(crate) last_ack_age: Duration,
-    /// That member saw the subject's port refuse a stream.
+    /// That member saw the subject's port refuse a stream. With an abstention: it does not take that for a death.
     pub(crate) refused: bool,
 }
 
@@ -151,7 +166,7 @@ impl Investigations {
                 let last_ack = (now - opinion.last_ack_age).min(open.silent_since);
                 open.last_ack = open.last_ack.max(last_ack);
             }
-            Finding::Abstain => {}
+            Finding::Abstain => open.refusal_disputed |= opinion.refused,
         }
         let decided = match open.stage {
             Stage::First | Stage::Rest | Stage::Deputies => round.asked.is_empty(),

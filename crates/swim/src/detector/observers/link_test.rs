@@ -127,11 +127,9 @@ impl LinkTests {
         self.measured.clear();
     }
 
-    /// A ping of a measurement was answered.
-    pub(crate) fn acked(&mut self, subject: MemberId) {
-        if let Some(measurement) = self.measured.get_mut(&subject) {
-            measurement.acked += 1;
-        }
+    /// Whether a measurement has sent its second ping, and has no ack.
+    pub(crate) fn begins_badly(&self, subject: MemberId) -> bool {
+        self.measured.get(&subject).is_some_and(|it| it.acked == 0 && (2..=3).contains(&it.sent))
     }
 
     /// Whether this node has found its link to a member bad since then.
@@ -243,6 +241,7 @@ impl FailureDetector {
         }
         let running = tests.measured.contains_key(&subject);
         if !running && tests.measured.len() >= MEASUREMENTS_MAX {
+            cx.stats.queries_dropped += u64::from(sender.is_some());
             return;
         }
         if !running {
@@ -252,7 +251,7 @@ impl FailureDetector {
         let fresh = Measurement { life, sent: 0, acked: 0, senders: Vec::new(), due: cx.now };
         let measurement = tests.measured.entry(subject).or_insert(fresh);
         if let Some(sender) = sender {
-            sender.join(&mut measurement.senders);
+            sender.join(&mut measurement.senders, cx.stats);
         }
     }
 
@@ -262,6 +261,15 @@ impl FailureDetector {
         let due = measured.filter(|(_, measurement)| measurement.due <= cx.now);
         for subject in due.map(|(subject, _)| *subject).collect::<BTreeSet<MemberId>>() {
             self.continue_measurement(cx, subject);
+        }
+    }
+
+    /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
+    pub(crate) fn measurement_acked(&mut self, cx: &Context<'_>, subject: MemberId) {
+        let Some(measurement) = self.link_tests.measured.get_mut(&subject) else { return };
+        measurement.acked += 1;
+        if measurement.acked * 2 >= LINK_TEST_PINGS {
+            self.link_measured(cx, subject, false);
         }
     }
 
@@ -309,6 +317,10 @@ impl FailureDetector {
             self.link_measured(cx, subject, bad);
             if bad && self.watch.subjects.contains(&subject) {
                 self.start_link_test(cx, subject, measurement.life);
+            }
+            // The fault may have ended during the measurement.
+            if bad && acked >= Some(cx.now - cx.config.period) {
+                self.remeasure_unreachable(cx, subject);
             }
         }
     }
@@ -397,7 +409,7 @@ impl FailureDetector {
             true => live && sound && self.reach.lose(cx.now, id),
             false => self.reach.regain(id) && live,
         };
-        if changed && !self.reach.is_alone() {
+        if changed && !self.reach.is_alone() && !self.silences.is_unreachable(id) {
             self.conclude(match bad {
                 true => Conclusion::Unreachable(id),
                 false => Conclusion::Reachable(id),

@@ -3,8 +3,9 @@
 //! ```text
 //!   silent ── port tried ──> 3 observers asked ──> the rest ──> (deputies) ──> judged
 //!      one vouches                          dropped, and this node doubts itself
-//!      no observer answers                  asked again a period later; only a refused port convicts
-//!      two saw the port refuse              failed: refused
+//!      no observer answers                  asked again a period later, also over streams
+//!      two saw the port refuse              failed: refused, unless a member that keeps its will objects
+//!      only this node saw it, and is alone  failed: refused, after the detection time
 //!      before half the detection time       private, judged again then
 //!      after it                             suspect, gossiped
 //!      at its end, all are asked once more  nobody vouches, one confirms ──> failed: silent
@@ -13,7 +14,7 @@
 //! ```
 //! An ack of the member ends its investigation at any time. The rules stand beside this file: `round.rs`
 //! says who is asked and for how long, `query.rs` what they answer, `self_check.rs` when this node
-//! distrusts itself.
+//! distrusts itself. An investigation may never find a witness: `silence.rs` bounds that wait.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,12 +22,15 @@ use std::time::Duration;
 use headcount_state::{Claim, Life, MemberId, Reason, Status, Time};
 
 use super::investigation::{Investigation, Stage, evidence};
-use super::timing::{CONFIRMED_FOR_LINK_TEST, LOSS_DOUBTFUL, PINGS_AFTER_REFUSAL, REACH};
+use super::self_check::Outcome;
+use super::timing::{
+    CONFIRMED_FOR_LINK_TEST, DATAGRAMS_LOST, LOSS_DOUBTFUL, PINGS_AFTER_REFUSAL, REACH,
+};
 use crate::config::OBSERVERS;
 use crate::detector::FailureDetector;
 use crate::detector::links::Answer;
 use crate::ground::context::Context;
-use crate::ground::pings::{Ping, Purpose};
+use crate::ground::pings::{Ping, Purpose, Via};
 
 impl FailureDetector {
     /// Step 1. A ping has had its time. Only a scheduled one leads further: the others serve a case that is open.
@@ -39,12 +43,21 @@ impl FailureDetector {
         if ping.purpose == Purpose::Backoff {
             self.backoff.record(cx.now, false);
         }
+        let needs_answer = match ping.purpose {
+            Purpose::Sign | Purpose::Recheck => true,
+            // A link that carries streams is not bad. After a stream's ack, the other pings use a tunnel.
+            Purpose::LinkTest => self.link_tests.begins_badly(ping.id),
+            _ => false,
+        };
+        if needs_answer {
+            self.try_port(cx, ping.id, Purpose::Evidence);
+        }
         if matches!(ping.purpose, Purpose::Watch | Purpose::Again(_)) {
             let Ping { id, life, sent, .. } = *ping;
             if self.links.get(id).acked.is_none() && self.never_answered(cx, id, life, sent) {
                 return;
             }
-            self.self_check.record(cx.now, id, false);
+            self.self_check.record(cx.now, id, Outcome::Lost);
             self.subject_silent(cx, ping);
         }
     }
@@ -123,11 +136,12 @@ impl FailureDetector {
         {
             return self.back_up(cx, claim);
         }
-        // Another observer investigates already. If that one dies, this node asks later. A refused
-        // port is evidence that the other observer may not have.
+        // Another observer investigates already. If that one dies or gets no answers, this node asks later.
+        // A refused port is evidence that the other observer may not have.
         let timing = self.timing;
         let refuses = self.links.get(subject).refuses();
-        if !refuses && self.queries.asked_since(subject, cx.now - timing.private()) {
+        let is_overdue = self.silences.is_silent_since(subject, cx.now - timing.detection_time);
+        if !refuses && !is_overdue && self.queries.asked_since(subject, cx.now - timing.private()) {
             return;
         }
         let lost = match self.queries.silent_since(subject) {
@@ -216,9 +230,18 @@ impl FailureDetector {
             // While other members are heard, one of them must see the refusal too.
             let hears_nobody = cx.last_heard <= closed.max(cx.now - timing.silence());
             let alone = nobody_answered && (hears_nobody || is_pair);
-            if self.links.get(subject).is_silent() && (alone || open.round.refused > 0) {
+            let is_silent = self.links.get(subject).is_silent();
+            open.refusal_disputed |= self.kept_wills.disputes_refusal(cx.now, subject);
+            let is_witnessed = open.round.refused > 0 && !open.refusal_disputed;
+            // If all firewalls reject for a moment, each node is alone with refusing ports.
+            let lasting = closed + timing.detection_time;
+            if is_silent && (is_witnessed || (alone && cx.now >= lasting)) {
                 self.convict(cx, subject, open, Reason::Refused);
                 return None;
+            }
+            if is_silent && alone {
+                open.stage = Stage::Private;
+                return Some(lasting.min(cx.now + timing.period));
             }
         }
 
@@ -230,6 +253,7 @@ impl FailureDetector {
         }
         if nobody_answered && !is_pair {
             self.local_health.worsen();
+            open.by_tunnel = true;
             open.stage = if open.stage == Stage::Last { Stage::Suspected } else { Stage::Private };
             return Some(cx.now + timing.period);
         }
@@ -257,10 +281,11 @@ impl FailureDetector {
         let suspected = self.suspicions.since(subject);
         let deadline = self.deadline(cx, open, suspected);
         if open.stage == Stage::Last && cx.now >= deadline {
-            self.convict(cx, subject, open, Reason::Silent);
+            let refuses = open.refusal_disputed && self.links.get(subject).refuses();
+            self.convict(cx, subject, open, if refuses { Reason::Refused } else { Reason::Silent });
             return None;
         }
-        let last_round = self.round_time(subject);
+        let last_round = self.round_time(cx, subject, open);
         if open.stage == Stage::Last && deadline <= cx.now + last_round {
             // An answer moved the deadline a little. That is worth no new round.
             return Some(deadline);
@@ -295,26 +320,39 @@ impl FailureDetector {
     }
 
     /// The way out, at any step: the member answers.
-    pub(crate) fn observation_acked(&mut self, cx: &mut Context<'_>, ping: &Ping) {
-        let Ping { id, sent, timeout, by_stream, .. } = *ping;
-        let took = cx.now.since(sent);
+    pub(crate) fn observation_acked(&mut self, cx: &mut Context<'_>, ping: &Ping, via: Via) {
+        let Ping { id, sent, timeout, .. } = *ping;
+        let (took, by_stream) = (cx.now.since(sent), via == Via::Stream);
+        // The ack came through a tunnel, so the same ping was lost as a datagram. A late one was counted already.
+        let is_tunneled = by_stream && !ping.by_stream;
+        if is_tunneled && took <= timeout {
+            self.links.unanswered(id);
+        }
         self.links.answered(id, Answer { sent, took, timeout, by_stream });
         self.has_answered(cx, id);
+        let lost = self.links.get(id).datagrams_lost_in_a_row();
         if by_stream {
             self.links.stream_answered(id, (ping.life.instance, ping.address));
             self.verifications.answered_by_stream(id);
         }
+        if by_stream && lost > 0 {
+            cx.routes.only_stream_answered(cx.now, id, lost);
+        }
         match ping.purpose {
             Purpose::Watch | Purpose::Again(_) => {
-                self.self_check.record(cx.now, id, true);
+                let outcome = if is_tunneled { Outcome::Tunneled } else { Outcome::Acked };
+                self.self_check.record(cx.now, id, outcome);
                 self.local_health.improve();
             }
-            Purpose::LinkTest => self.link_tests.acked(id),
+            // A stream gets through a bad link in the end, so only a prompt answer shows a good one.
+            Purpose::LinkTest | Purpose::Backoff if is_tunneled && took > timeout => {}
+            Purpose::LinkTest => self.measurement_acked(cx, id),
             Purpose::Backoff => self.backoff.record(cx.now, true),
             _ => {}
         }
-        if took <= timeout && !by_stream && ping.purpose != Purpose::LinkTest {
-            self.remeasure_unreachable(cx, id);
+        if is_tunneled && ping.purpose == Purpose::Watch && lost < DATAGRAMS_LOST {
+            // Each further lost datagram brings the report nearer that UDP is blocked.
+            self.ping_subject(cx, id, Purpose::Evidence);
         }
         self.investigations.answered(id, sent);
         self.vouch_for(cx, id, sent);

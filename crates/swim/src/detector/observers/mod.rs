@@ -10,6 +10,7 @@
 //!   backoff.rs        a node that fails repeatedly waits before it rejoins
 //!   inbound.rs        a node that hears others, and that nobody reaches, does not refute its failure
 //!   self_check.rs     a node that hears nobody, or stood still, accuses nobody
+//!   silence.rs        a member that stays silent without a verdict becomes unreachable
 //!   trust.rs          a verdict that contradicts what is known here is verified first
 //!   unanswered.rs     many members never answered: the others are observed all the same
 //! ```
@@ -19,7 +20,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod clock;
-mod closed_ports;
+pub(crate) mod closed_ports;
 pub(crate) mod inbound;
 pub(crate) mod investigation;
 pub(crate) mod link_test;
@@ -27,6 +28,7 @@ mod lost_ping;
 pub(crate) mod query;
 mod round;
 pub(crate) mod self_check;
+pub(crate) mod silence;
 pub(crate) mod timing;
 pub(crate) mod trust;
 pub(crate) mod unanswered;

@@ -18,9 +18,10 @@ use headcount_wire::{Body, Finding, Target};
 use super::timing::{QUERIES_PER_PERIOD, REACH};
 use crate::detector::FailureDetector;
 use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::Purpose;
 use crate::lifecycle::{LifeCycle, MemberChange, Size, make_room};
+use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 
 /// The most subjects about which this node finds out at once.
@@ -40,14 +41,21 @@ pub(crate) struct QuerySender {
     nonce: u32,
     /// Acks to pings sent before this time do not count for it.
     since: Time,
+    /// The answer may carry gossip: the query came from the recorded address, or that address is verified.
+    may_gossip: bool,
+    by_tunnel: bool,
 }
 
 impl QuerySender {
     /// Joins the members that wait for the same answer.
-    pub(crate) fn join(self, waiting: &mut Vec<QuerySender>) {
+    pub(crate) fn join(mut self, waiting: &mut Vec<QuerySender>, stats: &mut Stats) {
+        // A query can arrive both ways, in either order.
+        self.by_tunnel |= waiting.iter().any(|known| known.id == self.id && known.by_tunnel);
         waiting.retain(|known| known.id != self.id);
         if waiting.len() < ASKERS_MAX {
             waiting.push(self);
+        } else {
+            stats.queries_dropped += 1;
         }
     }
 }
@@ -120,15 +128,17 @@ impl Queries {
     }
 
     /// Adds the sender to the open query about the subject, if there is one.
-    fn join(&mut self, subject: MemberId, sender: QuerySender) -> bool {
+    fn join(&mut self, subject: MemberId, sender: QuerySender, stats: &mut Stats) -> bool {
         let Some(query) = self.open.get_mut(subject) else { return false };
-        sender.join(&mut query.senders);
+        sender.join(&mut query.senders, stats);
         true
     }
 
-    fn open(&mut self, subject: MemberId, query: OpenQuery, due: Time) {
+    fn open(&mut self, subject: MemberId, query: OpenQuery, due: Time, stats: &mut Stats) {
         if self.open.len() < QUERIES_MAX {
             self.open.insert(subject, query, due);
+        } else {
+            stats.queries_dropped += 1;
         }
     }
 
@@ -175,6 +185,8 @@ pub(crate) struct Query {
     pub(crate) refused: bool,
     /// The sender wants the link to the subject measured.
     pub(crate) link_test: bool,
+    /// The query came through a tunnel, so UDP may not carry the answer.
+    pub(crate) by_tunnel: bool,
 }
 
 impl FailureDetector {
@@ -185,12 +197,16 @@ impl FailureDetector {
         sender: MemberId,
         query: Query,
     ) {
-        let Query { nonce, subject, since, refused, link_test } = query;
-        // The answer goes to a member at its recorded address, so that nobody can aim it at others.
-        let address = cx.table.peer_address(sender).filter(|address| *address == from);
-        let Some(address) = address else { return };
-        let silent_since = cx.now - since;
-        let sender = QuerySender { id: sender, address, nonce, since: silent_since };
+        let Query { nonce, subject, since, refused, link_test, by_tunnel } = query;
+        // The answer goes to the recorded address of a member, because a source address may be translated or forged.
+        let Some(address) = cx.table.peer_address(sender) else {
+            cx.stats.queries_dropped += 1;
+            return;
+        };
+        let (silent_since, may_gossip) =
+            (cx.now - since, cx.address_for_records(sender, from).is_some());
+        let sender =
+            QuerySender { id: sender, address, nonce, since: silent_since, may_gossip, by_tunnel };
         let id = subject.id;
         let life = cx.table.live_life(id).filter(|life| Target::of(id, *life) == subject);
         let judges = cx.table.is_member() && !self.backoff.is_waiting();
@@ -213,7 +229,12 @@ impl FailureDetector {
             self.queries.latest.remove(&id);
             return answer(cx, &sender, Finding::Vouch, cx.now.since(acked), false);
         }
-        if self.queries.join(id, sender) {
+        // If UDP is blocked here, a lost datagram says nothing about the subject.
+        let is_doubtful = by_tunnel || self.links.get(id).needed_stream();
+        if is_doubtful && !refused && !cx.needs_stream(id) {
+            self.try_port(cx, id, Purpose::Evidence);
+        }
+        if self.queries.join(id, sender, cx.stats) {
             return;
         }
         let (due, second_ping_until) = match refused {
@@ -221,10 +242,10 @@ impl FailureDetector {
                 let wait = self.hasty_time(id);
                 (cx.now + wait, Some(cx.now + wait * 2 + self.timing.refusal()))
             }
-            false => (cx.now + self.answer_time(id), None),
+            false => (cx.now + self.answer_time(cx, id), None),
         };
         let query = OpenQuery { life, senders: vec![sender], second_ping_until };
-        self.queries.open(id, query, due);
+        self.queries.open(id, query, due, cx.stats);
         if refused {
             self.ping_hastily(cx, id, Purpose::Query);
             self.try_port(cx, id, Purpose::Query);
@@ -250,7 +271,7 @@ impl FailureDetector {
         while let Some((id, mut query)) = self.queries.open.pop_due(cx.now) {
             if let Some(due) = query.second_ping_until.take() {
                 self.ping_hastily(cx, id, Purpose::Query);
-                self.queries.open(id, query, due);
+                self.queries.open(id, query, due, cx.stats);
                 continue;
             }
             let current = cx.table.live_life(id) == Some(query.life);
@@ -262,8 +283,13 @@ impl FailureDetector {
                 last.confirmed = Some(cx.now);
             }
             let finding = if silent { Finding::Confirm } else { Finding::Abstain };
+            let disputes = refused && self.kept_wills.disputes_refusal(cx.now, id);
             for sender in &query.senders {
-                answer(cx, sender, finding, last_ack_age, refused);
+                // Later the sender needs witnesses for the silence itself.
+                match disputes && cx.now.since(sender.since) < self.timing.private() {
+                    true => answer(cx, sender, Finding::Abstain, Duration::ZERO, true),
+                    false => answer(cx, sender, finding, last_ack_age, refused && !disputes),
+                }
             }
         }
     }
@@ -277,5 +303,7 @@ pub(crate) fn answer(
     refused: bool,
 ) {
     let body = Body::Opinion { nonce: to.nonce, finding, word: last_ack_age, refused };
-    cx.send(Outgoing::new(to.address, Some(to.id), body));
+    let tunnel = if to.by_tunnel { Tunnel::Always } else { Tunnel::IfNeeded };
+    let opinion = Outgoing::new(to.address, Some(to.id), body).with_tunnel(tunnel);
+    cx.send(opinion.without_gossip_if(!to.may_gossip));
 }

@@ -12,7 +12,7 @@ use super::investigation::{Investigation, Round, Stage};
 use super::timing::{ASKED_FIRST, DEPUTIES, REACH};
 use crate::detector::FailureDetector;
 use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::Purpose;
 
 impl FailureDetector {
@@ -41,20 +41,22 @@ impl FailureDetector {
                 refused: refuses,
                 link_test: false,
             };
-            cx.send(Outgoing::new(*address, Some(*id), query));
+            let insists = open.by_tunnel && cx.is_verified(*id);
+            let tunnel = if insists { Tunnel::Always } else { Tunnel::IfNeeded };
+            cx.send(Outgoing::new(*address, Some(*id), query).with_tunnel(tunnel));
             open.round.asked.push(*id);
         }
         cx.stats.queries_sent += chosen.len() as u64;
         let timing = self.timing;
-        let (answer, hasty) = (self.answer_time(subject), self.hasty_time(subject));
+        let (answer, hasty) = (self.answer_time(cx, subject), self.hasty_time(subject));
         let wait = if chosen.is_empty() {
             // Only the port can still say anything.
             timing.refusal()
-        } else if refuses {
+        } else if refuses && !open.by_tunnel {
             // Each observer tries the port, and pings twice.
             answer + hasty * 2 + timing.refusal() + timing.margin()
         } else {
-            self.round_time(subject)
+            self.round_time(cx, subject, open)
         };
         open.stage = stage;
         match stage {
@@ -77,7 +79,8 @@ impl FailureDetector {
         let asked = |id: &MemberId| round.asked.contains(id) || round.confirmed.contains(id);
         let doubted = |id: MemberId| id == own || self.is_doubted(id);
         let mut observers = cx.ring().observers(subject, REACH, doubted);
-        // The members heard last, observers left out.
+        // The members heard last, observers left out. They may not hear this node, so the one that answered last is
+        // asked too.
         let deputies = |observers: &[MemberId]| {
             let latest = cx.heartbeats.latest(DEPUTIES + observers.len() + 2);
             let lately = cx.now - self.timing.silence();
@@ -85,7 +88,12 @@ impl FailureDetector {
                 let at = cx.heartbeats.get(*id).map(|heartbeat| heartbeat.at);
                 *id != subject && !observers.contains(id) && at.is_some_and(|at| at >= lately)
             });
-            fresh.filter(|id| !doubted(*id)).take(DEPUTIES).collect::<Vec<MemberId>>()
+            let mut deputies: Vec<MemberId> =
+                fresh.filter(|id| !doubted(*id)).take(DEPUTIES).collect();
+            let answered = self.links.answered_last(|id| id != subject && !doubted(id));
+            deputies
+                .extend(answered.filter(|id| !observers.contains(id) && !deputies.contains(id)));
+            deputies
         };
         let chosen: Vec<MemberId> = match stage {
             Stage::First => {
@@ -115,8 +123,17 @@ impl FailureDetector {
     }
 
     /// How long an opinion may take: the way to the observer and back, and its own ping.
-    pub(super) fn round_time(&self, subject: MemberId) -> Duration {
-        self.answer_time(subject) * 2 + self.timing.margin()
+    pub(super) fn round_time(
+        &self,
+        cx: &Context<'_>,
+        subject: MemberId,
+        open: &Investigation,
+    ) -> Duration {
+        let answer = match open.by_tunnel {
+            true => self.stretched(self.links.get(subject).longest_timeout(&self.timing)),
+            false => self.answer_time(cx, subject),
+        };
+        answer * 2 + self.timing.margin()
     }
 
     /// When the subject may be declared failed: the detection time after its last ack, and not before

@@ -25,11 +25,20 @@ const LATEST: usize = 5;
 /// It may have been cut off if pings to this many members were lost among them.
 const LOST_AMONG_LATEST: usize = 3;
 
+/// What became of a ping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Acked,
+    /// The datagram was lost, but its copy in a tunnel was answered. So this node is not cut off.
+    Tunneled,
+    Lost,
+}
+
 /// What speaks against this node itself.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelfCheck {
     quarantined_until: Time,
-    outcomes: VecDeque<(MemberId, bool)>,
+    outcomes: VecDeque<(MemberId, Outcome)>,
     /// When it was last found that most pings in a row were lost.
     lost_most_at: Time,
 }
@@ -40,15 +49,17 @@ impl SelfCheck {
     }
 
     /// Records whether a ping was answered.
-    pub(crate) fn record(&mut self, now: Time, peer: MemberId, acked: bool) {
+    pub(crate) fn record(&mut self, now: Time, peer: MemberId, outcome: Outcome) {
         if self.outcomes.len() == OUTCOMES {
             self.outcomes.pop_front();
         }
-        self.outcomes.push_back((peer, acked));
+        self.outcomes.push_back((peer, outcome));
         let latest = self.outcomes.iter().rev().take(LATEST);
-        let lost: BTreeSet<MemberId> =
-            latest.filter(|(_, acked)| !acked).map(|(peer, _)| *peer).collect();
-        if !acked && lost.len() >= LOST_AMONG_LATEST {
+        let lost: BTreeSet<MemberId> = latest
+            .filter(|(_, outcome)| *outcome == Outcome::Lost)
+            .map(|(peer, _)| *peer)
+            .collect();
+        if outcome == Outcome::Lost && lost.len() >= LOST_AMONG_LATEST {
             self.lost_most_at = now;
         }
     }
@@ -77,9 +88,9 @@ impl SelfCheck {
     fn loss_to(&self, counts: impl Fn(MemberId) -> bool) -> f64 {
         let others = self.outcomes.iter().filter(|(to, _)| counts(*to));
         let (mut all, mut lost) = (0_usize, 0_usize);
-        for (_, acked) in others {
+        for (_, outcome) in others {
             all += 1;
-            lost += usize::from(!acked);
+            lost += usize::from(*outcome != Outcome::Acked);
         }
         if all < OUTCOMES_MIN { 0.0 } else { lost as f64 / all as f64 }
     }
@@ -135,14 +146,14 @@ mod tests {
         let (x, y) = (MemberId::of("x"), MemberId::of("y"));
         let mut check = SelfCheck::default();
         for _ in 0..OUTCOMES_MIN - 1 {
-            check.record(Time::ZERO, y, false);
+            check.record(Time::ZERO, y, Outcome::Lost);
         }
         assert_eq!(check.loss_to_others(x), 0.0, "too few");
-        check.record(Time::ZERO, y, true);
+        check.record(Time::ZERO, y, Outcome::Acked);
         assert_eq!(check.loss_to_others(x), 7.0 / 8.0);
         assert_eq!(check.loss_to_others(y), 0.0);
         for _ in 0..OUTCOMES {
-            check.record(Time::ZERO, y, true);
+            check.record(Time::ZERO, y, Outcome::Acked);
         }
         assert_eq!(check.loss_to_others(x), 0.0);
     }
@@ -152,10 +163,10 @@ mod tests {
         let at = |secs: u64| Time::from_millis(secs * 1_000);
         let peers = ["a", "b", "c", "d", "e"].map(MemberId::of);
         let mut check = SelfCheck::default();
-        (1..9).for_each(|secs| check.record(at(secs), peers[0], false));
+        (1..9).for_each(|secs| check.record(at(secs), peers[0], Outcome::Lost));
         assert!(!check.lost_most_pings(at(0)), "one dead member");
-        peers[1..3].iter().for_each(|peer| check.record(at(9), *peer, false));
-        peers.iter().for_each(|peer| check.record(at(10), *peer, true));
+        peers[1..3].iter().for_each(|peer| check.record(at(9), *peer, Outcome::Lost));
+        peers.iter().for_each(|peer| check.record(at(10), *peer, Outcome::Acked));
         assert!(check.lost_most_pings(at(8)) && !check.lost_most_pings(at(9)));
     }
 }

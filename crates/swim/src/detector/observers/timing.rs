@@ -72,6 +72,24 @@ pub(crate) const ASKED_AT_ONCE: usize = 4;
 /// If none comes after it has asked this many times, one period apart, no member reaches it.
 pub(crate) const ASKED_TIMES: u32 = 2;
 
+/// Silent members that are pinged again in one period, at most.
+pub(crate) const RECHECKS_PER_PERIOD: usize = 8;
+
+/// Periods in which a silent member must have been due for another ping before it is unreachable.
+pub(crate) const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
+
+/// Further silent members that are pinged when an unreachable one answers. So a heal is found in a few round trips.
+pub(crate) const RECHECKS_AFTER_ACK: usize = 2;
+
+/// The most such pings in one period. After an outage of the whole network, all members send them at once.
+pub(crate) const RECHECKS_MAX: usize = 256;
+
+/// Members that are pinged in each period while a subject is unreachable: 100 members in 20 periods.
+pub(crate) const SWEPT_PER_PERIOD: usize = 5;
+
+/// A reported member is pinged by at most about this many members in two detection times.
+pub(crate) const REPORTED_PINGED_BY: usize = 128;
+
 /// The wait after a first failure for a bad link.
 pub(crate) const BACKOFF_AFTER_LINK: Duration = Duration::from_secs(10);
 
@@ -182,6 +200,12 @@ impl Timing {
     /// How long all subjects are pinged every period after one was found silent by everybody.
     pub(crate) fn alarm(&self) -> Duration {
         self.period * 2
+    }
+
+    /// Silence after which a member is unreachable. The check runs once a period, so that is known within three
+    /// detection times.
+    pub(crate) fn unreachable(&self) -> Duration {
+        self.detection_time * 3 - self.period * 2
     }
 
     /// Time between two link tests of one member.

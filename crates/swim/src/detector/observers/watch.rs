@@ -5,7 +5,7 @@
 //!        │                                             late ──> lost_ping.rs
 //!        ├─ new subject ── one stream, to learn whether its port answers
 //!        ├─ nobody vouches for a member ── ping all subjects, and those of members in doubt
-//!        └─ nothing heard ── ping the member heard last, and a random one
+//!        └─ nothing heard ── ping the member that answered last, and a random one
 //! ```
 //! Each member is pinged once a period, by one of its observers, at a point of the period that its id
 //! fixes. So a crash is noticed after half a period on average.
@@ -36,6 +36,8 @@ pub(crate) struct Watch {
     pub(crate) alarm_until: Time,
     /// The hash of the table, and the count of firewalls, with which all subjects answered over a stream.
     greeted: Option<(u64, u32)>,
+    /// The earliest time for the next pings for a sign of life.
+    next_sign: Time,
 }
 
 impl Watch {
@@ -47,6 +49,7 @@ impl Watch {
             next_period: None,
             alarm_until: Time::ZERO,
             greeted: None,
+            next_sign: now,
         }
     }
 
@@ -86,9 +89,9 @@ impl FailureDetector {
             self.greet_subjects(cx);
             self.ping_all_in_alarm(cx);
             self.look_past_unanswered(cx);
-            self.ping_for_sign_of_life(cx);
             self.check_inbound(cx);
         }
+        self.follow_silences(cx, period);
         let next = subject_of_period(&self.watch.subjects, period + 1).map_or(0.5, offset);
         let due = self.watch.clock.when(cx.now, period + 1, next);
         self.watch.next_period = Some(period + 1);
@@ -98,10 +101,10 @@ impl FailureDetector {
     /// Pings a member with the timeout of its link.
     pub(crate) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
         let timeout = match purpose {
-            // This measures the link, so local health must not stretch it.
-            Purpose::Backoff => self.links.get(id).timeout(&self.timing),
+            // These measure this node's own links, so local health must not stretch them.
+            Purpose::Backoff | Purpose::Sign => self.link_timeout(cx, id),
             _ if self.links.get(id).refuses() => self.hasty_time(id),
-            _ => self.answer_time(id),
+            _ => self.answer_time(cx, id),
         };
         self.ping_within(cx, id, purpose, timeout);
     }
@@ -121,10 +124,18 @@ impl FailureDetector {
     ) {
         let sent = cx.ping(id, purpose, timeout, self.timing.patience());
         cx.stats.probes += u64::from(sent);
+        self.expect_answer(cx, id);
+    }
+
+    /// A member is pinged. From here on, `silence.rs` bounds the wait for its answer.
+    pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
+        if cx.has_observers() && cx.table.is_peer(id) {
+            self.silences.pinged(cx.now, id, cx.now + self.timing.detection_time);
+        }
     }
 
     pub(crate) fn ping_by_stream(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
-        let (timeout, patience) = (self.answer_time(id), self.timing.patience());
+        let (timeout, patience) = (self.answer_time(cx, id), self.timing.patience());
         let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else { return };
         let Some(nonce) = cx.register_ping(Ping { by_stream: true, ..ping }) else { return };
         cx.stats.probes += 1;
@@ -143,8 +154,15 @@ impl FailureDetector {
     }
 
     /// How long an ack of `id` may take.
-    pub(crate) fn answer_time(&self, id: MemberId) -> Duration {
-        self.stretched(self.links.get(id).timeout(&self.timing))
+    pub(crate) fn answer_time(&self, cx: &Context<'_>, id: MemberId) -> Duration {
+        self.stretched(self.link_timeout(cx, id))
+    }
+
+    fn link_timeout(&self, cx: &Context<'_>, id: MemberId) -> Duration {
+        match cx.needs_stream(id) {
+            true => self.links.get(id).longest_timeout(&self.timing),
+            false => self.links.get(id).timeout(&self.timing),
+        }
     }
 
     /// The same if its port refuses streams.
@@ -152,7 +170,7 @@ impl FailureDetector {
         self.stretched(self.links.get(id).hasty_timeout(&self.timing))
     }
 
-    fn stretched(&self, timeout: Duration) -> Duration {
+    pub(super) fn stretched(&self, timeout: Duration) -> Duration {
         let longest = self.timing.period.max(timeout);
         self.local_health.stretch(timeout).min(longest)
     }
@@ -209,12 +227,19 @@ impl FailureDetector {
             || self.unanswered.contains(id)
     }
 
-    /// Pings two members if this node has heard nobody for a while.
-    fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
-        if cx.now.since(cx.last_heard) <= self.timing.silence() {
-            return;
-        }
-        let latest = cx.heartbeats.latest(1);
+    /// Sets the timer for [`FailureDetector::ping_for_sign_of_life`]. The answer must come before this node takes
+    /// itself for deaf. Otherwise a node that reaches few members would drop its investigations again and again.
+    pub(crate) fn set_sign_timer(&self, cx: &mut Context<'_>) {
+        let watches = cx.has_observers() && cx.table.is_member() && !self.backoff.is_waiting();
+        let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_sign);
+        cx.timers.set(Timer::Sign, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
+    }
+
+    /// This node has heard nobody for a while: pings two members.
+    pub(crate) fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
+        self.watch.next_sign = cx.now + self.timing.period;
+        let answered = self.links.answered_last(|id| !self.investigations.is_silent(id));
+        let latest = answered.map_or_else(|| cx.heartbeats.latest(1), |id| vec![id]);
         let random = cx.peers.pick(cx.rng, &latest);
         for id in latest.into_iter().chain(random) {
             if !cx.pings.awaits(id) {

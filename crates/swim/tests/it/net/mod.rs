@@ -34,6 +34,8 @@ pub struct Net {
     pub engines: Vec<Option<Engine>>,
     pub events: Vec<(Time, usize, Event)>,
     pub passes: Rule,
+    /// A further rule for datagrams alone.
+    pub datagrams_pass: Rule,
     /// Whether streams can be opened.
     pub streams: bool,
     /// Streams break after this many frames.
@@ -57,6 +59,10 @@ pub struct Net {
     pub bound: BTreeMap<usize, SocketAddr>,
     /// The node that a load balancer picks for the streams of a caller to this address.
     pub balanced: BTreeMap<(usize, SocketAddr), usize>,
+    /// The source address of a node's datagrams, if a NAT rewrites it. Replies to it arrive.
+    pub sources: BTreeMap<usize, SocketAddr>,
+    /// The number of bytes that were sent in datagrams to addresses without a node.
+    pub stray_bytes: usize,
 }
 
 struct Flight {
@@ -160,6 +166,7 @@ impl Net {
             engines: (0..nodes).map(|node| Some(engine(node))).collect(),
             events: Vec::new(),
             passes: Box::new(|_, _| true),
+            datagrams_pass: Box::new(|_, _| true),
             streams: true,
             stream_frames: usize::MAX,
             streams_hang: false,
@@ -173,6 +180,8 @@ impl Net {
             latency: LATENCY,
             bound: BTreeMap::new(),
             balanced: BTreeMap::new(),
+            sources: BTreeMap::new(),
+            stray_bytes: 0,
         }
     }
 
@@ -317,10 +326,13 @@ impl Net {
                 let dropped = self.drop_updates && !datagram.updates.is_empty();
                 self.log.push((now, node, datagram));
                 let advertised = engine.table().own_attributes().address;
-                let own = self.bound.get(&node).copied().unwrap_or(advertised);
-                if let Some(to) =
-                    self.node_at(transmit.to).filter(|to| !dropped && (self.passes)(node, *to))
-                {
+                let own = *self.sources.get(&node).or(self.bound.get(&node)).unwrap_or(&advertised);
+                let behind_nat = self.sources.iter().find(|(_, source)| **source == transmit.to);
+                let to = behind_nat.map(|(node, _)| *node).or_else(|| self.node_at(transmit.to));
+                self.stray_bytes += if to.is_none() { bytes.len() } else { 0 };
+                let passes =
+                    |to: &usize| (self.passes)(node, *to) && (self.datagrams_pass)(node, *to);
+                if let Some(to) = to.filter(|to| !dropped && passes(to)) {
                     let seq = self.next_seq.get();
                     self.next_seq.set(seq + 1);
                     let flight = Flight { from: own, to, bytes };

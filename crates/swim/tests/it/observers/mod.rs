@@ -1,10 +1,12 @@
 //! The detector `observers`: which members are declared failed, when, and which never are.
 
 mod backoff;
+mod completeness;
 mod false_claims;
 mod inbound;
 mod invented;
 mod partitions;
+mod refusals;
 mod replaced;
 mod wills;
 
@@ -216,19 +218,22 @@ fn in_a_cluster_of_two_a_silent_member_fails_after_twice_the_detection_time() {
 }
 
 #[test]
-fn in_a_cluster_of_two_a_member_whose_port_refuses_fails_at_once() {
+fn in_a_cluster_of_two_a_member_whose_port_refuses_fails_after_the_detection_time() {
     let mut net = Net::warmed_up(2);
     net.streams_hang = false;
     net.kill(1);
+    net.run(config().detection_time);
+    assert_eq!(times(&net, 1, is_failed).len(), 0);
     net.run(secs(2));
     assert_eq!(times(&net, 1, is_failed).len(), 1);
 }
 
 #[test]
-fn the_last_node_sees_all_others_fail_soon_if_their_ports_refuse() {
+fn the_last_node_sees_all_others_fail_if_their_ports_refuse_for_the_detection_time() {
     for nodes in [3, 10] {
         for left in 0..nodes {
-            let net = kill_all_but(nodes, left, Duration::from_millis(3_500));
+            let span = config().detection_time + Duration::from_millis(3_500);
+            let net = kill_all_but(nodes, left, span);
             assert_eq!(net.count(left, Status::Failed), nodes - 1, "{left} of {nodes}");
         }
     }

@@ -1,0 +1,62 @@
+//! Datagrams that arrive through a tunnel, and the answers that go back on the same stream.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use headcount_state::{MemberId, Time};
+use headcount_wire::{Body, TUNNEL_BYTES, decode_datagram_with_proofs};
+
+use crate::engine::Engine;
+use crate::engine::receive::Source;
+
+impl Engine {
+    /// Handles the datagrams in a frame of `peer`.
+    pub(super) fn receive_tunneled(
+        &mut self,
+        now: Time,
+        source: Source,
+        peer: MemberId,
+        datagrams: &[Bytes],
+    ) {
+        for bytes in datagrams {
+            match decode_datagram_with_proofs(self.ground.config.cluster, bytes, &self.attributes) {
+                Ok((datagram, proofs)) if datagram.heartbeat.sender.id == peer => {
+                    self.receive_datagram(now, source, datagram, &proofs);
+                }
+                Ok(_) => self.ground.stats.malformed_rejected += 1,
+                Err(error) => self.count_refused(&error),
+            }
+        }
+    }
+
+    /// Handles the datagrams of a caller, and returns the answers. They need no trust in any address, because they
+    /// use the caller's connection.
+    pub(super) fn answer_tunneled(
+        &mut self,
+        now: Time,
+        address: SocketAddr,
+        peer: MemberId,
+        datagrams: &[Bytes],
+    ) -> Vec<Bytes> {
+        let mut others = std::mem::take(&mut self.ground.outbox);
+        self.receive_tunneled(now, Source::Caller(address), peer, datagrams);
+        let (mut answers, mut room) = (Vec::new(), TUNNEL_BYTES);
+        while let Some(mut outgoing) = self.ground.outbox.pop() {
+            // A ping must test the peer's recorded address.
+            if outgoing.peer != Some(peer) || matches!(outgoing.body, Body::Ping { .. }) {
+                others.push(outgoing, &mut self.ground.stats);
+            } else if let Some(datagram) = self.pack(now, &mut outgoing) {
+                match room.checked_sub(datagram.len()) {
+                    Some(left) => {
+                        room = left;
+                        answers.push(datagram.finish());
+                    }
+                    None => self.ground.stats.tunnel_dropped += 1,
+                }
+            }
+        }
+        self.ground.outbox = others;
+        self.ground.stats.datagrams_tunneled += answers.len() as u64;
+        answers
+    }
+}

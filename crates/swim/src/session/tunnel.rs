@@ -1,0 +1,87 @@
+//! Tunnels: short streams that carry datagrams to peers that UDP does not reach.
+//!
+//! ```text
+//!   caller   ping + datagrams
+//!   server                      ack + the immediate answers to them, close
+//! ```
+//! The datagrams are an optional field of a stream probe. A member of an older release skips the field and answers
+//! the ping, so each datagram is sent by UDP as well. A peer has one tunnel at a time. Datagrams that follow wait for
+//! the next one, so a busy link needs few connections.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use headcount_state::{MemberId, Time};
+use headcount_wire::TUNNEL_BYTES;
+
+use crate::ground::context::Context;
+use crate::ground::streams::Role;
+
+/// At most this many open tunnels. With the probes, they stay below the number of streams that a driver opens.
+const TUNNELS_MAX: usize = 48;
+
+/// The open tunnels by peer, each with the datagrams that it has not sent yet and when they were packed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tunnels {
+    waiting: BTreeMap<MemberId, Vec<(Time, Bytes)>>,
+}
+
+impl Tunnels {
+    /// Queues a datagram for the peer, and opens a tunnel unless one is open.
+    pub(crate) fn send(&mut self, cx: &mut Context<'_>, peer: MemberId, datagram: Bytes) {
+        // The destination of the datagram is not used: it may be a forged source address.
+        let address = cx.table.address(peer).or(cx.routes.verified_address(peer));
+        let is_open = self.waiting.contains_key(&peer)
+            || address.is_some_and(|address| self.open(cx, peer, address));
+        let has_room = |waiting: &&mut Vec<(Time, Bytes)>| {
+            let queued: usize = waiting.iter().map(|(_, datagram)| datagram.len()).sum();
+            is_open && queued + datagram.len() <= TUNNEL_BYTES
+        };
+        match self.waiting.get_mut(&peer).filter(has_room) {
+            Some(waiting) => waiting.push((cx.now, datagram)),
+            None => cx.stats.tunnel_dropped += 1,
+        }
+    }
+
+    /// The datagrams for a tunnel that has just connected. Those older than a period are dropped, because the ages
+    /// that they state are no longer true.
+    pub(super) fn take(&mut self, cx: &mut Context<'_>, peer: MemberId) -> Vec<Bytes> {
+        let waiting = self.waiting.get_mut(&peer).map(std::mem::take).unwrap_or_default();
+        let count = waiting.len();
+        let fresh = waiting.into_iter().filter(|(at, _)| cx.now.since(*at) <= cx.config.period);
+        let datagrams: Vec<Bytes> = fresh.map(|(_, datagram)| datagram).collect();
+        cx.stats.tunnel_dropped += (count - datagrams.len()) as u64;
+        cx.stats.datagrams_tunneled += datagrams.len() as u64;
+        datagrams
+    }
+
+    /// A tunnel has ended. If the peer answered, another one takes the datagrams that have waited meanwhile.
+    pub(super) fn ended(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: MemberId,
+        address: SocketAddr,
+        answered: bool,
+    ) {
+        let waiting = self.waiting.remove(&peer).unwrap_or_default();
+        if answered && !waiting.is_empty() && self.open(cx, peer, address) {
+            self.waiting.insert(peer, waiting);
+        } else {
+            cx.stats.tunnel_dropped += waiting.len() as u64;
+        }
+    }
+
+    fn open(&mut self, cx: &mut Context<'_>, peer: MemberId, address: SocketAddr) -> bool {
+        // An isolated node would use up the few attempts that an address gets before it is verified.
+        let is_useful = !cx.isolated || cx.routes.verified_address(peer) == Some(address);
+        let opened = is_useful
+            && self.waiting.len() < TUNNELS_MAX
+            && cx.routes.admit_stream(cx.now, peer, address, cx.config.period)
+            && cx.streams.connect(Role::Tunnel { peer }, address);
+        if opened {
+            self.waiting.insert(peer, Vec::new());
+        }
+        opened
+    }
+}

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Update};
 use headcount_wire::{
-    Body, ClusterId, Finding, Frame, Heartbeat, Purpose, Target, decode_datagram, decode_frame,
+    AttributesPool, Body, ClusterId, Finding, Frame, Heartbeat, Purpose, Target, decode_datagram,
+    decode_frame_with_datagrams,
 };
 use serde::Serialize;
 
@@ -75,10 +76,11 @@ impl Decoded {
 
     /// `frame` does not include its length prefix.
     pub(super) fn frame(frame: &[u8], cluster: ClusterId, names: &Names) -> Decoded {
-        let frame = match decode_frame(cluster, frame) {
-            Ok(frame) => frame,
-            Err(error) => return Decoded::unreadable(&error.to_string()),
-        };
+        let (frame, datagrams) =
+            match decode_frame_with_datagrams(cluster, frame, &AttributesPool::new(0)) {
+                Ok(frame) => frame,
+                Err(error) => return Decoded::unreadable(&error.to_string()),
+            };
         let mut builder = MessageBuilder::from(frame.heartbeat);
         let mut updates = Vec::new();
         match frame.frame {
@@ -103,6 +105,14 @@ impl Decoded {
             }
             Frame::Ping { nonce, .. } => builder.ping(nonce, true),
             Frame::Ack { nonce, not_me } => builder.ack(nonce, None, not_me),
+        }
+        if !datagrams.is_empty() {
+            let mut carried = Vec::new();
+            for datagram in datagrams.iter().map(|it| Decoded::datagram(it, cluster, names)) {
+                carried.push(datagram.message.to_string());
+                updates.extend(datagram.updates);
+            }
+            builder.note = format!("tunnel: {}", carried.join("; "));
         }
         builder.decoded(updates, names)
     }

@@ -8,7 +8,7 @@ use headcount_swim::{Will, WillStep};
 
 use crate::checkers::traffic::PacketKind;
 use crate::network::{Fate, SegmentKind};
-use crate::scenario::{Protocol, nodes_of};
+use crate::scenario::nodes_of;
 use crate::simulation::action::{Action, WillEnd, WillInput};
 use crate::simulation::world::{DEADLINE, World};
 
@@ -145,15 +145,13 @@ fn knock(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
         return None;
     }
     if host.running.is_some() && host.is_open(to, world.now) {
-        // The knock leaves from a port of its own, so a stateful firewall takes it for a new flow.
-        let rejected = world.network.firewalls.rejects(owner, Protocol::Udp, false);
+        // The knock uses the flow of the pings.
+        let rejected = world.network.firewalls.rejects_datagram(world.now, end.node, owner);
         if !rejected || !world.refuses_stream(end.node, owner) {
             return None;
         }
-        // A host that rejects the pings too cannot be told from one whose process has died.
-        if world.network.firewalls.rejects_datagram(world.now, end.node, owner) {
-            world.ground_truth.ports_close(owner, world.now, world.now);
-        }
+        // A host that rejects both cannot be told from one whose process has died.
+        world.ground_truth.ports_close(owner, world.now, world.now);
     }
     let mut after = handshake(world, end.node, owner)?;
     for (from, to) in [(end.node, owner), (owner, end.node)] {

@@ -26,7 +26,7 @@ use std::time::Duration;
 use headcount_health::{ClusterHealth, HealthLevel};
 use headcount_state::Time;
 use headcount_swim::Config;
-use headcount_wire::{ClusterId, Target};
+use headcount_wire::{ClusterId, Process, Target};
 
 use crate::checkers::link_history::LinkState;
 use crate::checkers::{Metrics, Violations};
@@ -205,6 +205,10 @@ impl Completeness {
     }
 
     fn check_silent(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor) {
+        // Failed voters are pinged too. That is no probing, and does not count against them when they return.
+        let listed: BTreeSet<Process> =
+            survivor.listed.iter().map(|it| it.target.process).collect();
+        self.probes.forget_pings(survivor.process, |target| !listed.contains(&target));
         let mut overdue = Vec::new();
         for listed in &survivor.listed {
             let probe = self.probes.pairs.get(&(survivor.process, listed.target.process));

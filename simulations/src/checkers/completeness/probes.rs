@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use headcount_state::Time;
-use headcount_wire::{Body, ClusterId, Finding, Frame, Process, decode_datagram, decode_frame};
+use headcount_wire::{
+    AttributesPool, Body, ClusterId, Finding, Frame, Process, StreamFrame, decode_datagram,
+    decode_frame_with_datagrams,
+};
 
 /// The number of the process that probes, and the process that it probes.
 pub(super) type Pair = (usize, Process);
@@ -67,17 +71,26 @@ impl Probes {
 
     /// `frame` does not include its length prefix.
     pub(crate) fn frame_sent(&mut self, now: Time, process: usize, frame: &[u8]) {
-        if let Ok(Frame::Ping { target, .. }) = decode_frame(self.cluster, frame).map(|it| it.frame)
-        {
-            self.pinged(now, (process, target));
+        let Some((frame, datagrams)) = self.decode(frame) else { return };
+        match frame.frame {
+            // The ping of a tunnel only carries its datagrams.
+            Frame::Ping { target, .. } if datagrams.is_empty() => {
+                self.pinged(now, (process, target))
+            }
+            _ => datagrams.iter().for_each(|datagram| self.datagram_sent(now, process, datagram)),
         }
     }
 
     pub(crate) fn frame_received(&mut self, now: Time, process: usize, frame: &[u8]) {
-        let Ok(frame) = decode_frame(self.cluster, frame) else { return };
+        let Some((frame, datagrams)) = self.decode(frame) else { return };
         if let Frame::Ack { not_me: false, .. } = frame.frame {
             self.acked(now, (process, frame.heartbeat.sender.process));
         }
+        datagrams.iter().for_each(|datagram| self.datagram_received(now, process, datagram));
+    }
+
+    fn decode(&self, frame: &[u8]) -> Option<(StreamFrame, Vec<Bytes>)> {
+        decode_frame_with_datagrams(self.cluster, frame, &AttributesPool::new(0)).ok()
     }
 
     pub(super) fn pinged(&mut self, now: Time, pair: Pair) {
@@ -93,6 +106,14 @@ impl Probes {
     pub(super) fn acked(&mut self, now: Time, pair: Pair) {
         self.vouched(pair);
         self.pairs.entry(pair).or_default().answering.get_or_insert(now);
+    }
+
+    /// Forgets the unanswered pings of a process to the targets that match.
+    pub(super) fn forget_pings(&mut self, process: usize, matches: impl Fn(Process) -> bool) {
+        let own = (process, Process::from_u32(0))..=(process, Process::from_u32(u32::MAX));
+        for (_, probe) in self.pairs.range_mut(own).filter(|((_, target), _)| matches(*target)) {
+            (probe.unanswered, probe.overdue) = (None, None);
+        }
     }
 
     pub(super) fn vouched(&mut self, pair: Pair) {

@@ -8,6 +8,7 @@ use headcount_wire::ClusterId;
 
 use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
 use crate::stats::SealStats;
+use crate::transport::udp::canonical;
 
 #[derive(Debug)]
 pub(crate) struct Sealing {
@@ -104,6 +105,7 @@ impl Sealing {
 }
 
 fn report(refusals: &mut RecurringFault, from: SocketAddr, reason: &dyn std::fmt::Display) {
+    let from = canonical(from);
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
         let problem = Problem::new("refused_peer", format!("this node ignores {from}: {reason}"));
         problem.or_remedy("give both the same keys, or stop that process")

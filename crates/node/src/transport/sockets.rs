@@ -57,12 +57,13 @@ impl Transport for Sockets {
         either!(self, transport => transport.accept().await)
     }
 
-    /// Both transports open streams alike.
+    /// Both transports open streams alike. No sender of a UDP datagram is taken for a caller, because `Udp` drops
+    /// the flow information.
     fn connect(
         &self,
         to: SocketAddr,
     ) -> impl Future<Output = io::Result<TcpStream>> + Send + 'static {
-        super::udp::connect(self.local().ip(), to)
+        super::tcp::open_stream(self.local().ip(), to)
     }
 
     fn refuses_datagrams(&self, to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {

@@ -9,11 +9,17 @@
 //! ```
 //! A datagram is dropped if its connection cannot take it at once, as UDP would. So a slow peer delays
 //! nobody.
+//!
+//! Neither the source address of a connection nor the port that its caller claims identifies a peer: behind a proxy or
+//! NAT many peers share both. So an accepted connection carries only the replies to its own datagrams, and datagrams
+//! for an address go over a connection that this node opened to that address. The port is sent because members of the
+//! first two releases read it.
 
 use std::collections::BTreeMap;
 use std::future::{Ready, ready};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -39,13 +45,17 @@ const INBOX_MAX: usize = 4_096;
 /// At most this many connections for datagrams at once.
 const CONNECTIONS_MAX: usize = 4_096;
 
-/// A connection opens within this time, and its caller speaks within it.
+/// A connection opens within this time, and its caller speaks within it. On Linux, a connection for datagrams is also
+/// closed if the peer's host does not acknowledge its bytes within this time.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection for datagrams is closed after this time without one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// TCP alone. All members of a cluster must use it, or none.
+///
+/// The sender of a datagram on an accepted connection is an address that stands for that connection. It is good for
+/// replies while the connection lasts, and for nothing else.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,
@@ -59,8 +69,10 @@ pub struct Tcp {
 struct Shared {
     datagrams: Inbox<(SocketAddr, Vec<u8>)>,
     streams: Inbox<(SocketAddr, TcpStream)>,
-    /// The connections for datagrams, by the address at which the peer listens.
+    /// The connections for datagrams, by the address that this node called, or by [`caller_address`].
     links: Mutex<BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>>,
+    /// The number of connections for datagrams that were accepted.
+    accepted: AtomicU32,
 }
 
 impl Tcp {
@@ -75,6 +87,7 @@ impl Tcp {
             datagrams: Inbox::new(INBOX_MAX),
             streams: Inbox::new(INBOX_MAX),
             links: Mutex::default(),
+            accepted: AtomicU32::new(0),
         });
         Ok(Tcp { listener, local, shared, connections: Mutex::default() })
     }
@@ -109,15 +122,13 @@ impl Transport for Tcp {
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        let mut links = self.shared.links();
-        let open = links.get(&to).filter(|link| !link.is_closed());
+        let open = self.shared.links().get(&to).filter(|link| !link.is_closed()).cloned();
         let link = match open {
-            Some(link) => link.clone(),
+            Some(link) => link,
+            // The caller has gone, and its reply is dropped.
+            None if is_caller(to) => return Err(io::ErrorKind::WouldBlock.into()),
             None => {
-                let (link, waiting) = mpsc::channel(WAITING_MAX);
-                links.retain(|_, link| !link.is_closed());
-                links.insert(to, link.clone());
-                drop(links);
+                let (link, waiting) = self.shared.add_link(to);
                 self.spawn(call(self.local, to, waiting, Arc::clone(&self.shared)));
                 link
             }
@@ -146,7 +157,7 @@ impl Transport for Tcp {
         &self,
         to: SocketAddr,
     ) -> impl Future<Output = io::Result<TcpStream>> + Send + 'static {
-        connect(self.local.ip(), to)
+        open_stream(self.local.ip(), to)
     }
 
     fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
@@ -159,6 +170,38 @@ impl Shared {
         // No code panics while it holds the lock.
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Adds the queue of a new connection, and forgets the connections that have ended.
+    fn add_link(&self, peer: SocketAddr) -> (mpsc::Sender<Vec<u8>>, mpsc::Receiver<Vec<u8>>) {
+        let (link, waiting) = mpsc::channel(WAITING_MAX);
+        let mut links = self.links();
+        links.retain(|_, link| !link.is_closed());
+        links.insert(peer, link.clone());
+        (link, waiting)
+    }
+}
+
+/// The address that stands for an accepted connection: its source, with the connection's number as the IPv6 flow
+/// information. That is 0 in the address of every member and seed, so a caller cannot pass for one of them.
+fn caller_address(source: SocketAddr, number: u32) -> SocketAddr {
+    let ip = match source.ip() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    };
+    SocketAddrV6::new(ip, source.port(), number.max(1), 0).into()
+}
+
+fn is_caller(address: SocketAddr) -> bool {
+    matches!(address, SocketAddr::V6(address) if address.flowinfo() != 0)
+}
+
+/// Opens a stream, unless the address stands for an accepted connection: nobody listens there.
+pub(super) async fn open_stream(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    if is_caller(to) {
+        let text = "the address at which this caller listens is not known";
+        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+    }
+    connect(source, to).await
 }
 
 /// Finds out what a connection of a peer is for.
@@ -171,16 +214,9 @@ async fn serve(mut stream: TcpStream, from: SocketAddr, shared: Arc<Shared>) -> 
     }
     let mut preamble = [0; 3];
     timeout(OPEN_TIMEOUT, stream.read_exact(&mut preamble)).await??;
-    let [_, high, low] = preamble;
-    let peer = SocketAddr::new(from.ip(), u16::from_be_bytes([high, low]));
-    let (link, waiting) = mpsc::channel(WAITING_MAX);
-    {
-        let mut links = shared.links();
-        // Answers go back on the same connection, unless this node has opened one itself.
-        if links.get(&peer).is_none_or(mpsc::Sender::is_closed) {
-            links.insert(peer, link);
-        }
-    }
+    let peer =
+        caller_address(from, shared.accepted.fetch_add(1, Ordering::Relaxed).wrapping_add(1));
+    let (_, waiting) = shared.add_link(peer);
     carry(stream, peer, waiting, &shared).await
 }
 
@@ -204,6 +240,9 @@ async fn carry(
     waiting: mpsc::Receiver<Vec<u8>>,
     shared: &Shared,
 ) -> io::Result<()> {
+    // Without this, datagrams would queue on a connection whose address or route is gone until it counts as idle.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(OPEN_TIMEOUT));
     let (read, write) = stream.into_split();
     tokio::select! {
         result = write_all(write, waiting) => result,
@@ -232,7 +271,7 @@ async fn read_all(stream: OwnedReadHalf, peer: SocketAddr, shared: &Shared) -> i
     loop {
         let length = timeout(IDLE_TIMEOUT, stream.read_u16()).await??;
         let mut datagram = vec![0; length.into()];
-        stream.read_exact(&mut datagram).await?;
+        timeout(IDLE_TIMEOUT, stream.read_exact(&mut datagram)).await??;
         shared.datagrams.push((peer, datagram));
     }
 }
@@ -263,8 +302,9 @@ mod tests {
     async fn datagrams_and_streams_share_a_port_and_answers_go_back() {
         let (mut a, mut b) = (bind().await, bind().await);
         a.send(b.local(), b"ping").expect("there is room");
-        assert_eq!(received(&mut b).await, (b"ping".to_vec(), a.local()));
-        b.send(a.local(), b"ack").expect("there is room");
+        let (ping, caller) = received(&mut b).await;
+        assert_eq!((&ping[..], caller.ip().to_canonical()), (&b"ping"[..], a.local().ip()));
+        b.send(caller, b"ack").expect("there is room");
         assert_eq!(received(&mut a).await, (b"ack".to_vec(), b.local()));
         assert_eq!(
             b.connections.lock().expect("whole").len(),

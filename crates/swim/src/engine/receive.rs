@@ -79,7 +79,7 @@ impl Engine {
         if self.hear(now, &heartbeat) {
             self.store_news.receive(&heartbeat, &body);
         } else {
-            self.hear_stranger(now, heartbeat.sender, from.ip());
+            self.hear_stranger(now, heartbeat.sender, from.ip().to_canonical());
         }
         if !source.is_tunnel() {
             self.detector.datagram_heard(now, sender);

@@ -1,6 +1,8 @@
 //! Nodes behind proxies, address translation and load balancers, and on networks that carry only some messages.
 
 mod faulty;
+#[cfg(target_os = "linux")]
+mod sidecars;
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod events;
 mod forgeries;
-mod harness;
+pub(crate) mod harness;
 pub(crate) mod health;
 mod history;
 mod hostile;

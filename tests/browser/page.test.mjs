@@ -116,7 +116,7 @@ test("the drawer explains the dead member, and the keyboard reaches it", () =>
     for (const expected of [
       /Down for \d+ (s|min), since/,
       /process is gone|silent for/i,
-      /n\d.* says? so/,
+      /Reported by n\d/,
       /What to do/,
       /headcount forget n5/,
     ]) {

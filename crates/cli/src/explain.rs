@@ -158,7 +158,7 @@ mod tests {
         failed.history = history.map(|(status, ago_s)| claim(ago_s, status, &failed)).to_vec();
         let problems = vec![problem("failed", Some("n5"), "its process is gone; restart it")];
         let view = View { problems, ..view(vec![failed.clone()]) };
-        let expected = "✗ n5 has been down for 12 min: silent for 4.7 s, as n1, n2 and n3 say\n  \
+        let expected = "✗ n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
                         at 127.0.0.1:7946, generation 7, incarnation 0\n \
                         12 min 15 s ago  answered its last ping\n \
                         12 min 10 s ago  suspected by n1, n2 and n3: silent for 4.7 s\n      \

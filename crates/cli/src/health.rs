@@ -167,7 +167,7 @@ fn links(contacts: &[ContactView], terminal: &Terminal) -> Option<String> {
         );
         return Some(terminal.wrap(&text, 2));
     }
-    let titles = ["bad link to", "heard", "round trip", "jitter", "lost pings", "warning"];
+    let titles = ["bad link to", "last seen", "round trip", "jitter", "lost pings", "warning"];
     let table =
         table::fit(titles, bad.iter().take(LINKS_MAX).map(|contact| cells(contact)), terminal);
     let more = bad.len().saturating_sub(LINKS_MAX);
@@ -245,8 +245,8 @@ mod tests {
     #[test]
     fn missing_members_have_their_reason_their_witnesses_and_a_remedy() {
         let (health, view) = critical();
-        let expected = "CRITICAL  2 of 3 members are up (66 %); the peer heard agrees\n\
-                        n5 has been down for 12 min: silent for 4.7 s, as n1, n2 and n3 say\n  \
+        let expected = "CRITICAL  2 of 3 members are up (66 %); views agree (1 peer compared)\n\
+                        n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
                         next: restart it\n\
                         links: no ping to 1 peer was lost; the slowest answers in 0.25 ms (n2)";
         assert_eq!(shown(&health, &view), expected);
@@ -257,7 +257,7 @@ mod tests {
         let (health, view) = critical();
         let contacts = vec![contact("n2", 0.0), contact("n3", 0.25)];
         let text = shown(&HealthView { contacts, ..health }, &view);
-        let expected = "bad link to  heard      round trip  jitter   lost pings  warning\n\
+        let expected = "bad link to  last seen  round trip  jitter   lost pings  warning\n\
                         n3           0.4 s ago  0.25 ms     0.03 ms  2 of 8      0 %";
         assert!(text.ends_with(expected), "{text}");
     }
@@ -266,7 +266,7 @@ mod tests {
     fn different_views_have_a_next_step() {
         let (health, view) = critical();
         let text = shown(&HealthView { agree: 0, ..health }, &view);
-        assert!(text.contains("the peer heard differs"), "{text}");
+        assert!(text.contains("views differ (1 of 1 peer)"), "{text}");
         assert!(text.contains("\nnext: headcount view --census\n"), "{text}");
     }
 

@@ -35,15 +35,12 @@ fn headline(view: &View, terminal: &Terminal) -> String {
 
 /// Whether the peers heard lately hold the same view, in words.
 pub(crate) fn agreement(agree: usize, of: usize, live: usize) -> String {
+    let peers = plural(of as u64, "peer");
     match (agree, of) {
         _ if live < 2 => "no other member is up".to_owned(),
-        (_, 0) => "no peer heard lately".to_owned(),
-        (1, 1) => "the peer heard agrees".to_owned(),
-        (0, 1) => "the peer heard differs".to_owned(),
-        (2, 2) => "both peers heard agree".to_owned(),
-        _ if agree == of => format!("all {of} peers heard agree"),
-        (0, _) => format!("all {of} peers heard differ"),
-        _ => format!("{} of {of} peers heard differ", of - agree),
+        (_, 0) => "no recent contact with a peer".to_owned(),
+        _ if agree == of => format!("views agree ({peers} compared)"),
+        _ => format!("views differ ({} of {peers})", of - agree),
     }
 }
 
@@ -167,7 +164,10 @@ pub(crate) mod tests {
         let members =
             vec![member("n1", "alive"), accused("n4", "suspect"), accused("n5", "failed")];
         let text = headline(&view(members.clone()), &Terminal::PLAIN);
-        assert_eq!(text, "shop  3 members  1 up  1 suspect  1 down  both peers heard agree");
+        assert_eq!(
+            text,
+            "shop  3 members  1 up  1 suspect  1 down  views agree (2 peers compared)"
+        );
         let expired = View { failed_lately: 2, ..view(members) };
         assert!(
             headline(&expired, &Terminal::PLAIN)
@@ -189,13 +189,13 @@ pub(crate) mod tests {
         ];
         let expected = [
             "no other member is up",
-            "no peer heard lately",
-            "the peer heard agrees",
-            "both peers heard agree",
-            "all 7 peers heard agree",
-            "2 of 5 peers heard differ",
-            "all 3 peers heard differ",
-            "the peer heard differs",
+            "no recent contact with a peer",
+            "views agree (1 peer compared)",
+            "views agree (2 peers compared)",
+            "views agree (7 peers compared)",
+            "views differ (2 of 5 peers)",
+            "views differ (3 of 3 peers)",
+            "views differ (1 of 1 peer)",
         ];
         assert_eq!(words.map(|(agree, of, live)| agreement(agree, of, live)), expected);
     }
@@ -217,7 +217,7 @@ pub(crate) mod tests {
 
     #[test]
     fn an_isolated_node_does_not_speak_for_the_others() {
-        let text = "this node hears none of the other members; check its network";
+        let text = "this node has no contact with any other member; check its network";
         let problems = vec![problem("isolated", None, text)];
         let isolated =
             View { problems, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };

@@ -125,7 +125,7 @@ impl Facts<'_> {
         stalled.then(|| {
             let text = format!(
                 "the protocol has not run for {:.1} s; do not block the async runtime, and give the process \
-                 more processor time",
+                 more CPU time",
                 last_tick.as_secs_f64()
             );
             Problem::new("stalled", text)
@@ -169,19 +169,19 @@ impl Facts<'_> {
         if not_reached {
             let own = self.members.get(self.name.as_str()).map(|own| own.address().to_string());
             let text = format!(
-                "no member reaches this node at its address {}, though it hears them; advertise another address, \
-                 or open the port for {}",
+                "no member reaches this node at its address {}, although it receives their packets; advertise \
+                 another address, or open the port for {}",
                 own.unwrap_or_default(),
                 if self.tcp_only { "TCP" } else { "UDP and TCP" }
             );
             problems.push(Problem::new("not_reached", text));
         }
         if isolated {
-            let text = "this node hears none of the other members; check its network";
+            let text = "this node has no contact with any other member; check its network";
             problems.push(Problem::new("isolated", text));
         }
         if late {
-            let text = "this process wakes up late; give it or its machine more processor time";
+            let text = "this process wakes up late; give it or its machine more CPU time";
             problems.push(Problem::new("late", text));
         }
         if self.condition.loses_large_datagrams {
@@ -243,7 +243,7 @@ impl Facts<'_> {
         let forget = format!("`headcount forget {name}` if it does not return");
         if let Some(host) = member.heard_from() {
             let text = format!(
-                "failed {ago} ago, but is heard from {host}: nobody reaches it at {address}, or its links are \
+                "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are \
                  bad; `headcount doctor` there tells which"
             );
             return Problem::new("failed_but_heard", text);
@@ -277,8 +277,8 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
     let (heard, of, need) = (quorum.heard(), quorum.of(), quorum.need());
     let text = match quorum.excess() {
         0 => format!(
-            "this node has no quorum: it hears {heard} of {of} voters and needs {need}; start the others, and check \
-             the network to them"
+            "this node has no quorum: it reaches {heard} of {of} voters and needs {need}; start the others, and \
+             check the network to them"
         ),
         excess => format!(
             "no node has a quorum: the cluster exceeds its expected size by {excess}; let members leave, or restart \
@@ -392,13 +392,13 @@ mod tests {
         let standing = |standing| Condition { standing, ready: false, ..condition() };
         let cases = [
             (Condition { running: false, ..condition() }, "stopped", "restart"),
-            (Condition { stalled: true, ..condition() }, "stalled", "processor time"),
+            (Condition { stalled: true, ..condition() }, "stalled", "CPU time"),
             (standing(Standing::Displaced { by }), "displaced", "at 127.0.0.1:7 has the name a"),
             (standing(Standing::Evicted), "evicted", "(too slow)"),
             (standing(Standing::BackingOff), "backing_off", "links"),
             (Condition { not_reached: true, ..condition() }, "not_reached", "127.0.0.1:7"),
             (Condition { isolated: true, ..condition() }, "isolated", "network"),
-            (Condition { late: true, ..condition() }, "late", "processor time"),
+            (Condition { late: true, ..condition() }, "late", "CPU time"),
             (Condition { loses_large_datagrams: true, ..condition() }, "mtu", "MTU"),
             (Condition { clock_difference_ms: 90_000, ..condition() }, "clock", "90 s behind"),
             (

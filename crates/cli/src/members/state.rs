@@ -151,8 +151,7 @@ pub(crate) fn sentence(member: &MemberView) -> String {
             let names = accusers(accusation);
             let who = match names.as_slice() {
                 [] => String::new(),
-                [name] => format!(", as {name} says"),
-                names => format!(", as {} say", list(names)),
+                names => format!(", reported by {}", list(names)),
             };
             format!(": {}{who}", reason(accusation))
         }

@@ -139,9 +139,9 @@ fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (Stri
             let joined = names.join(" ");
             let who = match names.len() {
                 0 => String::new(),
-                1 => format!("{joined} says so"),
-                _ if joined.len() <= NAMES_WIDTH => format!("{joined} say so"),
-                count => format!("{} say so", plural(count as u64, "member")),
+                1 => format!("reported by {joined}"),
+                _ if joined.len() <= NAMES_WIDTH => format!("reported by {joined}"),
+                count => format!("reported by {}", plural(count as u64, "member")),
             };
             (reason(accusation), who)
         }
@@ -197,8 +197,8 @@ mod tests {
             accused("n5", "failed"),
         ];
         let text = shown(&view(members), &Selection::Troubled, false);
-        let expected = "✗ n5  down     12 min  silent for 4.7 s  n1 n2 n3 say so\n\
-                        ? n4  suspect  12 min  silent for 4.7 s  n1 n2 n3 say so\n\
+        let expected = "✗ n5  down     12 min  silent for 4.7 s  reported by n1 n2 n3\n\
+                        ? n4  suspect  12 min  silent for 4.7 s  reported by n1 n2 n3\n\
                         ● n1  up       12 min  eu-1              this node\n\
                         ● n2  up       12 min  eu-1";
         assert_eq!(text, expected);

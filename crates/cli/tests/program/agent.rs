@@ -46,7 +46,7 @@ fn agents_that_join_through_different_seeds_list_the_same_members() {
     let ended = headcount(&["members", "--agent", &agents[1].http]);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     let lines: Vec<&str> = ended.stdout.lines().collect();
-    let headline = "headcount  3 members  3 up  0 suspect  0 down  both peers heard agree";
+    let headline = "headcount  3 members  3 up  0 suspect  0 down  views agree (2 peers compared)";
     assert_eq!(lines[0], headline, "{}", ended.stdout);
     let [own, a, c] = [lines[1], lines[2], lines[3]];
     assert!(own.starts_with("● b  up  ") && own.ends_with("this node"), "{own}");
@@ -151,13 +151,16 @@ fn a_failed_member_is_explained() {
     for agent in [&a, &b] {
         let shown = headcount(&["members", "--agent", &agent.http]).stdout;
         let first = shown.lines().nth(1).expect("a member");
-        assert!(first.starts_with("✗ c  down  ") && first.contains(" so"), "{shown}");
+        assert!(first.starts_with("✗ c  down  ") && first.contains("  reported by "), "{shown}");
         assert!(shown.ends_with("\nnext: headcount explain c\n"), "{shown}");
     }
     let explained = headcount(&["explain", "c", "--agent", &a.http]);
     assert_eq!(explained.code, Some(0), "{}", explained.stderr);
     let text = explained.stdout;
-    assert!(text.starts_with("✗ c has been down for ") && text.contains(", as "), "{text}");
+    assert!(
+        text.starts_with("✗ c has been down for ") && text.contains(", reported by "),
+        "{text}"
+    );
     assert!(text.contains(" ago  answered its last ping\n"), "{text}");
     assert!(text.ends_with("`headcount forget c` if it does not return\n"), "{text}");
     let json = headcount(&["explain", "c", "--json", "--agent", &a.http]).json();

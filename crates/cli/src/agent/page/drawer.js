@@ -20,7 +20,7 @@ function lead(member) {
       ? ["Left ", since(member), " ago, at ", start]
       : [capitalised(STATUS[status]), " for ", since(member), ", since ", start];
   parts.push(reason ? `: ${reason}.` : ".");
-  if (accusers.length) parts.push(" ", memberLinks(accusers), accusers.length === 1 ? " says so." : " say so.");
+  if (accusers.length) parts.push(" Reported by ", memberLinks(accusers), ".");
   if (conditions.length) parts.push(" ", sentence(conditions.join(", ")));
   if (unreachable_from.length) parts.push(" ", memberLinks(unreachable_from), " cannot reach it.");
   if (namesake) parts.push(` Another process at ${namesake} has its name and waits for it.`);

@@ -7,6 +7,8 @@ mod distance;
 mod host;
 mod http;
 mod namespace;
+#[cfg(target_os = "linux")]
+pub mod networks;
 mod program;
 mod usage;
 

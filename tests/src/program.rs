@@ -5,11 +5,13 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-/// Path of the program. Built with the profile of this test.
+/// Path of the program. Built with the profile of this test, unless `HEADCOUNT_PROGRAM` has the absolute path of one.
 pub fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM
-        .get_or_init(|| build("headcount", &["--package", "headcount-cli", "--bin", "headcount"]))
+    PROGRAM.get_or_init(|| match std::env::var_os("HEADCOUNT_PROGRAM") {
+        Some(path) => path.into(),
+        None => build("headcount", &["--package", "headcount-cli", "--bin", "headcount"]),
+    })
 }
 
 /// Path of a package's example. Built with the profile of this test.

@@ -15,6 +15,8 @@ mod failover;
 mod fencing;
 mod imports;
 mod manual;
+#[cfg(target_os = "linux")]
+mod matrix;
 mod network;
 mod openapi;
 mod page;

@@ -1,0 +1,10 @@
+//! Networks that clusters run on, built from namespaces. The network matrix tests Headcount on each,
+//! and `benchmarks/networks` compares it with Serf there.
+
+mod definitions;
+mod member;
+mod site;
+
+pub use definitions::*;
+pub use member::{Failures, Member, new_key};
+pub use site::{HOSTS, Site};

@@ -9,7 +9,7 @@ use headcount_state::MemberId;
 use headcount_swim::{Will, WillId};
 
 use crate::network::SegmentKind;
-use crate::simulation::translation::Source;
+use crate::simulation::addresses::Source;
 
 /// Something that happens at a moment of virtual time.
 #[derive(Debug)]

@@ -9,6 +9,16 @@ pub(crate) const PORT: u16 = 7_946;
 const NETWORK: u32 = 0x0a00_0000;
 const HOSTS: u32 = 0x00ff_ffff;
 
+/// The source address that the receiver of a packet sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Advertised,
+    MappedPort,
+    SecondAddress,
+    Sidecar,
+    Balancer,
+}
+
 /// The owner of each address. Addresses are handed out in order, so each one also is a number. A
 /// node owns its former addresses until they are reassigned.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use headcount_state::Time;
 
 use crate::scenario::{ExtraFaultKind, Protocol};
-use crate::simulation::addresses::{Addresses, PORT, address};
+use crate::simulation::addresses::{Addresses, PORT, Source, address};
 use crate::simulation::node::Node;
 use crate::util::random::Random;
 
@@ -25,16 +25,6 @@ const FIRST_NETWORK: u8 = 10;
 
 /// The load balancer forgets a flow of datagrams whose client has been idle for this long.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The source address that the receiver of a packet sees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
-    Advertised,
-    MappedPort,
-    SecondAddress,
-    Sidecar,
-    Balancer,
-}
 
 impl Source {
     /// The address, if the sender advertises `advertised`.

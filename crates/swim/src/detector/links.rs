@@ -99,6 +99,11 @@ impl LinkRecord {
         self.trend.strain(phi, detection_time / NEGLIGIBLE_FRACTION)
     }
 
+    /// Whether the peer answered its latest ping, by any means.
+    pub(crate) fn answers(&self) -> bool {
+        self.failed == 0 && self.acked.is_some()
+    }
+
     /// Whether enough pings in a row were lost to rule out chance.
     pub(crate) fn is_silent(&self) -> bool {
         self.failed >= FAILED_DATAGRAMS
@@ -122,7 +127,7 @@ impl LinkRecord {
 
     /// Whether the latest pings by datagram all got lost, while the peer answered over streams.
     fn loses_all_datagrams(&self, lately: Time) -> bool {
-        self.lost >= DATAGRAMS_LOST && self.acked >= Some(lately)
+        self.lost >= DATAGRAMS_LOST && self.needed_stream() && self.acked >= Some(lately)
     }
 }
 

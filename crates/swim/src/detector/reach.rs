@@ -175,7 +175,7 @@ impl FailureDetector {
     }
 
     /// A member answered. If its link was bad, the link is measured again.
-    pub(crate) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
+    pub(super) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
         if self.reach.unreachable.contains_key(&id) {
             self.measure_own_link(cx, id);
         }
@@ -239,8 +239,10 @@ impl FailureDetector {
         let tests = &self.link_tests;
         let due = cx.now - self.timing.link_test_cooldown();
         let unreachable = self.reach.unreachable.keys().copied();
+        // The fault may have ended during the last measurement, or that measurement was cut short.
+        let answers = |id: MemberId| self.links.get(id).answers();
         let mut wanted: Vec<MemberId> =
-            unreachable.filter(|id| !tests.measured_since(*id, due)).collect();
+            unreachable.filter(|id| answers(*id) || !tests.measured_since(*id, due)).collect();
         let lately = cx.now - self.timing.period * MEASURE_EVERY;
         let share = (MEASURING / cx.table.live_len() as f64).min(MEASURE_SHARE_MAX);
         for (id, reporters) in &self.reach.reporters {

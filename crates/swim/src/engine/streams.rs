@@ -189,8 +189,14 @@ impl Engine {
                 let answers = self.answer_tunneled(now, address, heartbeat.sender.id, datagrams);
                 self.sessions.add_answers(id, answers);
             }
-            Received::TunnelAck => {
+            Received::TunnelAck { is_peer } => {
                 self.end_session(now, id, None);
+                // On a busy machine, the pings inside the tunnel may have been given up by now.
+                if is_peer {
+                    self.detect(now, |detector, cx| {
+                        detector.member_answered(cx, heartbeat.sender.id)
+                    });
+                }
                 self.receive_tunneled(now, Source::Server(address), heartbeat.sender.id, datagrams);
             }
             Received::Ack(ack) => {

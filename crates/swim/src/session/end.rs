@@ -65,7 +65,10 @@ impl Sessions {
             }
             // If the peer was busy, a later exchange with it or another makes up for this one.
             (Role::Exchange { peer, .. }, Some(error)) => {
-                let failed = !session.received_all && !is_refusal(&error, RefuseCode::Busy);
+                // An exchange with a seed has no member to fall back to: it runs under this node's own id.
+                let failed = !session.received_all
+                    && !is_refusal(&error, RefuseCode::Busy)
+                    && peer != cx.own.id;
                 failed.then_some(Ended::ExchangeFailed { peer, address })
             }
             (Role::Probe { nonce, .. }, Some(SeedError::Refused)) => {

@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{OwnAttributes, Serving, Status};
-use headcount_swim::Event;
-use headcount_wire::{Body, Target};
+use headcount_swim::{Event, StreamStep};
+use headcount_wire::{
+    AttributesPool, Body, Frame, Target, decode_datagram, decode_frame_with_datagrams,
+};
 
 use crate::net::{self, Net, config, id};
 
@@ -98,4 +100,24 @@ fn queries_and_comparisons_with_a_forged_source_are_not_reflected() {
     net.engine(0).receive(now, victim, &stale);
     net.run(secs(1));
     assert!(net.stray_bytes <= 2 * stale.len(), "{} bytes for {}", net.stray_bytes, stale.len());
+}
+
+#[test]
+fn a_tunnel_is_an_ordinary_stream_ping_with_whole_datagrams() {
+    let mut net = without_datagrams(3);
+    let now = net.now;
+    net.engine(0).set_own(now, OwnAttributes::Serving(Serving::Draining)).expect("it fits");
+    let due = net.engine(0).poll_timeout().expect("a timer").max(now + config().gossip_interval);
+    net.engine(0).tick(due);
+    while net.engine(0).poll_transmit(due).is_some() {}
+    let open = net.engine(0).poll_stream().expect("a tunnel");
+    let StreamStep::Send(bytes) = net.engine(0).stream_next(due, open.id) else {
+        panic!("no frame")
+    };
+    let (cluster, pool) = (config().cluster, AttributesPool::new(0));
+    let (frame, datagrams) =
+        decode_frame_with_datagrams(cluster, &bytes[4..], &pool).expect("a valid frame");
+    assert!(matches!(frame.frame, Frame::Ping { .. }));
+    assert!(!datagrams.is_empty());
+    assert!(datagrams.iter().all(|datagram| decode_datagram(cluster, datagram).is_ok()));
 }

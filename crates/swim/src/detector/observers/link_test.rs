@@ -318,10 +318,6 @@ impl FailureDetector {
             if bad && self.watch.subjects.contains(&subject) {
                 self.start_link_test(cx, subject, measurement.life);
             }
-            // The fault may have ended during the measurement.
-            if bad && acked >= Some(cx.now - cx.config.period) {
-                self.remeasure_unreachable(cx, subject);
-            }
         }
     }
 

@@ -1,9 +1,12 @@
 //! A dead host is detected on networks whose faults never end.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use headcount_fanout::Ring;
 use headcount_state::Status;
 use headcount_swim::Event;
+use headcount_wire::{Body, Target};
 
 use crate::net::{self, Net, Rule, config, id};
 use crate::observers::{count, events_about_others, is_failed, secs};
@@ -98,9 +101,9 @@ fn a_node_that_no_member_can_inform_stops_sending_work_to_a_dead_host() {
         net.drop_updates = true;
         net.kill(DEAD);
         let end = net.now + detection_times(12);
-        let (cluster, ping) = (config().cluster, headcount_wire::Body::Nack { nonce: 0 });
+        let (cluster, body) = (config().cluster, Body::Nack { nonce: 0 });
         while net.now < end {
-            let datagram = net::datagram(net.engine(2), cluster, &ping, &[]);
+            let datagram = net::datagram(net.engine(2), cluster, &body, &[]);
             let now = net.now;
             net.engine(0).receive(now, net::address(2), &datagram);
             net.run(config().period);
@@ -143,4 +146,26 @@ fn a_newcomer_does_not_make_dead_hosts_reachable_or_healed() {
         assert_eq!(count(&net, 0, is_return), 0, "{nodes} nodes");
         assert_eq!(net.count(0, Status::Failed), nodes - 1);
     }
+}
+
+#[test]
+fn a_report_of_a_peer_only_makes_a_node_ping_the_member_itself() {
+    let mut net = Net::warmed_up(40);
+    let target = Target::of(id(1), net.engine(1).table().own_life()).process;
+    let pingers = |net: &Net| -> BTreeSet<usize> {
+        let is_ping =
+            |body: &Body| matches!(body, Body::Ping { target: Some(it), .. } if *it == target);
+        net.log.iter().filter(|(_, _, it)| is_ping(&it.body)).map(|(_, from, _)| *from).collect()
+    };
+    // An observer of node 1 loses its link, and reports that.
+    let ring = Ring::new(net.engine(0).table(), 8);
+    let observer = ring.observers(id(1), 8, |_| false)[0];
+    let reporter = (0..40).find(|node| id(*node) == observer).expect("a node");
+    net.passes = Box::new(move |from, to| (from, to) != (reporter, 1));
+    net.run(secs(50));
+    assert_eq!(net.engine(1).own_member().expect("a member").unreachable_from(), [observer]);
+    net.log.clear();
+    net.run(detection_times(2) + config().period);
+    assert_eq!(pingers(&net).len(), 39);
+    assert!((0..40).all(|at| serves(&mut net, at, 1) == (at != reporter)));
 }

@@ -7,7 +7,7 @@ use headcount_swim::{Engine, Event, Will, WillId, WillStep};
 use headcount_wire::{Body, DatagramBuilder, decode_datagram};
 
 use crate::net::{self, LATENCY, Net, address, config, id, identity, name};
-use crate::observers::{count, is_failed, secs, times};
+use crate::observers::{count, cut_off, is_failed, secs, times};
 
 const NODES: usize = 6;
 const TESTATOR: usize = 1;
@@ -256,4 +256,47 @@ fn a_secret_serves_once_even_if_its_process_never_hears_it() {
     let second = life(&mut net);
     assert_eq!(second.instance, first.instance);
     assert_eq!(failures_after(&mut net, &failure(second), will(TESTATOR)), 0);
+}
+
+/// The executor takes the will, and its stream stays open.
+fn keep_will(net: &mut Net) {
+    let now = net.now;
+    net.engine(EXECUTOR).will_received(now, will(TESTATOR)).expect("it is taken");
+    net.run(secs(10));
+}
+
+#[test]
+fn a_firewall_that_rejects_for_a_moment_fails_no_member_whose_will_is_kept() {
+    for is_kept in [true, false] {
+        let mut net = cluster();
+        if is_kept {
+            keep_will(&mut net);
+        }
+        net.passes = cut_off(TESTATOR);
+        net.run(secs(3));
+        net.passes = Box::new(|_, _| true);
+        net.run(secs(10));
+        assert_eq!(times(&net, TESTATOR, is_failed).is_empty(), is_kept);
+    }
+}
+
+#[test]
+fn a_kept_will_delays_the_verdict_on_a_refusing_port_by_no_more_than_the_detection_time() {
+    let mut net = cluster();
+    keep_will(&mut net);
+    net.kill(TESTATOR);
+    net.run(config().detection_time + config().period * 2);
+    assert_eq!(times(&net, TESTATOR, is_failed).len(), NODES - 1);
+}
+
+#[test]
+fn a_refused_datagram_proves_nothing_about_a_member_that_answers_over_streams_alone() {
+    let mut net = cluster();
+    net.datagrams_pass = Box::new(|_, to| to != TESTATOR);
+    net.run(secs(20));
+    let now = net.now;
+    let stream = net.engine(EXECUTOR).will_received(now, will(TESTATOR)).expect("it is taken");
+    net.engine(EXECUTOR).will_stream_ended(now, stream, true);
+    net.engine(EXECUTOR).knock_refused(now, stream);
+    assert_eq!(net.status(EXECUTOR, TESTATOR), Some(Status::Alive));
 }

@@ -46,6 +46,9 @@ struct Measurement {
     life: Life,
     sent: u32,
     acked: u32,
+    /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
+    /// datagram passes at all. `None` once one has.
+    acked_late: Option<u32>,
     /// Members that wait for the result.
     senders: Vec<QuerySender>,
     due: Time,
@@ -127,9 +130,9 @@ impl LinkTests {
         self.measured.clear();
     }
 
-    /// Whether a measurement has sent its second ping, and has no ack.
+    /// Whether a measurement has sent at most three pings, and has no ack.
     pub(crate) fn begins_badly(&self, subject: MemberId) -> bool {
-        self.measured.get(&subject).is_some_and(|it| it.acked == 0 && (2..=3).contains(&it.sent))
+        self.measured.get(&subject).is_some_and(|it| it.acked == 0 && it.sent <= 3)
     }
 
     /// Whether this node has found its link to a member bad since then.
@@ -248,7 +251,14 @@ impl FailureDetector {
             let last = tests.latest_mut(subject);
             (last.measured, last.bad) = (Some(cx.now), false);
         }
-        let fresh = Measurement { life, sent: 0, acked: 0, senders: Vec::new(), due: cx.now };
+        let fresh = Measurement {
+            life,
+            sent: 0,
+            acked: 0,
+            acked_late: Some(0),
+            senders: Vec::new(),
+            due: cx.now,
+        };
         let measurement = tests.measured.entry(subject).or_insert(fresh);
         if let Some(sender) = sender {
             sender.join(&mut measurement.senders, cx.stats);
@@ -265,9 +275,20 @@ impl FailureDetector {
     }
 
     /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
-    pub(crate) fn measurement_acked(&mut self, cx: &Context<'_>, subject: MemberId) {
+    pub(crate) fn measurement_acked(
+        &mut self,
+        cx: &Context<'_>,
+        subject: MemberId,
+        by_tunnel: bool,
+        is_late: bool,
+    ) {
         let Some(measurement) = self.link_tests.measured.get_mut(&subject) else { return };
+        if by_tunnel && is_late {
+            measurement.acked_late = measurement.acked_late.map(|count| count + 1);
+            return;
+        }
         measurement.acked += 1;
+        measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
         if measurement.acked * 2 >= LINK_TEST_PINGS {
             self.link_measured(cx, subject, false);
         }
@@ -295,7 +316,9 @@ impl FailureDetector {
             return self.ping_subject(cx, subject, Purpose::LinkTest);
         }
         let Some(measurement) = self.link_tests.measured.remove(&subject) else { return };
-        let loss = 1.0 - f64::from(measurement.acked) / f64::from(LINK_TEST_PINGS);
+        let loss = 1.0
+            - f64::from(measurement.acked + measurement.acked_late.unwrap_or(0))
+                / f64::from(LINK_TEST_PINGS);
         let own_loss = self.self_check.loss_to_others(subject);
         let bad = loss >= LOSS_BAD.max(own_loss + LOSS_BEYOND);
         let complete = measurement.sent == LINK_TEST_PINGS && !self.accusations_suppressed(cx);

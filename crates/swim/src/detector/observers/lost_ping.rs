@@ -24,7 +24,7 @@ use headcount_state::{Claim, Life, MemberId, Reason, Status, Time};
 use super::investigation::{Investigation, Stage, evidence};
 use super::self_check::Outcome;
 use super::timing::{
-    CONFIRMED_FOR_LINK_TEST, DATAGRAMS_LOST, LOSS_DOUBTFUL, PINGS_AFTER_REFUSAL, REACH, UDP_BLOCKED,
+    CONFIRMED_FOR_LINK_TEST, DATAGRAMS_LOST, LOSS_DOUBTFUL, PINGS_AFTER_REFUSAL, REACH,
 };
 use crate::config::OBSERVERS;
 use crate::detector::FailureDetector;
@@ -344,10 +344,9 @@ impl FailureDetector {
                 self.self_check.record(cx.now, id, outcome);
                 self.local_health.improve();
             }
+            Purpose::LinkTest => self.measurement_acked(cx, id, by_stream, took > timeout),
             // A stream gets through a lossy link in the end. So a late answer counts only where UDP is blocked.
-            Purpose::LinkTest | Purpose::Backoff
-                if is_tunneled && took > timeout && lost < UDP_BLOCKED => {}
-            Purpose::LinkTest => self.measurement_acked(cx, id),
+            Purpose::Backoff if is_tunneled && took > timeout && lost < DATAGRAMS_LOST => {}
             Purpose::Backoff => self.backoff.record(cx.now, true),
             _ => {}
         }

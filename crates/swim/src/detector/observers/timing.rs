@@ -28,10 +28,6 @@ pub(crate) const PINGS_AFTER_REFUSAL: usize = 4;
 /// If a link loses half of the pings and acks together, that happens once in 1,000 pings.
 pub(crate) const DATAGRAMS_LOST: u8 = 10;
 
-/// Unanswered datagrams in a row that tell a blocked link from a lossy one. A link that loses four fifths of them
-/// loses this many once in a hundred tries.
-pub(crate) const UDP_BLOCKED: u8 = 20;
-
 /// Loss to other members above which one lost ping says little. The ping is sent again.
 pub(crate) const LOSS_DOUBTFUL: f64 = 0.1;
 

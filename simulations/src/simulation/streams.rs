@@ -224,10 +224,6 @@ impl Streams {
                 StreamStep::Send(bytes) => {
                     world.checkers.sent(now, node, PacketKind::Frame, bytes.len());
                     world.recorder.frame_sent(now, seen_from, &bytes);
-                    if let Some(checker) = &mut world.checkers.completeness {
-                        let body = bytes.get(PREFIX_BYTES..).unwrap_or_default();
-                        checker.probes.frame_sent(now, running.process, body);
-                    }
                     self.push_segment(world, stream, side, Segment::Frame(bytes));
                 }
                 StreamStep::Receive => {

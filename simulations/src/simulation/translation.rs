@@ -15,7 +15,8 @@ use crate::util::random::Random;
 pub(crate) const BALANCER: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), PORT);
 
-const SIDECAR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6)), PORT);
+/// A sidecar has one connection for each peer. Its port is the last two bytes of that peer's address.
+const SIDECAR: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6));
 
 const MAPPED_PORT: u16 = 17_946;
 
@@ -33,7 +34,10 @@ impl Source {
             Source::Advertised => advertised,
             Source::MappedPort => SocketAddr::new(advertised.ip(), MAPPED_PORT),
             Source::SecondAddress => in_network(advertised, SECOND_NETWORK),
-            Source::Sidecar => SIDECAR,
+            Source::Sidecar => match advertised.ip() {
+                IpAddr::V4(ip) => SocketAddr::new(SIDECAR, ip.to_bits() as u16),
+                IpAddr::V6(_) => advertised,
+            },
             Source::Balancer => BALANCER,
         }
     }
@@ -112,6 +116,11 @@ impl Translations {
         }
         if to == BALANCER {
             return self.balance(now, nodes, from, by).map_or(to, |node| nodes[node].address);
+        }
+        // A reply takes the connection of its request, as in the TCP-only transport. A new stream cannot.
+        if to.ip() == SIDECAR && by == Protocol::Udp {
+            let [high, low] = to.port().to_be_bytes();
+            return SocketAddr::from(([FIRST_NETWORK, 0, high, low], PORT));
         }
         let first = SocketAddr::new(in_network(to, FIRST_NETWORK).ip(), PORT);
         let Some(number) = addresses.number(first) else { return to };

@@ -72,6 +72,8 @@ pub(crate) struct Listed {
     pub(crate) target: Target,
     /// `None` if clones share its instance.
     pub(crate) process: Option<usize>,
+    /// When the survivor last showed it as failed.
+    pub(crate) failed_at: Option<Time>,
     pub(crate) serving: bool,
     pub(crate) unreachable: bool,
 }
@@ -103,6 +105,12 @@ pub(crate) struct Completeness {
     last_sample: Time,
     /// The last step of a fault.
     disturbed: Time,
+    /// Since when each survivor has been one. A displaced process is none.
+    surviving: BTreeMap<usize, Time>,
+    /// The members that each survivor listed last, with [`Listed::failed_at`].
+    listed: BTreeMap<usize, BTreeMap<Process, Option<Time>>>,
+    /// Since when the health level of a survivor has been better than its counts allow.
+    level_lags: BTreeMap<usize, Time>,
     /// When each process was last seen impaired or in back-off, if ever.
     unwell: BTreeMap<usize, Time>,
     /// When the path between two nodes was last seen not to carry every ping.
@@ -126,6 +134,9 @@ impl Completeness {
             loss,
             last_sample: Time::ZERO,
             disturbed: Time::ZERO,
+            surviving: BTreeMap::new(),
+            listed: BTreeMap::new(),
+            level_lags: BTreeMap::new(),
             unwell: BTreeMap::new(),
             poor: BTreeMap::new(),
             connected: None,
@@ -162,6 +173,9 @@ impl Completeness {
         self.follow_network(now, survivors, path);
         let running: BTreeMap<usize, usize> =
             survivors.iter().map(|it| (it.process, it.node)).collect();
+        let since =
+            |process: &usize| (*process, self.surviving.get(process).copied().unwrap_or(now));
+        self.surviving = running.keys().map(since).collect();
         let crashes = truth.processes().iter().filter_map(|process| process.ended);
         let last_crash = crashes.filter(|(_, how)| *how == Ending::Crashed).map(|(at, _)| at).max();
         for survivor in survivors {
@@ -205,10 +219,14 @@ impl Completeness {
     }
 
     fn check_silent(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor) {
-        // Failed voters are pinged too. That is no probing, and does not count against them when they return.
-        let listed: BTreeSet<Process> =
-            survivor.listed.iter().map(|it| it.target.process).collect();
-        self.probes.forget_pings(survivor.process, |target| !listed.contains(&target));
+        // Pings count only since the member was last shown as failed. Failed voters are pinged too, and a member may
+        // fail and return between two samples.
+        let listed = survivor.listed.iter().map(|it| (it.target.process, it.failed_at)).collect();
+        let before = self.listed.insert(survivor.process, listed).unwrap_or_default();
+        let listed = &self.listed[&survivor.process];
+        self.probes.forget_pings(survivor.process, |target| {
+            listed.get(&target).is_none_or(|at| *at > before.get(&target).copied().flatten())
+        });
         let mut overdue = Vec::new();
         for listed in &survivor.listed {
             let probe = self.probes.pairs.get(&(survivor.process, listed.target.process));
@@ -222,8 +240,12 @@ impl Completeness {
         let live = survivor.listed.len() + 1;
         let present = live - overdue.len();
         let ClusterHealth { level, present: counted, .. } = survivor.health;
+        // The level follows the counts once a period, and other members change them too.
+        let lags = level == HealthLevel::Healthy && HealthLevel::of(present, live) != level;
+        let since = self.level_lags.remove(&survivor.process).or(Some(now)).filter(|_| lags);
+        self.level_lags.extend(since.map(|since| (survivor.process, since)));
         let is_told = level != HealthLevel::Healthy
-            || (counted <= present && HealthLevel::of(present, live) == HealthLevel::Healthy);
+            || (counted <= present && since.is_none_or(|since| now.since(since) <= self.period));
         for listed in overdue.into_iter().filter(|listed| !listed.unreachable || !is_told) {
             self.silent.broken(survivor, listed, || {
                 let wrong = match listed.unreachable {
@@ -240,7 +262,7 @@ impl Completeness {
     }
 
     fn check_dead(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor, crash: Time) {
-        let started = truth.process(survivor.process).map_or(now, |process| process.started);
+        let started = self.surviving.get(&survivor.process).copied().unwrap_or(now);
         let since = crash.max(self.disturbed).max(started);
         let has_passed = |since: Time, times| now.since(since) >= self.detection_time * times;
         let stops_work = has_passed(since, NOT_SERVING_AFTER);

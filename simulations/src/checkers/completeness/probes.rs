@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use headcount_state::Time;
 use headcount_wire::{
-    AttributesPool, Body, ClusterId, Finding, Frame, Process, StreamFrame, decode_datagram,
+    AttributesPool, Body, ClusterId, Finding, Frame, Process, decode_datagram,
     decode_frame_with_datagrams,
 };
 
@@ -69,28 +68,15 @@ impl Probes {
         }
     }
 
-    /// `frame` does not include its length prefix.
-    pub(crate) fn frame_sent(&mut self, now: Time, process: usize, frame: &[u8]) {
-        let Some((frame, datagrams)) = self.decode(frame) else { return };
-        match frame.frame {
-            // The ping of a tunnel only carries its datagrams.
-            Frame::Ping { target, .. } if datagrams.is_empty() => {
-                self.pinged(now, (process, target))
-            }
-            _ => datagrams.iter().for_each(|datagram| self.datagram_sent(now, process, datagram)),
-        }
-    }
-
+    /// `frame` does not include its length prefix. Frames that a process sends need no such call: each ping on a stream
+    /// repeats one that was sent as a datagram, and may leave long after that one was answered.
     pub(crate) fn frame_received(&mut self, now: Time, process: usize, frame: &[u8]) {
-        let Some((frame, datagrams)) = self.decode(frame) else { return };
+        let decoded = decode_frame_with_datagrams(self.cluster, frame, &AttributesPool::new(0));
+        let Ok((frame, datagrams)) = decoded else { return };
         if let Frame::Ack { not_me: false, .. } = frame.frame {
             self.acked(now, (process, frame.heartbeat.sender.process));
         }
         datagrams.iter().for_each(|datagram| self.datagram_received(now, process, datagram));
-    }
-
-    fn decode(&self, frame: &[u8]) -> Option<(StreamFrame, Vec<Bytes>)> {
-        decode_frame_with_datagrams(self.cluster, frame, &AttributesPool::new(0)).ok()
     }
 
     pub(super) fn pinged(&mut self, now: Time, pair: Pair) {

@@ -25,6 +25,7 @@ impl Run {
         let listed = |node| Listed {
             target: target(node),
             process: Some(node),
+            failed_at: None,
             serving: true,
             unreachable: false,
         };

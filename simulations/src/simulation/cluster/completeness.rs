@@ -34,6 +34,11 @@ impl Simulation {
             let listed = peers.map(|member| Listed {
                 target: Target::of(member.id(), member.life()),
                 process: world.ground_truth.only_process(member.life().instance),
+                failed_at: member
+                    .accusations()
+                    .iter()
+                    .rfind(|it| !it.status.is_live())
+                    .map(|it| it.at),
                 serving: member.is_serving(),
                 unreachable: member.is_unreachable(),
             });

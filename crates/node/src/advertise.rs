@@ -51,7 +51,7 @@ pub(crate) async fn choose(
         None if listens_on_all => detected(bound, seeds).await,
         None => (bound, Origin::Fixed, "it is the bound address".to_owned()),
     };
-    tracing::info!(%address, "other members reach this node at {address}: {reason}");
+    tracing::info!(%address, "this node advertises the address {address}: {reason}");
     Ok((address, origin))
 }
 

@@ -296,7 +296,7 @@ impl Builder {
         self
     }
 
-    /// How long members that left or failed are still shown and gossiped. Default: 5 minutes.
+    /// How long the records of members that left or failed are kept and gossiped. Default: 5 minutes.
     pub fn tombstone_ttl(mut self, ttl: Duration) -> Builder {
         self.config.limits.tombstone_ttl = ttl;
         self

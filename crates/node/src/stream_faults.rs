@@ -109,7 +109,11 @@ impl StreamFaults {
             is_there && now.saturating_duration_since(fault.last) < self.quiet
         });
         let span = engine.config().period * LASTING_PERIODS;
-        let lasts = |fault: &Fault| fault.count > 1 && fault.last - fault.since >= span;
+        // A member that is heard but answers no ping has a larger problem, which `unreachable` reports.
+        let answers =
+            |fault: &Fault| engine.member(fault.member).is_some_and(|it| !it.is_unreachable());
+        let lasts =
+            |fault: &Fault| fault.count > 1 && fault.last - fault.since >= span && answers(fault);
         let lasting = || self.faults.iter().filter(|(_, fault)| lasts(fault));
         let longest = lasting().min_by_key(|(_, fault)| fault.since);
         self.problem.set(longest.and_then(|(address, fault)| {

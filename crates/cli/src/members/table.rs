@@ -172,7 +172,9 @@ fn wide_row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
         member.address.to_string().into(),
         latency.map_or_else(String::new, |ms| format!("{ms:.2} ms")).into(),
         member.zone.as_str().into(),
-        member.serving.replace('_', " ").into(),
+        // What an unreachable member last said about itself may be long out of date.
+        if member.unreachable { "unknown".to_owned() } else { member.serving.replace('_', " ") }
+            .into(),
         tags.collect::<Vec<_>>().join(" ").into(),
         member.generation.to_string().into(),
         remarks.into(),

@@ -257,7 +257,7 @@ impl MemberView {
             (self.recovering, "recovering"),
             (self.unreachable, "unreachable"),
             (self.datagrams_lost, "no datagrams"),
-            (!self.unreachable_from.is_empty(), "partially reachable"),
+            (!self.unreachable && !self.unreachable_from.is_empty(), "partially reachable"),
             (self.namesake.is_some(), "name conflict"),
         ]
         .into_iter()

@@ -31,9 +31,7 @@ fn build(path: &str, flags: &[&str]) -> PathBuf {
     }
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--quiet"]).args(flags);
-    if profile.ends_with("release") {
-        cargo.arg("--release");
-    }
+    cargo.args(["--profile", if profile.ends_with("release") { "release" } else { "test" }]);
     cargo.arg("--target-dir").arg(profile.parent().expect("a target directory"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
     assert!(cargo.status().expect("cargo runs").success(), "{path} does not build");

@@ -239,7 +239,8 @@ impl Engine {
     /// Handles pings whose timeout is over.
     fn pings_due(&mut self, now: Time) {
         while let Some((nonce, ping)) = self.ground.pings.pop_late(now) {
-            if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease) {
+            // A member that ignores the pings of other parts is silent too.
+            if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease | Purpose::Size) {
                 self.detector.expect_answer(&self.ground.at(now), ping.id);
             }
             match ping.purpose {

@@ -68,8 +68,9 @@ impl HealthState {
         together: usize,
         silent: usize,
     ) -> ClusterHealth {
-        let silent = if ground.isolated { ground.peers.len() } else { silent };
-        let present = ground.table.live_len().saturating_sub(silent);
+        let live = ground.table.live_len();
+        let silent = if ground.isolated { live.saturating_sub(1) } else { silent };
+        let present = live.saturating_sub(silent);
         let (missing, cut_off) = (ground.lost.len() + silent, together + silent);
         let cause = match missing {
             0 => None,

@@ -351,7 +351,7 @@ impl FailureDetector {
             _ => {}
         }
         if is_tunneled && ping.purpose == Purpose::Watch && lost < DATAGRAMS_LOST {
-            // Each further lost datagram brings the report nearer that UDP is blocked.
+            // Blocked UDP is reported after several lost datagrams. A second ping per turn halves the time until then.
             self.ping_subject(cx, id, Purpose::Evidence);
         }
         self.investigations.answered(id, sent);

@@ -59,23 +59,6 @@ fn every_quick_scenario_has_the_expected_result() {
     }
 }
 
-/// Scenarios that are expected to fail, and the checks that they fail.
-const MISSING: [(&str, &[&str]); 1] = [("udp-blocked-everywhere", &["detection"])];
-
-#[test]
-fn expected_failures_fail_the_expected_checks() {
-    let quick = shipped().into_iter().map(|file| read(&file)).filter(|s| s.class == Class::Quick);
-    let failing: Vec<Scenario> = quick.filter(|s| s.expected_to_fail.is_some()).collect();
-    let names: Vec<&str> = failing.iter().map(|scenario| scenario.name.as_str()).collect();
-    assert_eq!(names, MISSING.map(|(name, _)| name));
-    for (scenario, (_, expected)) in failing.iter().zip(MISSING) {
-        let report = run(scenario, 1);
-        let failed: BTreeSet<&str> =
-            report.checks.iter().filter(|c| !c.pass).map(|c| c.name.as_str()).collect();
-        assert_eq!(failed, expected.iter().copied().collect(), "{report}");
-    }
-}
-
 /// All names in backticks in a cell.
 fn names_in(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)

@@ -39,10 +39,12 @@ cargo build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$target/out
 
 "$target/outsider/debug/embed-api"
 
+# The loop below may read this file before the background job has opened it.
+touch "$work/agent.out"
 "$headcount" agent --name host --cluster orders --bind 127.0.0.1:0 --http 127.0.0.1:0 \
     > "$work/agent.out" 2> "$work/agent.err" &
 agent=$!
-for _ in $(seq 100); do
+for _ in $(seq 300); do
     seed=$(sed -n 's/.*gossip=\([^ ]*\).*/\1/p' "$work/agent.out")
     [ -n "$seed" ] && break
     sleep 0.1

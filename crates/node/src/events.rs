@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
-use headcount_swim::Event;
+use headcount_swim::{Event, Members};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -35,6 +35,11 @@ async fn receive(mut receiver: Receiver<SharedEvent>) -> Received {
 impl Events {
     pub(crate) fn new(receiver: Receiver<SharedEvent>, shared: Arc<Shared>) -> Events {
         Events { shared, started: false, next: Mutex::new(Box::pin(receive(receiver))) }
+    }
+
+    /// The current snapshot of the members.
+    pub(crate) fn members(&self) -> Members {
+        self.shared.members()
     }
 
     /// The next event; `None` once the node has stopped. Cancel safe.

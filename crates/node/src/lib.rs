@@ -63,6 +63,7 @@ mod address_watch;
 mod advertise;
 mod answers;
 mod builder;
+mod call_all;
 mod clock;
 mod command;
 mod connection;
@@ -85,6 +86,7 @@ mod listing;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;
+pub mod ownership;
 mod problem;
 mod publisher;
 pub mod quorum;

@@ -6,14 +6,11 @@
 //! next member for a key, and adds eight crates.
 
 use headcount::member::MemberId;
+use headcount::ownership::scores;
 use headcount::{Member, Name};
 use tower::discover::Change;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::replica::Replica;
-
-/// Seed of the key hash, so that a key and a member's name of the same text have different hashes.
-const KEY_SEED: u64 = 0x68ea_dc07;
 
 /// A consistent mapping from keys to members. The same members give the same mapping everywhere.
 ///
@@ -33,7 +30,8 @@ impl<T> Default for Rendezvous<T> {
 }
 
 impl Rendezvous<Member> {
-    /// Maps keys to `members`: `Rendezvous::of(node.members().serving())`.
+    /// Maps keys to `members`: `Rendezvous::of(node.members().serving())`. That list depends on what each node can
+    /// reach. If all nodes must agree on the owner, use [`headcount::Node::assignment`].
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Rendezvous<Member> {
         members.into_iter().map(|member| (member.id(), member.clone())).collect()
     }
@@ -70,17 +68,16 @@ impl<T> Rendezvous<T> {
 
     /// The member that owns `key`; `None` if there are no members.
     pub fn pick(&self, key: impl AsRef<[u8]>) -> Option<&T> {
-        let key = xxh3_64_with_seed(key.as_ref(), KEY_SEED);
-        let best = self.members.iter().max_by_key(|(id, _)| (score(key, *id), *id))?;
+        let score = scores(key.as_ref());
+        let best = self.members.iter().max_by_key(|(id, _)| score(*id))?;
         Some(&best.1)
     }
 
     /// The first `count` members for `key`, the owner first; fewer if there are not enough.
     pub fn pick_n(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&T> {
-        let key = xxh3_64_with_seed(key.as_ref(), KEY_SEED);
+        let score = scores(key.as_ref());
         let scored = self.members.iter().enumerate();
-        let mut scored: Vec<(u64, usize)> =
-            scored.map(|(at, (id, _))| (score(key, *id), at)).collect();
+        let mut scored: Vec<_> = scored.map(|(at, (id, _))| (score(*id), at)).collect();
         let count = count.min(scored.len());
         if count < scored.len() {
             scored.select_nth_unstable_by(count, |a, b| b.cmp(a));
@@ -108,14 +105,6 @@ impl<T> FromIterator<(MemberId, T)> for Rendezvous<T> {
         members.dedup_by_key(|(id, _)| *id);
         Rendezvous { members }
     }
-}
-
-/// Combines two hashes so that every bit depends on all bits of both (SplitMix64's finaliser).
-fn score(key: u64, id: MemberId) -> u64 {
-    let mut mixed = key ^ id.as_u64();
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

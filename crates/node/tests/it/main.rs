@@ -1,11 +1,13 @@
 //! Nodes on sockets and in memory, through the public API.
 
+mod call_all;
 mod calls;
 mod member_keys;
 mod memory;
 mod networks;
 mod node;
 mod own_writes;
+mod ownership;
 mod problems;
 mod restarts;
 mod transports;

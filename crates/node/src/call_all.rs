@@ -1,0 +1,72 @@
+//! One call to several members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use headcount_state::Name;
+use headcount_swim::Member;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::error::{CallError, NodeError};
+use crate::node::Node;
+
+impl Node {
+    /// Calls a service of each of `members` at the same time, as [`Node::try_call`] does, and returns one result per
+    /// member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not answered
+    /// by then gets [`NodeError::NoAnswer`]; its call may still have had an effect. Cancel safe.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").tag("role", "cache").start().await?;
+    /// node.serve("flush", |_| async { "flushed".into() });
+    /// let members = node.members();
+    /// let results = node.call_all(members.with_tag("role", "cache"), "flush", "", Duration::from_secs(2)).await;
+    /// for (member, result) in &results {
+    ///     println!("{member}: {result:?}");
+    /// }
+    /// # assert!(results.len() == 1 && results.values().all(Result::is_ok));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn call_all<'a>(
+        &self,
+        members: impl IntoIterator<Item = &'a Member>,
+        service: &str,
+        body: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> impl Future<Output = BTreeMap<Name, Result<Bytes, CallError>>> + Send {
+        // Collected outside the future, so that the future is `Send` whatever the iterator is.
+        let (names, body): (BTreeSet<Name>, Bytes) =
+            (members.into_iter().map(|member| member.name().clone()).collect(), body.into());
+        async move {
+            let mut calls = JoinSet::new();
+            for name in &names {
+                let (node, name) = (self.clone(), name.clone());
+                let (service, body) = (service.to_owned(), body.clone());
+                calls.spawn(async move {
+                    let result = node.try_call(name.as_str(), &service, body).await;
+                    (name, result)
+                });
+            }
+            let mut results = BTreeMap::new();
+            let all = async {
+                while let Some(joined) = calls.join_next().await {
+                    results.extend(joined);
+                }
+            };
+            // The members without a result get an error below.
+            let _ = timeout(deadline, all).await;
+            for name in names {
+                results.entry(name).or_insert_with_key(|name| {
+                    let problem = format!("no answer came within the deadline of {deadline:?}");
+                    Err(NodeError::NoAnswer { member: name.to_string(), problem }.into())
+                });
+            }
+            results
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! One call to several members.
+
+use std::time::Duration;
+
+use headcount::testing::Cluster;
+use headcount::{CallError, CallFailure, NodeError};
+use tokio::time::{Instant, sleep};
+
+#[tokio::test(start_paused = true)]
+async fn it_returns_when_the_slowest_member_has_answered() {
+    let cluster = Cluster::start(5).await;
+    for node in cluster.nodes() {
+        let name = node.name().to_owned();
+        node.serve("name", move |_| {
+            let name = name.clone();
+            async move {
+                sleep(Duration::from_secs(1)).await;
+                name.into()
+            }
+        });
+    }
+    let (caller, began) = (cluster.node("n0").clone(), Instant::now());
+    // In a task, because the future must be `Send`. Each member is named twice.
+    let call = tokio::spawn(async move {
+        let members = caller.members();
+        caller.call_all(members.live().chain(members.serving()), "name", "", Duration::MAX).await
+    });
+    let results = call.await.expect("no panic");
+    assert!(began.elapsed() < Duration::from_millis(1_100), "{:?}", began.elapsed());
+    assert_eq!(results.len(), 5);
+    for (name, result) in results {
+        assert_eq!(result.expect("an answer"), name.as_str());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_member_has_its_own_result_at_the_deadline() {
+    let mut cluster = Cluster::start(5).await;
+    cluster.node("n0").serve("work", |_| std::future::pending());
+    cluster.node("n1").serve("work", |body| async { body });
+    cluster.node("n2").serve("work", |_| std::future::pending());
+    let (caller, deadline) = (cluster.node("n0").clone(), Duration::from_secs(2));
+    let members = caller.members();
+    cluster.kill("n4").await;
+
+    let began = Instant::now();
+    let results = caller.call_all(&members, "work", "done", deadline).await;
+    assert_eq!(began.elapsed(), deadline);
+    let results: Vec<_> = results.into_values().collect();
+    assert!(
+        matches!(
+            &results[..],
+            [
+                Err(CallError::Node(NodeError::NoAnswer { .. })),
+                Ok(answer),
+                Err(CallError::Node(NodeError::NoAnswer { .. })),
+                Err(CallError::Service { failure: CallFailure::UnknownService, .. }),
+                Err(CallError::Node(NodeError::NoAnswer { .. })),
+            ] if answer == "done"
+        ),
+        "{results:?}"
+    );
+    assert!(caller.call_all([], "work", "", deadline).await.is_empty());
+}

@@ -1,5 +1,6 @@
 //! HTTP requests to an agent.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
@@ -51,6 +52,13 @@ impl Agent {
         };
         let address = self.address.as_ref().filter(|_| !is_default);
         address.map(ToString::to_string).unwrap_or_default()
+    }
+
+    /// [`Agent::key`], and the keys of the usual spellings of the same address. The key itself is not normalized,
+    /// because it names files that must be found again after an upgrade.
+    pub(crate) fn keys(&self) -> BTreeSet<String> {
+        let spellings = self.address.iter().flat_map(AgentAddress::spellings);
+        spellings.map(|it| Agent { address: Some(it) }.key()).chain([self.key()]).collect()
     }
 
     /// Sends a GET request for `path` and parses the answer.

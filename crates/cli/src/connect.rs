@@ -47,6 +47,24 @@ impl AgentAddress {
         }
     }
 
+    /// The normal forms of this address. An agent listens on loopback only, so `localhost` is the only host name.
+    pub(crate) fn spellings(&self) -> Vec<AgentAddress> {
+        match self {
+            AgentAddress::Tcp(address) => ["127.0.0.1", "[::1]"]
+                .into_iter()
+                .filter_map(|ip| address.to_lowercase().replace("localhost", ip).parse().ok())
+                .map(|address: SocketAddr| AgentAddress::Tcp(address.to_string()))
+                .collect(),
+            AgentAddress::Unix(path) => {
+                // The socket itself is missing while its agent restarts.
+                let folder = std::path::absolute(path).ok();
+                let folder = folder.and_then(|path| path.parent()?.canonicalize().ok());
+                let path = folder.zip(path.file_name()).map(|(folder, name)| folder.join(name));
+                path.map(AgentAddress::Unix).into_iter().collect()
+            }
+        }
+    }
+
     async fn open(&self) -> io::Result<Box<dyn ByteStream>> {
         let open = async {
             Ok::<Box<dyn ByteStream>, io::Error>(match self {
@@ -129,6 +147,15 @@ mod tests {
             let problem = AgentAddress::parse(bad).expect_err(bad);
             assert!(problem.contains("unix:PATH"), "{problem}");
         }
+    }
+
+    #[test]
+    fn the_paths_of_one_socket_have_one_normal_form() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink(".", dir.path().join("link")).expect("a link");
+        let [direct, linked] = ["socket", "link/./socket"]
+            .map(|it| AgentAddress::Unix(dir.path().join(it)).spellings());
+        assert!(direct.len() == 1 && direct == linked, "{direct:?} {linked:?}");
     }
 
     #[tokio::test]

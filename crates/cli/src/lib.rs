@@ -20,6 +20,7 @@ pub mod input;
 mod keys;
 mod lead;
 mod local;
+mod log_queue;
 mod members;
 mod operate;
 pub mod output;
@@ -150,7 +151,7 @@ pub fn main() -> ExitCode {
 
 /// Prints the error of a command, if it has a message, and returns the exit code of the process.
 pub fn finish(result: Result<(), Failure>) -> ExitCode {
-    match result {
+    let code = match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if let Some(message) = failure.message() {
@@ -159,7 +160,9 @@ pub fn finish(result: Result<(), Failure>) -> ExitCode {
             }
             failure.exit_code()
         }
-    }
+    };
+    log_queue::flush();
+    code
 }
 
 fn run(command: Command) -> Result<(), Failure> {

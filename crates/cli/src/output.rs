@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::log_queue;
 
 /// Writes `text` as a line to the standard output and flushes it.
 ///
@@ -36,5 +37,5 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
 
 /// Writes a line to the standard error. Ignores errors: a closed log must not stop the program.
 pub fn note(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    log_queue::write(format!("{text}\n").as_bytes());
 }

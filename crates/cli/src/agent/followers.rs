@@ -1,4 +1,4 @@
-//! Warns of groups that cannot fail over: they are paused, wait for hosts, or no other host stands for the seat.
+//! Warns of groups that cannot fail over: they are paused, wait for hosts, lack candidates, or their hooks warn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,8 @@ use headcount::{Node, ProblemReporter};
 use tokio::time::timeout;
 
 use crate::agent::api::leaders::LeaderView;
-use crate::agent::groups::GroupView;
+use crate::agent::groups::{self, PAUSED};
+use crate::agent::warnings;
 
 /// Candidates stand again soon after a change of the leader. So a group counts only if it has none twice in a row.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -15,17 +16,20 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// Every failover leaves the seat vacant for a moment. So that, too, counts only twice in a row.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Reports the groups that are paused or get no leader, until the node stops.
+/// Reports the problems of groups and the warnings of their hooks, until the node stops.
 pub(crate) async fn watch_groups(node: Node) {
-    let mut troubled: BTreeMap<String, ProblemReporter> = BTreeMap::new();
+    let mut reporters: BTreeMap<String, ProblemReporter> = BTreeMap::new();
     while timeout(GROUP_INTERVAL, node.stopped()).await.is_err() {
-        let mut before = std::mem::take(&mut troubled);
-        for group in GroupView::all(&node) {
-            let Some(problem) = group.problem() else { continue };
-            let counts = group.paused || before.contains_key(&group.group);
-            let reporter = before.remove(&group.group).unwrap_or_else(|| node.problem_reporter());
+        let mut before = std::mem::take(&mut reporters);
+        let of_groups = groups::problems(&node).map(|(group, problem)| {
+            (format!("{group}\n{}", problem.kind), problem.kind == PAUSED, problem)
+        });
+        let of_hooks = warnings::problems(&node).into_iter().map(|(name, it)| (name, true, it));
+        for (name, counts_at_once, problem) in of_groups.chain(of_hooks) {
+            let counts = counts_at_once || before.contains_key(&name);
+            let reporter = before.remove(&name).unwrap_or_else(|| node.problem_reporter());
             reporter.set(counts.then_some(problem));
-            troubled.insert(group.group, reporter);
+            reporters.insert(name, reporter);
         }
         before.values().for_each(|reporter| reporter.set(None));
     }

@@ -12,7 +12,8 @@ use crate::format::list;
 /// The prefix of the voters' keys.
 const PREFIX: &str = "ledger/";
 
-const WARNING: &str = "WARNING: ";
+/// The kind of the problem of a paused group.
+pub(crate) const PAUSED: &str = "group_paused";
 
 /// A group whose members tell their positions, or that is paused.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -61,20 +62,30 @@ pub(crate) fn publish(node: &Node, groups: BTreeMap<String, Status>) {
     }
 }
 
+/// The groups that have positions or are paused, sorted by name.
+fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
+    let mut told: Vec<(String, Status)> = Vec::new();
+    for (_, key, value) in node.store().prefix(PREFIX) {
+        let status = serde_json::from_slice(&value).ok();
+        told.extend(status.map(|status| (key[PREFIX.len()..].to_owned(), status)));
+    }
+    // The last one of each group counts. Only the voter that leads the others knows members.
+    told.sort_by_key(|(_, status)| (!status.members.is_empty(), status.version));
+    let groups = told.into_iter().collect::<BTreeMap<_, _>>().into_iter();
+    groups.filter(|(_, it)| it.is_paused || it.rule.is_some())
+}
+
+/// The groups that need an operator, and why.
+pub(crate) fn problems(node: &Node) -> impl Iterator<Item = (String, Problem)> {
+    statuses(node).filter_map(|(group, status)| problem(&group, &status).map(|it| (group, it)))
+}
+
 impl GroupView {
     pub(crate) const COLUMNS: [&str; 5] = ["group", "member", "role", "position", "lag"];
 
     /// All of them, sorted by name.
     pub(crate) fn all(node: &Node) -> Vec<GroupView> {
-        let mut told: Vec<(String, Status)> = Vec::new();
-        for (_, key, value) in node.store().prefix(PREFIX) {
-            let status = serde_json::from_slice(&value).ok();
-            told.extend(status.map(|status| (key[PREFIX.len()..].to_owned(), status)));
-        }
-        // The last one of each group counts. Only the voter that leads the others knows members.
-        told.sort_by_key(|(_, status)| (!status.members.is_empty(), status.version));
-        let groups = told.into_iter().collect::<BTreeMap<_, _>>().into_iter();
-        groups.filter(|(_, it)| it.is_paused || it.rule.is_some()).map(GroupView::new).collect()
+        statuses(node).map(GroupView::new).collect()
     }
 
     pub(crate) fn of(node: &Node, group: &str) -> Option<GroupView> {
@@ -82,7 +93,7 @@ impl GroupView {
     }
 
     fn new((group, status): (String, Status)) -> GroupView {
-        let warning = trouble(&group, &status).map(|text| format!("{WARNING}{text}"));
+        let warning = problem(&group, &status).map(|problem| format!("WARNING: {}", problem.text));
         let Status { leader, is_paused: paused, waits_for, members, .. } = status;
         let members = members.into_iter().map(|(member, Member { stands, position, lag, .. })| {
             CandidateView {
@@ -95,15 +106,6 @@ impl GroupView {
             }
         });
         GroupView { group, leader, paused, waits_for, warning, members: members.collect() }
-    }
-
-    pub(crate) fn problem(&self) -> Option<Problem> {
-        let text = self.warning.as_ref()?.trim_start_matches(WARNING).to_owned();
-        Some(if self.paused {
-            Problem::custom("group_paused", text)
-        } else {
-            Problem::custom("no_leader", text)
-        })
     }
 
     /// A row of [`GroupView::COLUMNS`] for each member.
@@ -127,13 +129,52 @@ impl GroupView {
     }
 }
 
-fn trouble(group: &str, status: &Status) -> Option<String> {
-    if status.is_paused {
-        let leader = status.leader.as_deref().unwrap_or("nobody");
+fn problem(group: &str, status: &Status) -> Option<Problem> {
+    match status.leader.as_deref() {
+        leader if status.is_paused => {
+            let leader = leader.unwrap_or("nobody");
+            let text = format!(
+                "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {group}`"
+            );
+            Some(Problem::custom(PAUSED, text))
+        }
+        Some(leader) => why_no_failover(leader, status).map(|why| {
+            let text = format!("{group} cannot fail over if {leader} fails: {why}");
+            Problem::custom("no_failover", text)
+        }),
+        None => why_no_leader(group, status).map(|text| Problem::custom("no_leader", text)),
+    }
+}
+
+/// Why no host would be promoted if the leader's host failed now, and what to do.
+fn why_no_failover(leader: &str, status: &Status) -> Option<String> {
+    let rule = status.rule.as_ref()?;
+    let is_candidate = |host: &String| status.members.get(host).is_some_and(|it| it.stands);
+    let replicas = rule.hosts.iter().filter(|host| *host != leader).cloned();
+    let (ready, missing): (Vec<_>, Vec<_>) = replicas.partition(is_candidate);
+    // A group without any candidate has the problem `no_follower`.
+    if ready.is_empty() {
+        return None;
+    }
+    let needed = if rule.sync > 0 { rule.hosts.len().saturating_sub(rule.sync) } else { 1 };
+    if ready.len() < needed {
         return Some(format!(
-            "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {group}`"
+            "it needs {needed} healthy replicas, and has {}; start `headcount lead` on {}, or see in its log why a \
+             hook fails",
+            ready.len(),
+            list(&missing)
         ));
     }
+    let lags = ready.iter().map(|host| status.members[host].lag.unwrap_or_default().bytes);
+    let (least, limit) = (lags.min()?, rule.max_lag?);
+    (least > limit).then(|| {
+        format!(
+            "every replica is at least {least} bytes behind, and --max-lag is {limit}; check the replication"
+        )
+    })
+}
+
+fn why_no_leader(group: &str, status: &Status) -> Option<String> {
     let hosts = list(&status.waits_for);
     let why = match status.obstacle? {
         Obstacle::NoFounder => format!(

@@ -20,6 +20,7 @@ mod reload;
 mod sessions;
 mod signals;
 pub(crate) mod socket;
+pub(crate) mod warnings;
 
 use std::time::Duration;
 
@@ -50,9 +51,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let mut options = configuration.options();
     options.read_ticket()?;
     let log = Log::start(options.log_level(), options.log_format())?;
-    let result = serve(options, configuration, &log, Signals::listen()?).await;
-    log.flush();
-    result
+    serve(options, configuration, &log, Signals::listen()?).await
 }
 
 async fn serve(

@@ -45,6 +45,12 @@ pub(super) enum Hook {
 }
 
 impl Hook {
+    /// Whether the hook must wait until the duty is on the disk: after a restart, the service that it changes must not
+    /// be left alone. A demotion never waits.
+    pub(super) fn needs_saved_duty(&self) -> bool {
+        matches!(self, Hook::Promote(..) | Hook::Follow(_) | Hook::Position(Some(_)))
+    }
+
     pub(super) fn option(&self) -> &'static str {
         match self {
             Hook::Check(_) => "--check",

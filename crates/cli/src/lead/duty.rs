@@ -38,7 +38,7 @@ impl Duty {
 /// The file of `--state`.
 #[derive(Debug)]
 pub(super) struct DutyFile {
-    pub(super) path: PathBuf,
+    path: PathBuf,
     /// The user has named no file. This one is in a folder of all users, and exists only during a pause.
     is_default: bool,
     pub(super) saved: Duty,
@@ -46,7 +46,7 @@ pub(super) struct DutyFile {
 
 impl DutyFile {
     /// # Errors
-    /// The file cannot be read or has other contents, or the user has named one that cannot be written.
+    /// The file cannot be read or has other contents.
     pub(super) fn open(path: &Path, is_default: bool) -> io::Result<DutyFile> {
         let user = rustix::process::geteuid().as_raw();
         let is_trusted = !is_default || fs::symlink_metadata(path).is_ok_and(|it| it.uid() == user);
@@ -60,15 +60,14 @@ impl DutyFile {
                 "`headcount lead` has not written this; give --state a file of its own",
             )
         };
-        let file = DutyFile {
-            path: path.to_owned(),
-            is_default,
-            saved: Duty::parse(&text).ok_or_else(foreign)?,
-        };
-        if !is_default {
-            remove(&file.draft()?.0)?;
-        }
-        Ok(file)
+        let saved = Duty::parse(&text).ok_or_else(foreign)?;
+        Ok(DutyFile { path: path.to_owned(), is_default, saved })
+    }
+
+    /// # Errors
+    /// The user has named a file that cannot be written.
+    pub(super) fn check_writable(&self) -> io::Result<()> {
+        if self.is_default { Ok(()) } else { remove(&self.draft()?.0) }
     }
 
     /// Returns once the duty is on the disk.

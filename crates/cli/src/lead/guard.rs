@@ -1,7 +1,10 @@
 //! The guard: runs the commands and holds the seat. Demotes the service if `headcount lead` dies.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,19 +17,26 @@ use tokio::time::{sleep, timeout};
 
 use super::action::{Action, Hook, Leader};
 use super::command::Commands;
-use super::duty::DutyFile;
+use super::duty::{Duty, DutyFile};
 use super::hook::Running;
 use super::lock::{Lock, Paths, read};
+use super::record::Record;
+use super::saver::Saver;
 use super::seats::Seats;
 use super::service::Service;
 use super::{Args, RESUME, say};
+use crate::agent::api::groups::ReportRequest;
 use crate::failure::Failure;
+use crate::log_queue::{self, Format};
 
 /// How often the guard looks whether an earlier one has ended.
 const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// After this time an agent that did not answer is asked again.
 const AGENT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a guard that exits waits for its last write to the `--state` file.
+const SAVE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// What a guard waits for.
 enum Event {
@@ -44,12 +54,16 @@ struct Guard {
     commands: Commands,
     seats: Seats,
     paths: Paths,
-    duty: DutyFile,
-    /// The last attempt to write that has failed.
-    is_unsaved: bool,
+    saver: Saver,
+    /// What the lock file says about the seat.
+    seat: Option<Record>,
+    /// The hook that starts when the `--state` file has been written.
+    held: Option<Hook>,
     /// `None` while nothing runs and another guard may take over.
     lock: Option<Lock>,
-    running: Option<Running>,
+    running: Option<(Hook, Running)>,
+    /// The warnings from the last run of `--check` and of `--position`.
+    warnings: BTreeMap<&'static str, Vec<String>>,
     claim: Option<BoxFuture<'static, Result<Answer, ArbiterError>>>,
     report: Option<BoxFuture<'static, Result<Advice, ArbiterError>>>,
     release: Option<BoxFuture<'static, ()>>,
@@ -61,6 +75,7 @@ struct Guard {
 /// # Errors
 /// At its start, no agent answers. Or the lock cannot be used.
 pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
+    log_queue::start(Format::Text)?;
     // A signal to all processes of a unit must not end it: `headcount lead` says when to stop.
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
@@ -78,10 +93,10 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let rules = commands.rules(lease);
     let follows = rules.follows || rules.replication.is_some();
     let path = state.as_ref().unwrap_or(&paths.state);
-    let duty = DutyFile::open(path, state.is_none());
-    let duty = duty.map_err(|error| Failure::input(format!("state {}", path.display()), error))?;
+    let (duty, saver) = open_state(path, state.is_none(), &commands.group, last.is_some())
+        .map_err(|error| Failure::input(format!("state {}", path.display()), error))?;
     let now = time_since_boot();
-    let service = Service::new(now, rules, term, last, resumes).with_duty(now, duty.saved);
+    let service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
     let seats = Seats::new(agent, commands.group.clone());
     let guard = Guard {
         commands,
@@ -89,14 +104,43 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         paths,
         lock: Some(lock),
         running: None,
+        warnings: BTreeMap::new(),
         claim: None,
         report: None,
-        duty,
-        is_unsaved: false,
+        saver,
+        seat: last,
+        held: None,
         release: None,
         member: None,
     };
     serve(guard, service, orders, follows, !resumes).await
+}
+
+/// Reads the `--state` file, and starts the thread that writes it.
+fn open_state(
+    path: &Path,
+    is_default: bool,
+    group: &str,
+    has_seat: bool,
+) -> io::Result<(Duty, Saver)> {
+    let mut file = DutyFile::open(path, is_default)?;
+    let duty = file.saved;
+    // A service that may have led must get to its demotion, whatever the state of the disk.
+    if duty == Duty::New && !has_seat {
+        file.check_writable()?;
+    }
+    let (group, path, mut has_failed) = (group.to_owned(), path.display().to_string(), false);
+    let saver = Saver::start(duty, move |duty| {
+        let saved = file.save(duty);
+        if let Err(error) = &saved
+            && !has_failed
+        {
+            say(&group, &format!("cannot write {path}: {error}; a pause needs that, see --state"));
+        }
+        has_failed = saved.is_err();
+        saved.is_ok()
+    })?;
+    Ok((duty, saver))
 }
 
 /// Carries out what the service asks for, and tells it what happens. If the guard `may_fail`, an agent that does
@@ -120,6 +164,7 @@ async fn serve(
             advice = next(&mut guard.report) => Event::Advised(advice),
             () = next(&mut guard.release) => Event::Released,
             member = next(&mut guard.member) => Event::Member(member),
+            _ = guard.saver.is_saved_within(Duration::MAX), if guard.held.is_some() => Event::Time,
             Some(leader) = leaders.recv() => Event::Leader(leader),
             why = stop(&mut orders), if !stops => Event::Stop(why),
             () = sleep(service.wake_at().since(time_since_boot())) => Event::Time,
@@ -127,7 +172,7 @@ async fn serve(
         let now = time_since_boot();
         match event {
             Event::Ended(result) => {
-                guard.running = None;
+                guard.hook_finished();
                 service.ended(now, result);
             }
             Event::Answered(answer) => service.answered(now, answer),
@@ -154,6 +199,7 @@ async fn serve(
             Event::Time => {}
         }
     }
+    guard.saver.is_saved_within(SAVE_DEADLINE).await;
     Ok(())
 }
 
@@ -166,10 +212,20 @@ impl Guard {
         }));
     }
 
+    fn hook_finished(&mut self) {
+        if let Some((hook @ (Hook::Check(_) | Hook::Position(_)), mut running)) =
+            self.running.take()
+            && let Some(warnings) = running.warnings()
+        {
+            self.warnings.insert(hook.option(), warnings);
+        }
+    }
+
     /// Does all that is due. Returns whether the guard goes on.
     fn act_on_all(&mut self, service: &mut Service) -> bool {
         let now = time_since_boot();
-        while let Some(action) = service.poll(now) {
+        // The service comes first, because it may no longer want the held hook.
+        while let Some(action) = service.poll(now).or_else(|| self.release_held()) {
             self.write(service);
             if !self.act(action, service) {
                 return false;
@@ -182,12 +238,21 @@ impl Guard {
         true
     }
 
+    fn release_held(&mut self) -> Option<Action> {
+        self.held.take_if(|_| !self.saver.is_writing()).map(Action::Run)
+    }
+
     /// Returns whether the guard goes on.
     fn act(&mut self, action: Action, service: &mut Service) -> bool {
         match action {
+            Action::Run(hook) if hook.needs_saved_duty() && self.saver.is_writing() => {
+                self.held = Some(hook);
+            }
             Action::Run(hook) => return self.run(&hook, service),
             Action::End => {
-                if let Some(running) = &mut self.running {
+                if self.held.take().is_some() {
+                    service.ended(time_since_boot(), Err("was not started".to_owned()));
+                } else if let Some((_, running)) = &mut self.running {
                     running.kill();
                 }
             }
@@ -199,12 +264,15 @@ impl Guard {
                 }));
             }
             Action::Report(mut report) => {
-                if self.is_unsaved {
-                    // A restart would undo what it confirms.
-                    report.pause_id = 0;
-                }
-                let seats = self.seats.clone();
-                self.report = Some(Box::pin(async move { seats.report(&report).await }));
+                let (seats, mut saver) = (self.seats.clone(), self.saver.clone());
+                let warnings = self.warnings.values().flatten().cloned().collect();
+                self.report = Some(Box::pin(async move {
+                    if !saver.is_saved_within(report.lease / 2).await {
+                        // A restart would undo what it confirms.
+                        report.pause_id = 0;
+                    }
+                    seats.report(&ReportRequest { report, warnings }).await
+                }));
             }
             Action::Withdraw => self.claim = None,
             Action::Release(token) => {
@@ -239,7 +307,7 @@ impl Guard {
             lock,
             self.commands.is_heard(hook),
         ) {
-            Ok(running) => self.running = Some(running),
+            Ok(running) => self.running = Some((hook.clone(), running)),
             Err(error) => service.ended(time_since_boot(), Err(format!("cannot run: {error}"))),
         }
         true
@@ -248,26 +316,14 @@ impl Guard {
     /// Tells `headcount lead` and later guards what the service may still do.
     fn write(&mut self, service: &Service) {
         let Some(lock) = &self.lock else { return };
-        // Without it, the next guard of a killed `headcount lead` demotes the service, but does not fence it.
-        let write_seat = || _ = lock.write(time_since_boot(), service.seat());
+        self.saver.set(service.duty());
         // At every moment, one of the two files has a leader's seat.
-        if service.seat().is_some() {
-            write_seat();
+        if !(service.duty().is_paused() && self.saver.is_writing()) {
+            self.seat = service.seat();
         }
-        let saved = self.duty.save(service.duty());
-        if service.seat().is_none() {
-            write_seat();
-        }
-        if let Err(error) = &saved
-            && !self.is_unsaved
-        {
-            let path = self.duty.path.display();
-            say(
-                &self.commands.group,
-                &format!("cannot write {path}: {error}; a pause needs that, see --state"),
-            );
-        }
-        self.is_unsaved = saved.is_err();
+        // The lock file is in memory, so this does not block. If it fails, the next guard of a killed `headcount lead`
+        // demotes the service, but does not fence it.
+        let _ = lock.write(time_since_boot(), self.seat);
     }
 }
 
@@ -301,9 +357,9 @@ async fn stop(orders: &mut Lines<BufReader<Stdin>>) -> String {
     }
 }
 
-async fn ended(running: &mut Option<Running>) -> Result<String, String> {
+async fn ended(running: &mut Option<(Hook, Running)>) -> Result<String, String> {
     match running {
-        Some(running) => running.ended().await,
+        Some((_, running)) => running.ended().await,
         None => pending().await,
     }
 }

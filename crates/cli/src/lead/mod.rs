@@ -15,8 +15,10 @@ mod model;
 pub(crate) mod orders;
 mod record;
 mod retry;
+mod saver;
 mod seats;
 mod service;
+mod warnings;
 mod watch;
 
 use std::io;
@@ -34,6 +36,7 @@ use crate::agent::api::groups::check_rule;
 use crate::agent::api::leaders::check_lease;
 use crate::client::Agent;
 use crate::failure::Failure;
+use crate::log_queue::{self, Format};
 use crate::{input, output};
 use command::Commands;
 pub(crate) use guard::guard;
@@ -86,17 +89,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if accept_loss {
         return orders::accept_loss(&agent, &commands.group).await;
     }
+    log_queue::start(Format::Text)?;
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
     let rules = commands.rules(lease);
     check_rule(rules.replication.as_ref()).map_err(Failure::Input)?;
     let group = &rules.group;
     let paths = Paths::new(&agent.key(), group);
-    let path = &paths.program;
-    let lock = Lock::take(path).map_err(|error| Failure::input(path.display(), error))?;
-    let Some(lock) = lock else {
-        let problem = "another `headcount lead` has this group at this agent; stop it first, or choose another group";
-        return Err(Failure::input(format!("group {group}"), problem));
-    };
+    let locks = agent.keys().into_iter().map(|key| lock_program(&key, group));
+    let locks: Vec<Lock> = locks.collect::<Result<_, _>>()?;
     let (signals, watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
     let mut supervisor = Supervisor { group, paths: &paths, signals, watch, stops: None };
     let mut order = BEGIN;
@@ -116,14 +116,25 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let status = supervisor.wait_for(process, orders).await?;
         match status.code() {
             Some(0) => {
-                lock.remove();
+                locks.into_iter().for_each(Lock::remove);
                 return Ok(());
             }
             // The guard has printed why.
-            Some(code) if code != PANIC => std::process::exit(code),
+            Some(code) if code != PANIC => {
+                log_queue::flush();
+                std::process::exit(code)
+            }
             _ => say(group, &format!("the watchdog has died ({status}); another takes over")),
         }
     }
+}
+
+/// Keeps a second `headcount lead` away from the same agent and group.
+fn lock_program(agent: &str, group: &str) -> Result<Lock, Failure> {
+    let path = Paths::new(agent, group).program;
+    let lock = Lock::take(&path).map_err(|error| Failure::input(path.display(), error))?;
+    let problem = "another `headcount lead` has this group at this agent; stop it first, or choose another group";
+    lock.ok_or_else(|| Failure::input(format!("group {group}"), problem))
 }
 
 /// Waits for guards and for signals.

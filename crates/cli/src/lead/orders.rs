@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
-use headcount_lead::ledger::{Order, Status};
+use headcount_lead::ledger::{Order, Position, Status};
 use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -59,6 +59,42 @@ impl Group {
             sleep(LOOK_INTERVAL).await;
         }
     }
+
+    /// Agents and voters of the first release cannot tell, and have no such groups.
+    async fn is_asynchronous(&self) -> bool {
+        let status = ask_keeper(&self.agent, &self.group, "order", &Order::Look, DEADLINE).await;
+        status.is_ok_and(|status: Status| status.rule.is_some_and(|rule| rule.sync == 0))
+    }
+
+    /// Waits until the chosen replica, or any replica, has caught up. A switchover to a replica that lags would only
+    /// interrupt the service: the voters do not promote it.
+    async fn wait_for_replica(&self, to: Option<&str>) -> Result<(), Failure> {
+        let first = self.order(Order::Look).await?;
+        let goal = first.leader.as_ref().and_then(|leader| first.members.get(leader)?.position);
+        let Some(goal) = goal.filter(|_| !first.is_paused) else { return Ok(()) };
+        if lagging(&first, to, goal).is_some() && stderr().is_terminal() {
+            output::note(&format!("waits up to {PATIENCE:?} for a replica to catch up"));
+        }
+        let status = self.wait(|it| lagging(it, to, goal).is_none()).await?;
+        let Some((bytes, member)) = lagging(&status, to, goal) else { return Ok(()) };
+        Err(Failure::Unmet(format!(
+            "{member} is {bytes} bytes behind, so the leader of {} stays; repeat this command when `headcount leaders` \
+             shows no lag",
+            self.group
+        )))
+    }
+}
+
+/// The lag in bytes and the name of the best successor, unless it has reached `goal` and keeps up with the leader.
+fn lagging<'a>(status: &'a Status, to: Option<&str>, goal: Position) -> Option<(u64, &'a str)> {
+    let successors = status.members.iter().filter(|(name, member)| {
+        member.stands && status.leader.as_ref() != Some(name) && to.is_none_or(|to| to == *name)
+    });
+    let lags = successors.map(|(name, member)| {
+        let to_goal = goal.offset.saturating_sub(member.position.unwrap_or_default().offset);
+        (to_goal.max(member.lag.unwrap_or_default().bytes), name.as_str())
+    });
+    lags.min().filter(|(bytes, _)| *bytes > 0)
 }
 
 /// Sends a `report` or an `order` to the arbiter.
@@ -91,7 +127,7 @@ pub(crate) struct ResignArgs {
 /// Asks a leader to give its seat back.
 ///
 /// # Errors
-/// No agent answers, nobody leads the group, or the chosen member does not get the seat.
+/// No agent answers, nobody leads the group, the replicas lag, or the chosen member does not get the seat.
 pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Failure> {
     let group = &of.group;
     if let Some(to) = &to {
@@ -101,7 +137,10 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
         // It may have just led, or begun to follow.
         of.wait(|it| it.is_paused || it.members.get(to).is_none_or(|it| it.stands || !it.runs))
             .await?;
+        of.wait_for_replica(Some(to)).await?;
         of.order(Order::Prefer(to.clone())).await?;
+    } else if of.is_asynchronous().await {
+        of.wait_for_replica(None).await?;
     }
     let path = format!("/v1/leaders/{}/resign", escape(group));
     let LeaderView { member, .. } = of.agent.ask(Method::POST, &path, DEADLINE).await?;

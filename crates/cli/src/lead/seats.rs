@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headcount_lead::ledger::{Advice, Report};
+use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, ArbiterError, Candidate, Claim, Fitness, Token};
 use hyper::Method;
 use serde::Deserialize;
@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::action::Leader;
 use super::orders::ask_keeper;
+use crate::agent::api::groups::ReportRequest;
 use crate::agent::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
 use crate::client::{Agent, escape};
 use crate::failure::Failure;
@@ -99,8 +100,9 @@ impl Seats {
         self.agent.send_for(Method::POST, &path, request, deadline).await
     }
 
-    pub(super) async fn report(&self, report: &Report) -> Result<Advice, ArbiterError> {
-        let advice = ask_keeper(&self.agent, &self.group, "report", report, report.lease / 2).await;
+    pub(super) async fn report(&self, request: &ReportRequest) -> Result<Advice, ArbiterError> {
+        let deadline = request.report.lease / 2;
+        let advice = ask_keeper(&self.agent, &self.group, "report", request, deadline).await;
         advice.map_err(|failure| error(&failure))
     }
 

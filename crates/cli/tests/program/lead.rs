@@ -2,10 +2,11 @@
 
 use std::fs::read_to_string;
 use std::path::Path;
+use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::support::{Agent, Running, assert_refused, eventually, headcount, spawn};
+use crate::support::{Agent, Running, assert_refused, eventually, headcount, program};
 
 pub(crate) struct Voter {
     pub(crate) agent: Agent,
@@ -29,6 +30,10 @@ impl Voter {
     /// Starts a candidate with these options. Its commands run in the directory, and those that are not among the
     /// options write to `log`.
     pub(crate) fn candidate_with(&self, options: &[&str]) -> Running {
+        self.candidate_logging_to(Stdio::piped(), options)
+    }
+
+    pub(crate) fn candidate_logging_to(&self, log: Stdio, options: &[&str]) -> Running {
         let directory = self.directory.path().display();
         let mut arguments = vec!["lead", "--group", "g", "--agent", &self.agent.http];
         let defaults = [
@@ -52,7 +57,9 @@ impl Voter {
             })
             .collect();
         arguments.extend(options.iter().map(String::as_str));
-        spawn(&[], &arguments)
+        let mut command = program();
+        command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        Running(command.spawn().expect("the program is built"))
     }
 
     pub(crate) fn path(&self) -> String {

@@ -1,7 +1,11 @@
 //! The commands of `headcount lead`: those that hang, fail, leave processes behind or take long.
 
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Agent, eventually, headcount, signal, spawn};
+use crate::support::{Agent, Running, eventually, headcount, signal, spawn};
 
 /// The process whose id a command has written.
 fn process(voter: &Voter, file: &str) -> u32 {
@@ -125,4 +129,35 @@ fn a_service_that_follows_for_long_leads_when_its_leader_has_gone() {
     let copy = copy.split(' ').next().and_then(|id| id.parse().ok()).expect("a process id");
     eventually("it copies no more", || !runs(copy));
     drop(leader);
+}
+
+/// On macOS, `poll` does not report that the reader of a pipe has gone.
+#[test]
+fn a_command_ends_with_its_guard_even_if_its_output_stays_open() {
+    let voter = Voter::start();
+    let mut guard = Command::new("sh");
+    let script = r#""$0" lead-hook -- 'echo $$ > inner; sleep 1000' & wait"#;
+    guard.args(["-c", script, env!("CARGO_BIN_EXE_headcount")]).current_dir(voter.path());
+    guard.stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+    let mut guard = Running(guard.spawn().expect("a shell"));
+    let inner = process(&voter, "inner");
+    guard.kill();
+    eventually("the command has ended", || !runs(inner));
+}
+
+#[test]
+fn the_warning_of_a_hook_reaches_every_doctor_and_costs_no_leadership() {
+    let voter = Voter::start();
+    let other = Agent::start("b", &["--seed", &voter.agent.gossip]);
+    voter.write("warning", "noise\nheadcount-warning: the disk is full; \x1b[2Jfree some space\n");
+    let _candidate = voter.candidate_with(&["--check", "cat warning >&2; seq 1000 >&2"]);
+    let token = voter.leader();
+    for agent in [&voter.agent, &other] {
+        let text = problem(agent, "hook_warning");
+        assert_eq!(text, "a in group g: the disk is full;  [2Jfree some space");
+    }
+    voter.write("warning", "");
+    let doctor = || headcount(&["doctor", "--json", "--agent", &other.http]).stdout;
+    eventually("the warning ends", || !doctor().contains("hook_warning"));
+    assert_eq!(voter.token(), Some(token));
 }

@@ -2,11 +2,16 @@
 
 use std::os::unix::net::UnixListener;
 
+use crate::doctor::problem;
 use crate::lead::Voter;
 use crate::support::{Agent, Running, assert_refused, eventually, headcount, signal, spawn};
 
 /// A service whose position is in the file with its name. Its commands write to `NAME.log`.
 fn candidate(voter: &Voter, agent: &Agent, name: &str) -> Running {
+    candidate_with(voter, agent, name, &["--hosts=a,b,c", "--sync=1"])
+}
+
+fn candidate_with(voter: &Voter, agent: &Agent, name: &str, rule: &[&str]) -> Running {
     let folder = voter.path();
     let commands = [
         ("--position", "cat $f"),
@@ -20,7 +25,8 @@ fn candidate(voter: &Voter, agent: &Agent, name: &str) -> Running {
     let state = format!("--state={folder}/{name}.state");
     // A busy host must not cost the seat.
     let mut arguments = vec!["lead", "--group=g", "--lease=16s", "--command-timeout=8s", &state];
-    arguments.extend(["--hosts=a,b,c", "--sync=1", "--agent", &agent.http]);
+    arguments.extend(["--agent", &agent.http]);
+    arguments.extend(rule);
     arguments.extend(commands.iter().map(String::as_str));
     spawn(&[], &arguments)
 }
@@ -58,6 +64,8 @@ fn a_primary_is_taken_over_and_hands_its_seat_to_a_host_that_was_empty() {
     let metrics = b.request("GET", "/metrics", "").1;
     assert!(metrics.contains(r#"group_lag_bytes{group="g",member="b"} 40"#), "{metrics}");
     assert!(b.request("GET", "/page/view", "").1.contains("40 B"));
+    // With one synchronous replica, a failover needs the positions of both.
+    assert!(problem(b, "no_failover").starts_with("g cannot fail over if a fails: "));
 
     voter.write("b", "1 70");
     until(a, "resign g --to b", "b leads g");
@@ -132,4 +140,28 @@ fn a_rule_or_a_state_file_that_cannot_work_is_refused() {
     voter.write("other", "precious");
     assert_refused(&lead, &["--state"]);
     assert_eq!(voter.written("other"), "precious");
+}
+
+#[test]
+fn a_switchover_to_a_replica_that_stays_behind_is_refused() {
+    let voter = Voter::start();
+    let (a, b) =
+        (&voter.agent, &Agent::start("b", &["--seed", &voter.agent.gossip, "--voter", "a"]));
+    until(b, "value g id 7", "7");
+    voter.write("a", "1 70 primary");
+    voter.write("b", "1 30");
+    let rule = ["--hosts=a,b", "--max-lag=39"];
+    let _candidates =
+        [(a, "a"), (b, "b")].map(|(at, name)| candidate_with(&voter, at, name, &rule));
+    until(b, "leaders", "g b can lead 1:30 40 B");
+    let orders = [&["resign", "g"][..], &["resign", "g", "--to=b"]];
+    for mut order in orders.map(|it| spawn(&[], &[it, &["--agent", &a.http]].concat())) {
+        order.says("b is 40 bytes behind");
+        assert_eq!(order.wait(), Some(1));
+    }
+    assert_eq!(voter.written("a.log"), "promote\n");
+    assert!(problem(b, "no_failover").contains("--max-lag"));
+
+    voter.write("b", "1 70");
+    until(a, "resign g --to b", "b leads g");
 }

@@ -1,9 +1,13 @@
 //! The processes of `headcount lead`: the program, its guard, and others that want the same service.
 
-use std::fs::read_to_string;
+use std::fs::{create_dir, read_to_string};
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::Stdio;
 
 use crate::lead::Voter;
-use crate::support::{Running, eventually, signal};
+use crate::support::{Running, assert_refused, eventually, signal};
 
 /// The guard of a `headcount lead`.
 fn guard(program: &Running) -> Option<u32> {
@@ -84,4 +88,60 @@ fn the_next_program_waits_for_the_guard_of_a_killed_one() {
     eventually("it leads", || voter.written("log").matches("promoted").count() == 2);
     let one_after_the_other = "begins\nends\npromoted\nbegins\nends\nbegins\nends\npromoted\n";
     assert_eq!(voter.written("log"), one_after_the_other);
+}
+
+/// A standard error that blocks every write, as long as the returned reader is open.
+fn full_log() -> (Stdio, UnixStream) {
+    let (mut writer, reader) = UnixStream::pair().expect("a socket");
+    writer.set_nonblocking(true).expect("a socket");
+    while writer.write(&[0; 1]).is_ok() {}
+    writer.set_nonblocking(false).expect("a socket");
+    (OwnedFd::from(writer).into(), reader)
+}
+
+#[test]
+fn a_full_log_delays_neither_fencing_nor_the_exit() {
+    let (voter, (log, _reader)) = (Voter::start(), full_log());
+    let options = [
+        ["--on-promote", "touch promoted; echo promoted >> log"],
+        ["--on-demote", "test ! -e promoted"],
+        ["--fence", "rm promoted; echo fenced >> log"],
+    ];
+    let mut candidate = voter.candidate_logging_to(log, options.as_flattened());
+    leads(&voter);
+    assert!(signal("TERM", candidate.id()));
+    eventually("it is fenced", || voter.written("log").ends_with("fenced\n"));
+    assert_eq!(candidate.wait(), Some(0));
+}
+
+#[test]
+fn a_full_log_does_not_delay_the_replacement_of_a_stalled_guard() {
+    let (voter, (log, _reader)) = (Voter::start(), full_log());
+    let candidate = voter.candidate_logging_to(log, &[]);
+    leads(&voter);
+    assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
+    eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
+}
+
+#[test]
+fn a_state_file_that_cannot_be_written_does_not_prevent_a_demotion() {
+    let voter = Voter::start();
+    let state = format!("{}/state", voter.path());
+    let candidate = voter.candidate_with(&["--state", &state]);
+    leads(&voter);
+    create_dir(format!("{state}.new")).expect("a folder in the place of the temporary file");
+    assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
+    eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
+}
+
+#[test]
+fn a_second_program_is_refused_however_it_spells_the_address_of_the_agent() {
+    let voter = Voter::start();
+    let _candidate = voter.candidate();
+    leads(&voter);
+    let address = &voter.agent.http;
+    let others = [("127.0.0.1", "localhost"), ("127.0.0.1", "LocalHost"), (":", ":0")];
+    for other in others.map(|(from, to)| address.replace(from, to)) {
+        assert_refused(&["lead", "--group=g", "--agent", &other], &["another `headcount lead`"]);
+    }
 }

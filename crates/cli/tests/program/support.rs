@@ -59,7 +59,7 @@ pub(crate) fn headcount_without_reader(args: &[&str]) -> Finished {
 }
 
 /// The program, without the options in the environment of the tests.
-fn program() -> Command {
+pub(crate) fn program() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_headcount"));
     let variables = std::env::vars_os().map(|(name, _)| name);
     for name in variables.filter(|name| name.to_string_lossy().starts_with("HEADCOUNT_")) {

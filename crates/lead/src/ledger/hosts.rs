@@ -136,7 +136,15 @@ impl Hosts {
         if sealed.len() < needed {
             return Err(Obstacle::TooFew(needed - sealed.len()));
         }
-        let best = sealed.iter().copied().filter(|it| it.stands);
+        // A planned switchover loses nothing. If the old leader stops reporting, it is an ordinary failover.
+        let is_last_leader = |it: &&Report| ledger.last_leader.as_ref() == Some(&it.member);
+        let resigned = self.reports(now).find(is_last_leader);
+        let resigned = resigned.filter(|it| it.hands_over && !ledger.accepts_loss);
+        if resigned.is_some_and(|it| !sealed.contains(&it)) {
+            return Err(Obstacle::TooFew(self.unsealed(now, ledger, rule).len()));
+        }
+        let least = resigned.and_then(|it| it.position);
+        let best = sealed.iter().copied().filter(|it| it.stands && it.position >= least);
         let best =
             best.max_by_key(|it| (it.position, preferred == Some(&it.member), Reverse(&it.member)));
         let best = best.ok_or(Obstacle::NoneStands)?;

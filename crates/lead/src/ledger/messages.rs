@@ -70,6 +70,8 @@ pub struct Report {
     pub age: Duration,
     /// It stopped receiving before that, in this round of [`Outlook::Vacant`].
     pub sealed: Option<u64>,
+    /// It has resigned as the leader of an asynchronous group. The next leader must be as far as it is.
+    pub hands_over: bool,
     /// It promotes and demotes its service.
     pub is_active: bool,
     /// It leaves its service alone.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::routing::post;
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Rule, Status};
+use serde::{Deserialize, Serialize};
 use utoipa_axum::routes;
 
 use super::App;
@@ -13,6 +14,7 @@ use super::document::Routes;
 use super::error::{JsonBody, Refusal};
 use super::leaders::{check_lease, refusal};
 use crate::agent::groups::GroupView;
+use crate::agent::warnings;
 
 /// The most hosts of a group. Their names are in the voters' log.
 const HOSTS_MAX: usize = 64;
@@ -20,11 +22,27 @@ const HOSTS_MAX: usize = 64;
 /// The longest name of a host.
 const NAME_BYTES: usize = 255;
 
+/// Enough for a report with the longest names and warnings.
+const REPORT_BYTES: usize = 32 << 10;
+
+/// What `headcount lead` sends to its agent. Agents of earlier releases ignore the warnings.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ReportRequest {
+    #[serde(flatten)]
+    pub(crate) report: Report,
+    /// The lasting problems that its hooks have found.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
+}
+
 pub(super) fn routes() -> Routes<Arc<App>> {
     // The paths of ledgers are no part of the API.
     Routes::new().routes(|| routes!(groups)).map(|router| {
         router
-            .route("/ledgers/{group}/report", post(report))
+            .route(
+                "/ledgers/{group}/report",
+                post(report).layer(DefaultBodyLimit::max(REPORT_BYTES)),
+            )
             .route("/ledgers/{group}/order", post(order))
     })
 }
@@ -38,12 +56,13 @@ async fn groups(State(app): State<Arc<App>>) -> Json<Vec<GroupView>> {
 async fn report(
     State(app): State<Arc<App>>,
     Path(group): Path<String>,
-    JsonBody(mut report): JsonBody<Report>,
+    JsonBody(ReportRequest { mut report, warnings }): JsonBody<ReportRequest>,
 ) -> Result<Json<Advice>, Refusal> {
     check_lease(report.lease).map_err(|problem| Refusal::invalid(format!("lease {problem}")))?;
     check_rule(report.rule.as_ref()).map_err(Refusal::invalid)?;
     report.member = app.node.name().to_owned();
     app.leases.reported(&group, &report);
+    warnings::publish(&app.node, &group, &warnings, report.lease);
     app.contest.report(&group, &report).await.map(Json).map_err(refusal)
 }
 

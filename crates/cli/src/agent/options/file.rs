@@ -11,10 +11,11 @@ use serde::de::{Deserialize, Deserializer, Error};
 use toml::{Table, Value};
 use tracing_subscriber::filter::Targets;
 
-use crate::agent::log::{self, Format};
+use crate::agent::log;
 use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX};
 use crate::failure::Failure;
 use crate::input;
+use crate::log_queue::Format;
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 

@@ -14,9 +14,10 @@ use std::time::Duration;
 use headcount::config::{Detector, Exchange};
 use tracing_subscriber::filter::Targets;
 
-use crate::agent::log::{self, Format};
+use crate::agent::log;
 use crate::failure::Failure;
 use crate::input;
+use crate::log_queue::Format;
 pub(crate) use http_address::{DEFAULT_HTTP, HttpAddress};
 pub(crate) use node::DEFAULT_CLUSTER;
 pub(crate) use sources::{Args, Configuration, TICKET_VARIABLE};

@@ -46,6 +46,9 @@ struct World {
     account: Account,
     /// `--position` stops receiving when it must.
     seals: bool,
+    sync: usize,
+    /// The leader with this token is asked to resign.
+    resigns: Option<Token>,
     /// The last acknowledged row, with its index.
     acknowledged: (usize, Row),
     has_lost: bool,
@@ -57,8 +60,12 @@ struct World {
 }
 
 impl World {
-    /// The last host is the primary of the others, and is taken over.
     fn new(seed: u64) -> World {
+        World::with_sync(seed, 1)
+    }
+
+    /// The last host is the primary of the others, and is taken over.
+    fn with_sync(seed: u64, sync: usize) -> World {
         let first = (1, Time::ZERO);
         let host = |at: u64| Host {
             rows: vec![first],
@@ -81,6 +88,8 @@ impl World {
             clerk: Clerk::new(Time::ZERO),
             account: Account::default(),
             seals: true,
+            sync,
+            resigns: None,
             acknowledged: (0, first),
             has_lost: false,
             had_two_primaries: false,
@@ -173,7 +182,13 @@ impl World {
 
     fn claim(&mut self, claim: &Claim) -> Step<Answer> {
         let step = self.decide(|clerk, now, it| clerk.claim(now, claim, it));
-        let Step::Grant(ledger) = step else { return step };
+        let ledger = match step {
+            Step::Grant(ledger) => ledger,
+            Step::Answer(Answer::Granted(token)) if self.resigns == Some(token) => {
+                return Step::Answer(Answer::Resign);
+            }
+            step => return step,
+        };
         self.grants += 1;
         let seat = GrantedSeat {
             holder: claim.candidate.clone(),
@@ -206,7 +221,7 @@ impl World {
             return;
         }
         let mut service = host.service.take().unwrap_or_else(|| {
-            let replication = Some(Rule::new(MEMBERS.map(str::to_owned).into(), 1, None));
+            let replication = Some(Rule::new(MEMBERS.map(str::to_owned).into(), self.sync, None));
             let rules = Rules { replication, ..rules(false) };
             Service::new(now, rules, self.random.random(), None, false).with_duty(now, host.duty)
         });
@@ -386,4 +401,40 @@ fn a_leader_that_dies_during_a_pause_is_replaced_only_by_force() {
     world.run(200);
     assert_eq!(world.primaries(), [0]);
     assert!(world.acknowledges() && !world.has_lost);
+}
+
+/// The primary of an asynchronous group resigns while the first `behind` replicas lag. Returns the next primary.
+fn switch_over(seed: u64, behind: usize) -> usize {
+    let mut world = World::with_sync(seed, 0);
+    world.hosts[..behind].iter_mut().for_each(|host| host.slow_until = Time::MAX);
+    world.run(100);
+    world.resigns = world.account.token();
+    while world.hosts[2].is_primary {
+        world.run(5);
+    }
+    let rows = world.hosts[2].rows.clone();
+    // Without gossip, replicas learn of the vacancy with their next report. The old leader rests for two leases.
+    world.run(if behind < 2 { 1500 } else { 2500 });
+    let [next] = world.primaries()[..] else { panic!("seed {seed}: nobody leads") };
+    assert!(world.hosts[next].rows.starts_with(&rows), "seed {seed}: rows are lost");
+    next
+}
+
+#[test]
+fn an_asynchronous_switchover_promotes_only_a_host_with_every_row() {
+    for seed in 0..20 {
+        assert_eq!([0, 1, 2].map(|behind| switch_over(seed, behind)), [0, 1, 2], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_leader_that_dies_after_its_resignation_is_replaced() {
+    let mut world = World::with_sync(0, 0);
+    world.resigns = world.account.token();
+    while world.account.seat.is_some() {
+        world.run(5);
+    }
+    world.restart(2, Time::MAX);
+    world.run(3500);
+    assert_eq!(world.primaries(), [0]);
 }

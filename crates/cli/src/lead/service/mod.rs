@@ -128,6 +128,8 @@ pub(super) struct Service {
     is_fit: bool,
     /// After its demotion, it leaves the seat to others for a while.
     rests: bool,
+    /// It has resigned in an asynchronous group, and no member has led since. Only this host may have the last writes.
+    hands_over: bool,
     check_at: Time,
     /// For the next claim.
     fitness: Option<Fitness>,
@@ -179,6 +181,7 @@ impl Service {
             failed_since_follow: 0,
             is_fit: true,
             rests: rules.replication.is_none(),
+            hands_over: false,
             rumour: None,
             rules,
             role,
@@ -219,7 +222,7 @@ impl Service {
         Service { duty, seat: None, listens_until: None, ..self }
     }
 
-    /// Write this to the disk before the next action.
+    /// Write this to the disk before a report, and before a hook that [needs it](Hook::needs_saved_duty).
     pub(super) fn duty(&self) -> Duty {
         self.duty
     }
@@ -326,7 +329,7 @@ impl Service {
                 if let Some(token) = self.campaign.leads(now) {
                     self.role = Role::Leader { token, is_promoted: false };
                     (self.duty, self.demotion) = (Duty::Active, Demotion::default());
-                    self.failed_checks = 0;
+                    (self.failed_checks, self.hands_over) = (0, false);
                     self.followed = self.followed.max(token);
                     self.next.push_back(Action::Say(format!("leads with token {token}")));
                 }
@@ -354,7 +357,9 @@ impl Service {
                     self.demotion.is_fence_next = true;
                     self.demotion.retry = Retry::default();
                 }
-                if self.demotion.is_done {
+                // The voters must know of a handover before the seat is vacant.
+                let may_release = !self.hands_over || self.reports.has_told_handover();
+                if self.demotion.is_done && (may_release || self.is_due(now, free_at)) {
                     self.releasing = Some(free_at.max(now));
                     self.next.push_back(Action::Release(token));
                     self.stand_again(now);
@@ -392,6 +397,8 @@ impl Service {
         self.demotion.reason = reason;
         // Nothing is wrong with a service that has only lost its seat, and it may have the most data.
         self.rests = reason != Reason::Lost || self.rules.replication.is_none();
+        let is_async = self.rules.replication.as_ref().is_some_and(|rule| rule.sync == 0);
+        self.hands_over = is_async && reason == Reason::Resign;
         if let Some(seat) = &mut self.seat {
             // A process that comes after this one must not lead again.
             seat.is_promoted = false;

@@ -34,6 +34,10 @@ impl Reports {
     pub(super) fn hurry(&mut self) {
         self.sent = None;
     }
+
+    pub(super) fn has_told_handover(&self) -> bool {
+        self.asked.is_none() && self.sent.as_ref().is_some_and(|report| report.hands_over)
+    }
 }
 
 impl Service {
@@ -75,6 +79,7 @@ impl Service {
             report.sealed =
                 self.vacancy().filter(|it| Some(*it) == self.gauge.round && !measured.is_primary);
         }
+        report.hands_over = self.hands_over;
         report.is_active = self.duty == Duty::Active;
         (report.is_paused, report.pause_id) = (self.duty.is_paused(), self.reports.pause_id);
         report
@@ -115,6 +120,7 @@ impl Service {
                 }
                 _ => None,
             };
+            self.hands_over &= leader.is_none();
             if leader != self.leader {
                 (self.leader, self.follow) = (leader, Retry::default());
             }

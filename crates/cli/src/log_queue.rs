@@ -1,0 +1,151 @@
+//! The queue in front of the standard error of the agent and of `headcount lead`. A separate thread does the writing,
+//! so a reader that has stalled delays neither the protocol nor a demotion.
+
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::Duration;
+
+use tokio::sync::mpsc::{self, Receiver, Sender, error::TrySendError};
+
+use crate::failure::Failure;
+
+/// At most this many lines wait to be written. Further lines are dropped and counted.
+const LINES_MAX: usize = 1_024;
+
+/// How long [`flush`] waits for the last lines to be written.
+const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
+
+static QUEUE: OnceLock<Queue> = OnceLock::new();
+
+/// How a line looks.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Format {
+    #[default]
+    Text,
+    Json,
+}
+
+impl Format {
+    pub(crate) fn parse(text: &str) -> Result<Format, String> {
+        match text {
+            "text" => Ok(Format::Text),
+            "json" => Ok(Format::Json),
+            _ => Err("is not a log format; use text or json".to_owned()),
+        }
+    }
+}
+
+enum Entry {
+    Line(Vec<u8>),
+    Flush(SyncSender<()>),
+}
+
+/// Takes memory only for the lines that wait.
+struct Queue {
+    entries: Sender<Entry>,
+    dropped: Arc<AtomicU64>,
+}
+
+impl Queue {
+    fn new(lines_max: usize) -> (Queue, Receiver<Entry>) {
+        let (entries, receiver) = mpsc::channel(lines_max);
+        (Queue { entries, dropped: Arc::default() }, receiver)
+    }
+
+    fn push(&self, line: &[u8]) {
+        if let Err(TrySendError::Full(_)) = self.entries.try_send(Entry::Line(line.to_vec())) {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Starts the thread. After this call, [`write`] never blocks.
+///
+/// # Errors
+/// The thread cannot start.
+pub(crate) fn start(format: Format) -> Result<(), Failure> {
+    let (queue, mut entries) = Queue::new(LINES_MAX);
+    let dropped = queue.dropped.clone();
+    thread::Builder::new()
+        .name("log".to_owned())
+        .spawn(move || write_all(&mut entries, &dropped, format, io::stderr()))
+        .map_err(|error| Failure::input("log", error))?;
+    QUEUE.get_or_init(|| queue);
+    Ok(())
+}
+
+/// Writes to the standard error, through the queue if the process has one. A closed standard error is ignored.
+pub(crate) fn write(line: &[u8]) {
+    match QUEUE.get() {
+        Some(queue) => queue.push(line),
+        None => drop(io::stderr().write_all(line)),
+    }
+}
+
+/// Waits up to [`FLUSH_DEADLINE`] until all lines are written. Call it before the process exits.
+pub(crate) fn flush() {
+    let (written, done) = sync_channel(1);
+    if QUEUE.get().is_some_and(|queue| queue.entries.try_send(Entry::Flush(written)).is_ok()) {
+        let _ = done.recv_timeout(FLUSH_DEADLINE);
+    }
+}
+
+/// [`write`] for a formatter that passes one whole line per call.
+pub(crate) struct Writer;
+
+impl Write for Writer {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        write(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes all entries. Ignores write errors, so that the thread outlives a closed standard error.
+fn write_all(
+    entries: &mut Receiver<Entry>,
+    dropped: &AtomicU64,
+    format: Format,
+    mut out: impl Write,
+) {
+    while let Some(entry) = entries.blocking_recv() {
+        match entry {
+            Entry::Line(line) => drop(out.write_all(&line)),
+            // The receiver is gone if `flush` has timed out.
+            Entry::Flush(written) => drop(written.try_send(())),
+        }
+        if let lines @ 1.. = dropped.swap(0, Ordering::Relaxed) {
+            let text = format!("{lines} log lines dropped: the reader of the log is too slow");
+            let _ = match format {
+                Format::Text => writeln!(out, "{text}"),
+                Format::Json => writeln!(out, "{{\"level\":\"WARN\",\"message\":\"{text}\"}}"),
+            };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_beyond_the_bound_are_dropped_and_counted() {
+        let (lines, mut entries) = Queue::new(2);
+        for line in ["one\n", "two\n", "three\n", "four\n"] {
+            lines.push(line.as_bytes());
+        }
+        let dropped = lines.dropped.clone();
+        drop(lines);
+        let mut out = Vec::new();
+        write_all(&mut entries, &dropped, Format::Text, &mut out);
+        let text = String::from_utf8(out).expect("text");
+        assert!(text.starts_with("one\n2 log lines dropped"), "{text}");
+        assert!(text.ends_with("two\n"), "{text}");
+    }
+}

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
+/// The age of the log, among the values of the file.
+pub(crate) const AGE: &str = "age";
+
 /// The age of the log by the clocks of this voter's processes. It may be older, never younger.
 #[derive(Debug)]
 pub(crate) struct Age {

@@ -10,7 +10,7 @@ use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 
 use crate::message::{Ask, Reply, Request};
-use crate::network::{Network, Peers, list};
+use crate::network::{CallError, Network, Peers, list};
 use crate::voters::Voters;
 
 /// The arbiter for members that are no voters.
@@ -71,12 +71,12 @@ pub(crate) async fn ask_voters<'a, F, C>(
 ) -> Result<(usize, Reply), ArbiterError>
 where
     F: Fn(&'a str) -> C,
-    C: Future<Output = Result<Reply, String>>,
+    C: Future<Output = Result<Reply, CallError>>,
 {
     let count = voters.names.len();
     let mut idle: VecDeque<usize> = (0..count).map(|i| (first + i) % count).collect();
     let mut calls = FuturesUnordered::new();
-    let no_answer = |name: &String| (name.clone(), "no answer".to_owned());
+    let no_answer = |name: &String| (name.clone(), CallError::Timeout.to_string());
     let mut silent: BTreeMap<_, _> = voters.names.iter().map(no_answer).collect();
     let mut no_majority: Option<BTreeMap<_, _>> = None;
     let mut next_call = tokio::time::interval(voters.heartbeat);
@@ -99,7 +99,7 @@ where
                     }
                     Ok(reply) => return Ok((voter, reply)),
                     Err(error) => {
-                        silent.insert(voters.names[voter].clone(), error);
+                        silent.insert(voters.names[voter].clone(), error.to_string());
                     }
                 }
                 idle.push_back(voter);

@@ -3,17 +3,18 @@
 use std::sync::PoisonError;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures_util::future::join_all;
 use headcount_lead::ledger::{Account, Clerk, Step};
 use headcount_lead::{Answer, Candidate, Claim, Token};
 use headcount_state::Time;
 use openraft::Raft;
 use openraft::error::{Fatal, RaftError};
 
-use crate::message::{Ask, Reply};
-use crate::network::Network;
+use crate::inner::Inner;
+use crate::message::{Ask, Reply, Request};
+use crate::network::{CallError, Network};
 use crate::running::Running;
 use crate::state::{Command, LeaderId, Types};
-use crate::voter::Inner;
 
 /// Why there is no answer.
 #[derive(Debug)]
@@ -138,6 +139,26 @@ impl<N: Network> Inner<N> {
             let group = group.to_owned();
             raft.client_write(Command::Keep { group, account, replaces, decided_by: term }).await?;
         }
+    }
+
+    /// Why the log must have no ledgers, unless all voters say that they can read them.
+    pub(crate) async fn refuse_ledgers(&self) -> Option<String> {
+        let hello = Request::Hello { voters: self.voters.names.clone() };
+        let limit = self.running().heartbeat * 2;
+        let others = self.voters.names.iter().filter(|name| **name != self.name);
+        let answers =
+            others.map(async |name| match self.peers.try_call(name, &hello, limit).await {
+                Ok(Reply::Hello { keeps_ledgers: true, .. }) => None,
+                Ok(_) => Some(format!("{name}: {}", CallError::Older)),
+                Err(error) => Some(format!("{name}: {}", error.to_string().replace("; ", ", "))),
+            });
+        let unable: Vec<String> = join_all(answers).await.into_iter().flatten().collect();
+        (!unable.is_empty()).then(|| {
+            format!(
+                "the first value, pause or position needs all voters ({}); upgrade and start them",
+                unable.join(", ")
+            )
+        })
     }
 
     /// The term in which this voter leads the others.

@@ -12,6 +12,7 @@ mod age;
 mod client;
 mod contact;
 mod disk;
+mod inner;
 mod leader;
 mod members;
 mod message;

@@ -6,19 +6,18 @@ use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
 use openraft::error::Fatal;
 
+use crate::age::AGE;
+use crate::inner::Inner;
 use crate::leader::Failure;
 use crate::message::{Reply, Request, VoterRequest};
-use crate::network::{Dialer, Network, OLDER, list};
+use crate::network::{Dialer, Network, list};
 use crate::pace::INTERVAL;
 use crate::problem::VoterProblem;
 use crate::running::Running;
-use crate::start::AGE;
-use crate::voter::Inner;
 
 /// A voter says that it misses a leader or another voter after this many looks, two heartbeats each, or later if calls take long.
 const PATIENCE: u32 = 10;
@@ -141,10 +140,6 @@ impl<N: Network> Inner<N> {
         let _ = self.disk.write(move |change| change.set(AGE, &age)).await;
     }
 
-    pub(crate) fn leads(&self) -> bool {
-        self.leader().is_some_and(|(id, _)| id == self.id)
-    }
-
     /// Lets openraft begin an election only if a majority misses a leader (pre-vote, section 9.6 of the Raft
     /// thesis). Otherwise a voter that was cut off would depose the leader when it is back.
     async fn pre_vote(&self) -> Result<(), Failure> {
@@ -236,26 +231,6 @@ impl<N: Network> Inner<N> {
             Ok(Reply::Hello { id, is_new, .. }) => Some((id, is_new)),
             _ => None,
         }
-    }
-
-    /// Why the log must have no ledgers, unless all voters say that they can read them.
-    pub(crate) async fn refuse_ledgers(&self) -> Option<String> {
-        let hello = Request::Hello { voters: self.voters.names.clone() };
-        let limit = self.running().heartbeat * 2;
-        let others = self.voters.names.iter().filter(|name| **name != self.name);
-        let answers =
-            others.map(async |name| match self.peers.try_call(name, &hello, limit).await {
-                Ok(Reply::Hello { keeps_ledgers: true, .. }) => None,
-                Ok(_) => Some(format!("{name}: {OLDER}")),
-                Err(error) => Some(format!("{name}: {}", error.replace("; ", ", "))),
-            });
-        let unable: Vec<String> = join_all(answers).await.into_iter().flatten().collect();
-        (!unable.is_empty()).then(|| {
-            format!(
-                "the first value, pause or position needs all voters ({}); upgrade and start them",
-                unable.join(", ")
-            )
-        })
     }
 
     /// Replaces each voter that answers with a new id. It gets the log first, and votes after that.

@@ -19,8 +19,28 @@ use crate::state::Types;
 /// How the answer to an unknown request begins, in all releases.
 pub(crate) const UNREADABLE: &str = "unreadable request";
 
-/// Why a voter gives that answer.
-pub(crate) const OLDER: &str = "it runs an older release";
+/// Why a call to a voter has no result. Other voters and operators get the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CallError {
+    #[error("no answer")]
+    Timeout,
+    /// The voter does not know this kind of request.
+    #[error("it runs an older release")]
+    Older,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl CallError {
+    /// Translates the text of [`Reply::Failed`], which is all that released voters send.
+    pub(crate) fn from_reason(reason: String) -> CallError {
+        if reason.starts_with(UNREADABLE) { CallError::Older } else { CallError::Other(reason) }
+    }
+
+    fn other(error: impl ToString) -> CallError {
+        CallError::Other(error.to_string())
+    }
+}
 
 /// Carries requests to voters.
 pub trait Network: Send + Sync + 'static {
@@ -52,21 +72,17 @@ impl<N: Network> Peers<N> {
         voter: &str,
         request: &Request,
         limit: Duration,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, CallError> {
         let result = self.try_call(voter, request, limit).await;
         match &result {
             Ok(_) => self.silent().remove(voter),
             // It votes nevertheless.
-            Err(error)
-                if error == OLDER
-                    && matches!(
-                        request,
-                        Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))
-                    ) =>
+            Err(CallError::Older)
+                if matches!(request, Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))) =>
             {
                 None
             }
-            Err(error) => self.silent().insert(voter.to_owned(), error.clone()),
+            Err(error) => self.silent().insert(voter.to_owned(), error.to_string()),
         };
         result
     }
@@ -77,15 +93,14 @@ impl<N: Network> Peers<N> {
         voter: &str,
         request: &Request,
         limit: Duration,
-    ) -> Result<Reply, String> {
-        let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
+    ) -> Result<Reply, CallError> {
+        let request = serde_json::to_vec(request).map_err(CallError::other)?;
         let called = tokio::time::timeout(limit, self.network.call(voter, request)).await;
-        let answer = called.map_err(|_| "no answer")?.map_err(|error| error.to_string())?;
+        let answer = called.map_err(|_| CallError::Timeout)?.map_err(CallError::other)?;
         match serde_json::from_slice(&answer) {
-            Ok(Reply::Failed(reason)) if reason.starts_with(UNREADABLE) => Err(OLDER.to_owned()),
-            Ok(Reply::Failed(reason)) => Err(reason),
+            Ok(Reply::Failed(reason)) => Err(CallError::from_reason(reason)),
             Ok(reply) => Ok(reply),
-            Err(error) => Err(format!("unreadable answer: {error}")),
+            Err(error) => Err(CallError::Other(format!("unreadable answer: {error}"))),
         }
     }
 

@@ -11,9 +11,10 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
 
-use crate::age::Age;
+use crate::age::{AGE, Age};
 use crate::contact::Contact;
 use crate::disk::Disk;
+use crate::inner::Inner;
 use crate::members::{measure_disk, tend};
 use crate::message::Request;
 use crate::network::{Dialer, Network, Peers};
@@ -21,14 +22,11 @@ use crate::pace::{Pace, measure};
 use crate::problem::CurrentProblem;
 use crate::running::Running;
 use crate::state::LeaderId;
-use crate::voter::{Inner, Voter};
+use crate::voter::Voter;
 use crate::voters::Voters;
 
 /// The format of the file. The first release wrote no number, and ignores it.
 const FORMAT: u32 = 1;
-
-/// The age of the log, among the values of the file.
-pub(crate) const AGE: &str = "age";
 
 /// Why a voter does not start.
 #[derive(Debug, thiserror::Error)]

@@ -2,27 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
+use std::sync::{Arc, PoisonError};
 
 use futures_util::future::BoxFuture;
 use headcount_lead::ledger::{Advice, Clerk, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 use openraft::Snapshot;
 
-use crate::age::Age;
 use crate::client::ask_voters;
-use crate::contact::Contact;
-use crate::disk::Disk;
+use crate::inner::Inner;
 use crate::leader::Failure;
 use crate::message::{Ask, Reply, Request, VoterRequest};
-use crate::network::{Network, OLDER, Peers, UNREADABLE};
-use crate::pace::Pace;
-use crate::problem::{CurrentProblem, VoterProblem};
-use crate::running::Running;
-use crate::state::{LeaderId, Types};
+use crate::network::{CallError, Network, UNREADABLE};
+use crate::problem::VoterProblem;
+use crate::state::Types;
 use crate::storage::snapshot;
-use crate::voters::Voters;
 
 /// One of the voters that grant seats. Stops when all of its clones are dropped.
 pub struct Voter<N: Network>(pub(crate) Arc<Inner<N>>);
@@ -37,24 +31,6 @@ impl<N: Network> fmt::Debug for Voter<N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Voter").field(&self.0.name).finish()
     }
-}
-
-pub(crate) struct Inner<N: Network> {
-    pub(crate) id: u64,
-    pub(crate) name: String,
-    pub(crate) voters: Voters,
-    pub(crate) disk: Disk,
-    pub(crate) running: RwLock<Running>,
-    pub(crate) peers: Arc<Peers<N>>,
-    pub(crate) contact: Arc<Contact>,
-    pub(crate) pace: Arc<Pace>,
-    pub(crate) age: Mutex<Age>,
-    /// Of the last term in which this voter led the others.
-    pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
-    pub(crate) problem: CurrentProblem,
-    /// This voter will stop. It takes no more claims, so that the next leader has all of the log.
-    /// A request holds the read lock while it is decided.
-    pub(crate) stops: tokio::sync::RwLock<bool>,
 }
 
 impl<N: Network> Voter<N> {
@@ -110,7 +86,7 @@ impl<N: Network> Voter<N> {
         let call = async |voter: &str| match voter == name {
             true => match self.0.serve(ask.clone(), true).await {
                 // As from any other voter: it may only be changing its heartbeat.
-                Reply::Failed(reason) => Err(reason),
+                Reply::Failed(reason) => Err(CallError::from_reason(reason)),
                 reply => Ok(reply),
             },
             false => peers.call(voter, &request, limit).await,
@@ -142,26 +118,6 @@ impl<N: Network> Keeper for Voter<N> {
 }
 
 impl<N: Network> Inner<N> {
-    pub(crate) fn running(&self) -> Running {
-        self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// How old the log is at least. A single voter is for trials, and its log counts as old.
-    pub(crate) fn age(&self) -> Duration {
-        if self.voters.names.len() == 1 {
-            return Duration::MAX;
-        }
-        self.age.lock().unwrap_or_else(PoisonError::into_inner).at(self.contact.now())
-    }
-
-    pub(crate) fn leader(&self) -> Option<(u64, String)> {
-        let metrics = self.running().raft.metrics();
-        let metrics = metrics.borrow();
-        let leader = metrics.current_leader?;
-        let name = metrics.membership_config.membership().get_node(&leader)?;
-        Some((leader, name.clone()))
-    }
-
     async fn reply(&self, request: Request) -> Reply {
         match request {
             Request::Hello { voters } if voters != self.voters.names => {
@@ -231,7 +187,7 @@ impl<N: Network> Inner<N> {
             Some((id, name)) if may_forward => {
                 let request = Request::Voter(id, VoterRequest::Ask(ask));
                 match self.peers.call(&name, &request, limit).await {
-                    Err(error) if error == OLDER => self.refuse_ledgers().await.map(Reply::Refused),
+                    Err(CallError::Older) => self.refuse_ledgers().await.map(Reply::Refused),
                     reply => reply.ok(),
                 }
             }
@@ -250,6 +206,7 @@ mod tests {
     use std::io;
 
     use super::*;
+    use crate::voters::Voters;
 
     struct Alone;
 

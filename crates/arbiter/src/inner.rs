@@ -1,0 +1,60 @@
+//! What the tasks of one voter share.
+
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+use headcount_lead::ledger::Clerk;
+
+use crate::age::Age;
+use crate::contact::Contact;
+use crate::disk::Disk;
+use crate::network::{Network, Peers};
+use crate::pace::Pace;
+use crate::problem::CurrentProblem;
+use crate::running::Running;
+use crate::state::LeaderId;
+use crate::voters::Voters;
+
+pub(crate) struct Inner<N: Network> {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) voters: Voters,
+    pub(crate) disk: Disk,
+    pub(crate) running: RwLock<Running>,
+    pub(crate) peers: Arc<Peers<N>>,
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) pace: Arc<Pace>,
+    pub(crate) age: Mutex<Age>,
+    /// Of the last term in which this voter led the others.
+    pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
+    pub(crate) problem: CurrentProblem,
+    /// This voter will stop. It takes no more claims, so that the next leader has all of the log.
+    /// A request holds the read lock while it is decided.
+    pub(crate) stops: tokio::sync::RwLock<bool>,
+}
+
+impl<N: Network> Inner<N> {
+    pub(crate) fn running(&self) -> Running {
+        self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// How old the log is at least. A single voter is for trials, and its log counts as old.
+    pub(crate) fn age(&self) -> Duration {
+        if self.voters.names.len() == 1 {
+            return Duration::MAX;
+        }
+        self.age.lock().unwrap_or_else(PoisonError::into_inner).at(self.contact.now())
+    }
+
+    pub(crate) fn leader(&self) -> Option<(u64, String)> {
+        let metrics = self.running().raft.metrics();
+        let metrics = metrics.borrow();
+        let leader = metrics.current_leader?;
+        let name = metrics.membership_config.membership().get_node(&leader)?;
+        Some((leader, name.clone()))
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.leader().is_some_and(|(id, _)| id == self.id)
+    }
+}

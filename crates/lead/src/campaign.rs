@@ -6,9 +6,6 @@ use headcount_state::Time;
 
 use crate::arbiter::{Answer, ArbiterError, Claim, Token};
 
-/// The holder stops this part of a lease before the arbiter grants the seat to another.
-const MARGIN: u32 = 5;
-
 /// A holder renews after this part of a lease.
 const RENEWAL: u32 = 4;
 
@@ -20,6 +17,12 @@ const RETRY: u32 = 10;
 
 /// An arbiter that waits for nothing answers within this time.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// How long before the end of its lease a leader stops leading: a fifth of the lease. This covers the demotion, and a
+/// clock that is slower than the arbiter's.
+pub fn lease_margin(lease: Duration) -> Duration {
+    lease / 5
+}
 
 /// The rules of a candidate, without I/O. A driver sends what [`Campaign::poll_claim`] returns, one claim at a time,
 /// and passes on the answers. All times are of a clock that goes on while the host is suspended.
@@ -49,7 +52,7 @@ struct Lease {
 impl Lease {
     fn new(asked: Time, lease: Duration) -> Lease {
         let free_at = asked + lease;
-        Lease { until: free_at - lease / MARGIN, free_at, renew_at: asked + lease / RENEWAL }
+        Lease { until: free_at - lease_margin(lease), free_at, renew_at: asked + lease / RENEWAL }
     }
 }
 
@@ -61,7 +64,7 @@ impl Campaign {
 
     /// A candidate that already has the seat, since another process asked with the same claim. It renews at once.
     pub fn resume(claim: Claim, token: Token, until: Time) -> Campaign {
-        let free_at = until + claim.lease / MARGIN;
+        let free_at = until + lease_margin(claim.lease);
         let lease = Lease { until, free_at, renew_at: Time::ZERO };
         Campaign { claim, state: State::Leading { token, lease, must_resign: false }, asked: None }
     }
@@ -114,6 +117,12 @@ impl Campaign {
             // It has the seat since a late answer, and must not keep it.
             (State::Waiting { ask_at }, Ok(Answer::Resign)) => *ask_at = now + time * 2,
             (State::Waiting { ask_at }, Err(_)) => *ask_at = now + time / RETRY,
+            // The leadership has ended at the deadline, and its holder may have noticed that.
+            (State::Leading { lease, .. }, Ok(Answer::Granted(_) | Answer::Resign))
+                if now >= lease.until =>
+            {
+                lease.renew_at = now + time / RETRY;
+            }
             (State::Leading { token, lease, .. }, Ok(Answer::Granted(same))) if same == *token => {
                 *lease = Lease::new(asked, time);
             }
@@ -157,5 +166,25 @@ impl Campaign {
     /// Whether the leader was asked to give its seat back.
     pub fn must_resign(&self) -> bool {
         matches!(self.state, State::Leading { must_resign: true, .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arbiter::Candidate;
+
+    #[test]
+    fn a_renewal_that_arrives_after_the_deadline_brings_no_leadership_back() {
+        let (at, token) = (Time::from_millis, Token(7));
+        for answer in [Answer::Granted(token), Answer::Resign] {
+            let candidate = Candidate { name: "a".to_owned(), term: 1 };
+            let claim = Claim { group: "g".to_owned(), candidate, lease: Duration::from_secs(1) };
+            let mut campaign = Campaign::resume(claim, token, at(800));
+            assert!(campaign.poll_claim(at(700)).is_some());
+            assert_eq!(campaign.leads(at(800)), None);
+            campaign.answered(at(800), Ok(answer));
+            assert_eq!(campaign.leads(at(801)), None);
+        }
     }
 }

@@ -1,6 +1,44 @@
 //! A clock that goes on while the host is suspended, because leases do.
 
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
 use headcount_state::Time;
+
+/// The clock of a lease holder. It is tokio's clock, which voters and timers use and tests can pause, plus the time
+/// for which the host was suspended. It never goes back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    origin: tokio::time::Instant,
+    suspended_at_origin: Duration,
+}
+
+impl Clock {
+    pub(crate) fn start() -> Clock {
+        Clock { origin: tokio::time::Instant::now(), suspended_at_origin: suspended() }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        Time::ZERO + self.origin.elapsed() + suspended().saturating_sub(self.suspended_at_origin)
+    }
+}
+
+/// How long the host was suspended, plus a constant. Never falls.
+fn suspended() -> Duration {
+    /// Smaller changes add up until they count, so that the noise of reading two clocks does not move a paused one.
+    const NOISE_US: u64 = 5_000;
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static KNOWN_US: AtomicU64 = AtomicU64::new(0);
+
+    // A delay between the two readings makes the difference smaller, never larger.
+    let (start, with_suspensions) = (*START, time_since_boot());
+    let read = (with_suspensions - start.elapsed()).as_micros();
+    if read > KNOWN_US.load(Ordering::SeqCst).saturating_add(NOISE_US) {
+        KNOWN_US.fetch_max(read, Ordering::SeqCst);
+    }
+    Duration::from_micros(KNOWN_US.load(Ordering::SeqCst))
+}
 
 #[cfg(unix)]
 /// The time since boot, suspensions included.
@@ -12,16 +50,13 @@ pub fn time_since_boot() -> Time {
     // Elsewhere, as on macOS, this one goes on.
     #[cfg(not(target_os = "linux"))]
     let clock = ClockId::Monotonic;
-    Time::ZERO + std::time::Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+    Time::ZERO + Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
 /// On other systems the monotonic clock is all there is.
 #[cfg(not(unix))]
 /// The time since boot, suspensions included.
 pub fn time_since_boot() -> Time {
-    use std::sync::LazyLock;
-    use std::time::Instant;
-
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     Time::ZERO + START.elapsed()
 }

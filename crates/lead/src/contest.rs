@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use headcount::Node;
-use headcount::store::{Changes, Store};
+use headcount::store::{self, Batch, Changes};
+use headcount::{Node, Problem, ProblemReporter};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +27,15 @@ const CANDIDATE_LEASES: u32 = 4;
 /// agent is renewed every 150 s.
 const RESIGN_TIME: Duration = Duration::from_secs(160);
 
+/// In place of a fitness, marks a leader that was asked to resign.
+const RESIGNED: &str = "resigned";
+
+/// That mark lasts for so many leases after the leader's last renewal.
+const RESIGNED_LEASES: u32 = 2;
+
+/// 1 January 2020, in Unix milliseconds.
+const EARLIEST_MS: u64 = 1_577_836_800_000;
+
 /// The leader of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
@@ -45,6 +54,19 @@ pub struct Leader {
 struct Notice {
     token: Token,
     since_ms: u64,
+    /// Distinguishes a notice from an application's key of the same name. Earlier releases do not write it.
+    #[serde(default)]
+    is_lease: bool,
+}
+
+impl Notice {
+    /// `None` for a key of the application. Another member may run an earlier release, whose notices are recognized
+    /// by a real time in either field: the voters' tokens are Unix times, too.
+    fn read(value: &[u8], is_own: bool) -> Option<Notice> {
+        let notice: Notice = serde_json::from_slice(value).ok()?;
+        let is_earlier = !is_own && notice.since_ms.max(notice.token.0) >= EARLIEST_MS;
+        (notice.is_lease || is_earlier).then_some(notice)
+    }
 }
 
 /// An arbiter, and the members that compete for its seats.
@@ -52,18 +74,20 @@ struct Notice {
 pub struct Contest<A> {
     node: Node,
     arbiter: Arc<A>,
+    problem: Arc<ProblemReporter>,
 }
 
 impl<A> Clone for Contest<A> {
     fn clone(&self) -> Contest<A> {
-        Contest { node: self.node.clone(), arbiter: Arc::clone(&self.arbiter) }
+        let Contest { node, arbiter, problem } = self;
+        Contest { node: node.clone(), arbiter: Arc::clone(arbiter), problem: Arc::clone(problem) }
     }
 }
 
 impl<A: Arbiter> Contest<A> {
     /// Competes as the member that `node` is.
     pub fn new(node: Node, arbiter: Arc<A>) -> Contest<A> {
-        Contest { node, arbiter }
+        Contest { problem: Arc::new(node.problem_reporter()), node, arbiter }
     }
 
     /// The arbiter.
@@ -75,7 +99,8 @@ impl<A: Arbiter> Contest<A> {
     /// candidate with the highest fitness asks first.
     ///
     /// # Errors
-    /// As [`Arbiter::claim`]; also if the group's name is too long.
+    /// As [`Arbiter::claim`]; also if the group's name is too long, or if this member's keys leave no room to announce
+    /// a leader.
     pub async fn claim(&self, claim: &Claim, fitness: i64) -> Result<Answer, ArbiterError> {
         self.compete(claim, fitness.into()).await
     }
@@ -85,15 +110,18 @@ impl<A: Arbiter> Contest<A> {
     /// # Errors
     /// As [`Contest::claim`].
     pub async fn compete(&self, claim: &Claim, fitness: Fitness) -> Result<Answer, ArbiterError> {
-        let (store, group, lease) = (self.node.store(), &claim.group, claim.lease);
-        let refused = |error: headcount::store::Error| ArbiterError::Refused(error.to_string());
+        let (group, lease) = (&claim.group, claim.lease);
         check_group(group)?;
+        let mut has_waited = false;
+        if own_notice(&self.node, group).is_none() {
+            has_waited = self.let_others_go_first(group, lease).await;
+            // A member without room for this key could not announce that it leads, so it must not get the seat.
+            self.stand(claim, fitness)?;
+        }
         let before = leader(&self.node, group);
         let answer = match self.arbiter.claim(claim).await? {
-            Answer::Taken { token, free_in, .. } => {
-                let candidate = candidate_key(group);
-                let time = lease * CANDIDATE_LEASES;
-                store.set_for(candidate, fitness.to_string(), time).map_err(refused)?;
+            Answer::Taken { token, free_in, .. } if !has_waited => {
+                self.stand(claim, fitness)?;
                 // A dead leader keeps its seat until its lease is over.
                 let _ = timeout(free_in, gone(&self.node, group, token, before)).await;
                 let fitter = self.fitter_candidates(group, fitness).min(HEAD_START);
@@ -102,26 +130,75 @@ impl<A: Arbiter> Contest<A> {
             }
             answer => answer,
         };
-        match answer {
-            Answer::Granted(token) => {
-                store.delete(candidate_key(group)).map_err(refused)?;
-                let before = notice_of(store, group, self.node.name());
-                let notice = before.filter(|notice| notice.token == token);
-                let notice = notice.unwrap_or_else(|| Notice { token, since_ms: unix_ms() });
-                let text = serde_json::to_string(&notice).unwrap_or_default();
-                store.set_for(leader_key(group), text, lease).map_err(refused)?;
-                let resigns =
-                    store.prefix(&resign_key(group)).into_iter().any(|(_, key, value)| {
-                        *key == *resign_key(group) && value == token.to_string()
-                    });
-                Ok(if resigns { Answer::Resign } else { answer })
-            }
+        Ok(match answer {
+            Answer::Granted(token) => self.announce(claim, token),
             // The candidate asks again at once, and waits here.
             Answer::Taken { holder, token, .. } => {
-                Ok(Answer::Taken { holder, token, free_in: Duration::ZERO })
+                Answer::Taken { holder, token, free_in: Duration::ZERO }
             }
-            Answer::Resign => Ok(answer),
+            Answer::Resign => answer,
+        })
+    }
+
+    /// Tells all members that this one is a candidate.
+    fn stand(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
+        let (key, time) = (candidate_key(&claim.group), claim.lease * CANDIDATE_LEASES);
+        match self.node.store().set_for(key, fitness.to_string(), time) {
+            Ok(_) => {
+                self.problem.set(None);
+                Ok(())
+            }
+            Err(error) => {
+                self.report_no_room(&claim.group, &error);
+                Err(ArbiterError::Refused(error.to_string()))
+            }
         }
+    }
+
+    /// Tells all members that this one leads, and returns the answer for the candidate.
+    fn announce(&self, claim: &Claim, token: Token) -> Answer {
+        let (store, group, lease) = (self.node.store(), &claim.group, claim.lease);
+        let (key, mut batch) = (resign_key(group), Batch::default());
+        let mut requests = store.prefix(&key).into_iter();
+        let resigns = requests.any(|(_, it, value)| *it == *key && value == token.to_string());
+        if resigns {
+            batch.set_for(candidate_key(group), RESIGNED, lease * RESIGNED_LEASES);
+        } else {
+            batch.delete(candidate_key(group));
+        }
+        let before = own_notice(&self.node, group).filter(|it| it.token == token);
+        let since_ms = before.map_or_else(unix_ms, |it| it.since_ms);
+        let notice = Notice { token, since_ms, is_lease: true };
+        batch.set_for(leader_key(group), serde_json::to_string(&notice).unwrap_or_default(), lease);
+        if let Err(error) = store.write(batch) {
+            // Nobody could follow this leader. Its service may already be promoted, so only the holder may release
+            // the seat. A candidate that does not lead yet stops asking, and its lease expires.
+            self.report_no_room(group, &error);
+            return Answer::Resign;
+        }
+        if resigns { Answer::Resign } else { Answer::Granted(token) }
+    }
+
+    fn report_no_room(&self, group: &str, error: &store::Error) {
+        let text =
+            format!("this member cannot lead {group}, because it cannot announce that: {error}");
+        self.problem.set(Some(Problem::custom("cannot_lead", text)));
+    }
+
+    /// A member that was asked to resign would ask again before the others know that the seat is free. So it waits up
+    /// to a lease for one of them to lead. Returns whether it has waited.
+    async fn let_others_go_first(&self, group: &str, lease: Duration) -> bool {
+        let (node, key) = (&self.node, candidate_key(group));
+        if node.store().get(node.name(), &key).is_none_or(|value| value != RESIGNED) {
+            return false;
+        }
+        let mut changes = node.store().watch(&leader_key(group));
+        let another_leads =
+            async { while leader(node, group).is_none() && changes.next().await.is_some() {} };
+        if !candidates(node, group).is_empty() {
+            let _ = timeout(lease, another_leads).await;
+        }
+        true
     }
 
     /// Gives a seat back. Other candidates notice at once.
@@ -131,7 +208,7 @@ impl<A: Arbiter> Contest<A> {
     pub async fn release(&self, group: &str, token: Token) -> Result<(), ArbiterError> {
         let released = self.arbiter.release(group, token).await;
         let store = self.node.store();
-        if notice_of(store, group, self.node.name()).is_some_and(|notice| notice.token == token) {
+        if own_notice(&self.node, group).is_some_and(|notice| notice.token == token) {
             // Fails only for a key that cannot have been set.
             let _ = store.delete(leader_key(group));
         }
@@ -140,14 +217,9 @@ impl<A: Arbiter> Contest<A> {
 
     /// How many other candidates are fitter. Of equal ones, the first in the alphabet is.
     fn fitter_candidates(&self, group: &str, fitness: Fitness) -> u32 {
-        let (key, own) = (candidate_key(group), self.node.name());
-        let candidates =
-            self.node.store().prefix(&key).into_iter().filter(|(_, it, _)| **it == *key);
-        let fitter = candidates.filter(|(member, _, value)| {
-            let theirs = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-            theirs.is_some_and(|theirs: Fitness| {
-                theirs > fitness || theirs == fitness && member.as_str() < own
-            })
+        let fitter = candidates(&self.node, group).into_iter().filter(|(member, theirs)| {
+            let own = self.node.name();
+            member != own && (*theirs > fitness || *theirs == fitness && member.as_str() < own)
         });
         u32::try_from(fitter.count()).unwrap_or(u32::MAX)
     }
@@ -163,6 +235,16 @@ impl<A: Keeper> Keeper for Contest<A> {
         check_group(group)?;
         self.arbiter.order(group, order).await
     }
+}
+
+/// The members that wait for the seat of a group, each with its fitness.
+pub(crate) fn candidates(node: &Node, group: &str) -> Vec<(String, Fitness)> {
+    let key = candidate_key(group);
+    let keys = node.store().prefix(&key).into_iter().filter(|(_, it, _)| **it == *key);
+    keys.filter_map(|(member, _, value)| {
+        Some((member.to_string(), std::str::from_utf8(&value).ok()?.parse().ok()?))
+    })
+    .collect()
 }
 
 fn check_group(group: &str) -> Result<(), ArbiterError> {
@@ -192,7 +274,8 @@ async fn gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
 pub fn leaders(node: &Node) -> Vec<Leader> {
     let mut leaders: Vec<Leader> = Vec::new();
     for (member, key, value) in node.store().prefix(LEADER) {
-        let Ok(Notice { token, since_ms }) = serde_json::from_slice(&value) else { continue };
+        let notice = Notice::read(&value, member.as_str() == node.name());
+        let Some(Notice { token, since_ms, .. }) = notice else { continue };
         let group = key[LEADER.len()..].to_owned();
         leaders.push(Leader { group, member: member.to_string(), token, since_ms });
     }
@@ -261,7 +344,7 @@ fn leader_key(group: &str) -> String {
     format!("{LEADER}{group}")
 }
 
-pub(crate) fn candidate_key(group: &str) -> String {
+fn candidate_key(group: &str) -> String {
     format!("candidate/{group}")
 }
 
@@ -269,8 +352,8 @@ fn resign_key(group: &str) -> String {
     format!("resign/{group}")
 }
 
-fn notice_of(store: &Store, group: &str, member: &str) -> Option<Notice> {
-    serde_json::from_slice(&store.get(member, &leader_key(group))?).ok()
+fn own_notice(node: &Node, group: &str) -> Option<Notice> {
+    Notice::read(&node.store().get(node.name(), &leader_key(group))?, true)
 }
 
 fn unix_ms() -> u64 {

@@ -2,14 +2,12 @@
 
 use headcount::Node;
 
-use crate::contest::candidate_key;
+use crate::contest::candidates;
 
 /// The members that stand for the seat of a group while another one has it, sorted by name. As far as this node knows:
 /// a candidate counts for four leases after its last claim.
 pub fn followers(node: &Node, group: &str) -> Vec<String> {
-    let key = candidate_key(group);
-    let candidates = node.store().prefix(&key).into_iter().filter(|(_, it, _)| **it == *key);
-    let mut members: Vec<String> = candidates.map(|(member, ..)| member.to_string()).collect();
+    let mut members: Vec<String> = candidates(node, group).into_iter().map(|(it, _)| it).collect();
     members.sort();
     members
 }

@@ -30,7 +30,7 @@ pub mod ledger;
 mod seat;
 
 pub use arbiter::{Answer, Arbiter, ArbiterError, Candidate, Claim, Token};
-pub use campaign::Campaign;
+pub use campaign::{Campaign, lease_margin};
 #[cfg(feature = "runtime")]
 pub use clock::time_since_boot;
 #[cfg(feature = "runtime")]

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::arbiter::{Arbiter, ArbiterError, Candidate, Claim, Token};
 use crate::campaign::Campaign;
-use crate::clock::time_since_boot;
+use crate::clock::{Clock, time_since_boot};
 
 /// A timer looks at the clock at least this often, because timers stand still while the host is suspended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,6 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Seat {
     group: String,
     token: Token,
+    clock: Clock,
     held: watch::Receiver<Held>,
     /// Asks the background task to give the seat back.
     give_back: Option<oneshot::Sender<oneshot::Sender<()>>>,
@@ -57,10 +58,11 @@ pub async fn campaign<A: Arbiter>(
     let term = SysRng.try_next_u64().unwrap_or_else(|_| time_since_boot().as_micros());
     let candidate = Candidate { name: name.to_owned(), term };
     let claim = Claim { group: group.to_owned(), candidate, lease };
-    let mut candidacy = Candidacy { campaign: Campaign::new(claim), arbiter, problem: None };
+    let clock = Clock::start();
+    let mut candidacy = Candidacy { campaign: Campaign::new(claim), clock, arbiter, problem: None };
     let token = loop {
         candidacy.step(group).await;
-        if let Some(token) = candidacy.campaign.leads(time_since_boot()) {
+        if let Some(token) = candidacy.campaign.leads(clock.now()) {
             break token;
         }
     };
@@ -68,11 +70,12 @@ pub async fn campaign<A: Arbiter>(
     let (sender, held) = watch::channel(candidacy.held());
     let (give_back, given_back) = oneshot::channel();
     tokio::spawn(candidacy.keep(group.to_owned(), token, sender, given_back));
-    Seat { group: group.to_owned(), token, held, give_back: Some(give_back) }
+    Seat { group: group.to_owned(), token, clock, held, give_back: Some(give_back) }
 }
 
 struct Candidacy<A> {
     campaign: Campaign,
+    clock: Clock,
     arbiter: Arc<A>,
     /// What was logged last.
     problem: Option<ArbiterError>,
@@ -81,7 +84,7 @@ struct Candidacy<A> {
 impl<A: Arbiter> Candidacy<A> {
     /// Sends the next claim when it is due. Returns earlier if the seat is lost.
     async fn step(&mut self, group: &str) {
-        let now = time_since_boot();
+        let now = self.clock.now();
         let timeout_after = self.campaign.answer_timeout();
         let Some(claim) = self.campaign.poll_claim(now) else {
             let due = self.campaign.next_claim().into_iter().chain(self.campaign.deadline()).min();
@@ -102,12 +105,22 @@ impl<A: Arbiter> Candidacy<A> {
             }
             self.problem = problem;
         }
-        self.campaign.answered(time_since_boot(), answer);
+        self.campaign.answered(self.clock.now(), answer);
     }
 
     fn held(&self) -> Held {
         let until = self.campaign.deadline().unwrap_or(Time::ZERO);
         Held { until, must_resign: self.campaign.must_resign() }
+    }
+
+    /// Passes a renewal on to the seat, unless that is lost. Both read the clock under one lock, so a seat that was
+    /// seen as lost stays lost, however long this task was delayed.
+    fn publish(&self, held: &watch::Sender<Held>) {
+        held.send_modify(|held| {
+            if self.clock.now() < held.until {
+                *held = self.held();
+            }
+        });
     }
 
     /// Renews the seat until it is lost or given back.
@@ -118,7 +131,7 @@ impl<A: Arbiter> Candidacy<A> {
         held: watch::Sender<Held>,
         mut given_back: oneshot::Receiver<oneshot::Sender<()>>,
     ) {
-        while self.campaign.leads(time_since_boot()).is_some() {
+        while self.clock.now() < held.borrow().until {
             tokio::select! {
                 done = &mut given_back => {
                     held.send_replace(Held { until: Time::ZERO, must_resign: false });
@@ -131,7 +144,7 @@ impl<A: Arbiter> Candidacy<A> {
                     }
                     return;
                 }
-                () = self.step(&group) => { held.send_replace(self.held()); }
+                () = self.step(&group) => self.publish(&held),
             }
         }
         held.send_replace(Held { until: Time::ZERO, must_resign: false });
@@ -149,9 +162,9 @@ impl Seat {
     /// The token to show to resources. Call it before each use.
     ///
     /// # Errors
-    /// [`Lost`] once another process may lead.
+    /// [`Lost`] once another process may lead. A lost seat stays lost.
     pub fn token(&self) -> Result<Token, Lost> {
-        if time_since_boot() < self.held.borrow().until {
+        if !self.left().is_zero() {
             return Ok(self.token);
         }
         Err(Lost { group: self.group.clone(), token: self.token })
@@ -159,7 +172,9 @@ impl Seat {
 
     /// How long this process leads at least, unless the seat is renewed.
     pub fn left(&self) -> Duration {
-        self.held.borrow().until.since(time_since_boot())
+        // The clock is read under the lock, as in `Candidacy::publish`.
+        let held = self.held.borrow();
+        held.until.since(self.clock.now())
     }
 
     /// Waits until the seat is lost. No other process leads before that. Cancel safe.

@@ -19,6 +19,9 @@ const RETRY: u32 = 10;
 /// The most that the keys and values of a group take. Each change writes them all to the log.
 const VALUES_BYTES: usize = 4096;
 
+/// The number of orders per group whose copies are recognized.
+const REMEMBERED_ORDERS: usize = 32;
+
 /// What to do with a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -48,6 +51,13 @@ impl Clerk {
 
     /// Decides about a claim.
     pub fn claim(&mut self, now: Time, claim: &Claim, account: &Account) -> Step<Answer> {
+        let step = self.decide_claim(now, claim, account);
+        let waits = matches!(step, Step::Answer(Answer::Taken { .. }));
+        self.groups.entry(claim.group.clone()).or_default().hear_claim(now, claim, waits);
+        step
+    }
+
+    fn decide_claim(&mut self, now: Time, claim: &Claim, account: &Account) -> Step<Answer> {
         let Account { seat, ledger } = account;
         if ledger.pause != Pause::Off {
             return match seat.as_ref().filter(|seat| seat.holder == claim.candidate) {
@@ -203,6 +213,33 @@ impl Clerk {
         if next == *account { Step::Answer(self.status(now, group, account)) } else { write(next) }
     }
 
+    /// As [`Clerk::order`], for an order with a random `id`. A copy of one of the group's last 32 orders changes
+    /// nothing, so that a repeated or delayed request cannot undo a later order.
+    pub fn order_once(
+        &mut self,
+        now: Time,
+        group: &str,
+        id: u64,
+        order: &Order,
+        account: &Account,
+    ) -> Step<Status> {
+        if account.ledger.orders.contains(&id) {
+            return Step::Answer(self.status(now, group, account));
+        }
+        let is_logged =
+            account.ledger.is_kept() && !matches!(order, Order::Look | Order::Prefer(_));
+        let mut next = match self.order(now, group, order, account) {
+            Step::Write(next) => next,
+            // It changes nothing at present, but a late copy could.
+            Step::Answer(_) if is_logged => next_version(account.clone()),
+            step => return step,
+        };
+        let orders = &mut next.ledger.orders;
+        orders.push(id);
+        orders.drain(..orders.len().saturating_sub(REMEMBERED_ORDERS));
+        Step::Write(next)
+    }
+
     fn carry_out(
         &mut self,
         now: Time,
@@ -308,7 +345,9 @@ fn timeline(ledger: &Ledger, report: &Report) -> u64 {
 /// Leaves only the counters, so that late requests still count as old.
 fn forget(account: &mut Account, runs: Option<String>) -> Result<(), String> {
     let Ledger { version, pause_id, round, pause, .. } = account.ledger;
-    let empty = Account::new(None, Ledger { version, pause_id, round, ..Ledger::default() });
+    let orders = account.ledger.orders.clone();
+    let empty =
+        Account::new(None, Ledger { version, pause_id, round, orders, ..Ledger::default() });
     if *account != empty && pause == Pause::Off {
         return Err("the group is in use; pause it first".to_owned());
     }
@@ -319,13 +358,17 @@ fn forget(account: &mut Account, runs: Option<String>) -> Result<(), String> {
     Ok(())
 }
 
-fn write<T>(mut account: Account) -> Step<T> {
+fn write<T>(account: Account) -> Step<T> {
+    Step::Write(next_version(account))
+}
+
+fn next_version(mut account: Account) -> Account {
     account.ledger.version += 1;
     if let Some(seat) = &account.seat {
         // The seat may be older than the ledger.
         account.ledger.last_leader = Some(seat.holder.name.clone());
     }
-    Step::Write(account)
+    account
 }
 
 fn taken(seat: Option<&Seat>, free_in: Duration) -> Step<Answer> {

@@ -7,12 +7,16 @@ use std::time::Duration;
 use headcount_state::Time;
 
 use super::{Account, Lag, Ledger, Member, Obstacle, Position, Report, Rule};
+use crate::arbiter::Claim;
 
 /// Candidates report at least this often.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report counts for this time.
 const FRESH: Duration = Duration::from_secs(3);
+
+/// A candidate that waits for the seat counts for this many leases. It claims at least once in two.
+const WAITING_LEASES: u32 = 3;
 
 /// A member that an operator has chosen is preferred for this time.
 const PREFERENCE: Duration = Duration::from_secs(10);
@@ -35,6 +39,9 @@ struct Heard {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hosts {
     heard: BTreeMap<String, Heard>,
+    /// The members whose last claim found the seat taken, and until when they count as candidates. Only `headcount
+    /// lead` sends reports, so other candidates are known from this alone.
+    waiting: BTreeMap<String, Time>,
     /// When the leader was first at each offset. Both grow.
     trail: Vec<(Time, u64)>,
     /// The last round in which a host was sealed, and when the first one was.
@@ -59,6 +66,14 @@ impl Hosts {
         let measured = measured.or_else(|| self.heard.get(&report.member)?.measured);
         let heard = Heard { at: now, report: report.clone(), measured };
         self.heard.insert(report.member.clone(), heard);
+    }
+
+    pub(super) fn hear_claim(&mut self, now: Time, claim: &Claim, waits: bool) {
+        let name = &claim.candidate.name;
+        self.waiting.retain(|other, until| other != name && now < *until);
+        if waits {
+            self.waiting.insert(name.clone(), now + claim.lease.saturating_mul(WAITING_LEASES));
+        }
     }
 
     fn extend_trail(&mut self, at: Time, offset: u64) {
@@ -99,6 +114,9 @@ impl Hosts {
     }
 
     pub(super) fn stands(&self, now: Time, member: &str, ledger: &Ledger) -> bool {
+        if ledger.rule.is_none() && !self.heard.contains_key(member) {
+            return self.waiting.get(member).is_some_and(|until| now < *until);
+        }
         self.reports(now).filter(|it| it.member == member && it.stands).any(|report| {
             let has_copy =
                 |rule: &Rule| rule.hosts.contains(&report.member) && report.position.is_some();

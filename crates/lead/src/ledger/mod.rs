@@ -69,6 +69,9 @@ pub struct Ledger {
     is_founding: bool,
     /// Holds until the next grant.
     accepts_loss: bool,
+    /// The ids of the latest orders, oldest first: see [`Clerk::order_once`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    orders: Vec<u64>,
 }
 
 impl Ledger {

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount::Node;
-use headcount_lead::{Arbiter, Group, LeaderChanges, Seat, Token, ask_to_resign, leader};
+use headcount::testing::Cluster;
+use headcount_lead::{
+    Arbiter, Group, LeaderChanges, Seat, Token, ask_to_resign, followers, leader, leaders,
+};
 use memory::Memory;
 use tokio::time::sleep;
 
@@ -110,7 +113,7 @@ async fn the_fittest_candidate_is_next() {
     let (less, more): (_, tokio::task::JoinHandle<Seat>) = (stand(&a, 1), stand(&b, 2));
     // Both have told each other how fit they are.
     for node in [&a, &b] {
-        while node.store().prefix("candidate/g").len() < 2 {
+        while followers(node, "g") != ["a", "b"] {
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -140,4 +143,18 @@ async fn only_the_holder_gives_a_seat_back() {
     let earlier = Token(seat.token().unwrap().0 - 1);
     arbiter.release("g", earlier).await.unwrap();
     assert!(!arbiter.is_free("g"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_of_the_application_names_no_leader() {
+    let cluster = Cluster::start(2).await;
+    let (own, other) = (cluster.node("n0"), cluster.node("n1"));
+    own.store().set("leader/db", r#"{"token":9,"since_ms":1}"#).unwrap();
+    cluster.until(|| other.store().get("n0", "leader/db").is_some()).await;
+    assert_eq!((leaders(own), leaders(other)), (vec![], vec![]));
+
+    // Earlier releases announce a leader in this form, so only its writer knows better.
+    own.store().set("leader/old", r#"{"token":9,"since_ms":1797884355441}"#).unwrap();
+    cluster.until(|| other.store().get("n0", "leader/old").is_some()).await;
+    assert_eq!((leader(own, "old"), leader(other, "old").unwrap().token), (None, Token(9)));
 }

@@ -57,9 +57,11 @@ impl<N: Network> Inner<N> {
                     self.decide(&group, |clerk, now, it| clerk.report(now, &group, &report, it));
                 Ok(reply(decided.await?.step, Reply::Advice))
             }
-            Ask::Order { group, order } => {
-                let decided =
-                    self.decide(&group, |clerk, now, it| clerk.order(now, &group, &order, it));
+            Ask::Order { group, order, id } => {
+                let decided = self.decide(&group, |clerk, now, it| match id {
+                    Some(id) => clerk.order_once(now, &group, id, &order, it),
+                    None => clerk.order(now, &group, &order, it),
+                });
                 Ok(reply(decided.await?.step, Reply::Status))
             }
             Ask::Release { group, token } => {
@@ -110,17 +112,23 @@ impl<N: Network> Inner<N> {
         group: &str,
         ask: impl Fn(&mut Clerk, Time, &Account) -> Step<T>,
     ) -> Result<Decided<T>, Failure> {
-        let Running { raft, machine, .. } = self.running();
+        let running = self.running();
+        let Running { raft, machine, .. } = &running;
         loop {
             self.contact.hear();
             // A majority confirms that this voter leads, and the term shows that it led all the time.
-            let term = self.leads_in(&raft).await?;
+            let term = self.leads_in(raft).await?;
+            running.catch_up(term).await?;
             raft.ensure_linearizable().await?;
-            if self.leads_in(&raft).await? != term {
+            if self.leads_in(raft).await? != term {
                 continue;
             }
             let (step, replaces) = {
                 let mut clerk = self.clerk.lock().unwrap_or_else(PoisonError::into_inner);
+                if !machine.is(&self.running().machine) {
+                    // Raft has restarted with another heartbeat, and this state is not updated any more.
+                    return Err(Failure::NotLeading);
+                }
                 if term > clerk.0 {
                     *clerk = (term, Clerk::new(self.contact.last_renewal(term)));
                 } else if term != clerk.0 {

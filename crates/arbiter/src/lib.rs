@@ -1,7 +1,8 @@
 //! The built-in arbiter: a few voters that grant each group's seat to one leader at a time.
 //!
-//! The voters agree by [openraft](https://docs.rs/openraft), and keep their log on disk. Nothing of the
-//! consensus is written here. This crate has no sockets either: a [`Network`] carries the requests.
+//! [`Elections`] makes a node a voter or a client of the voters, and is all that most programs need. The voters reach
+//! consensus with [openraft](https://docs.rs/openraft), and keep their log on disk. [`Voter`] and [`Client`] work
+//! without a node, over a [`Network`] of your own.
 
 /// Compiles and runs the example of the README.
 #[cfg(doctest)]
@@ -12,6 +13,7 @@ mod age;
 mod client;
 mod contact;
 mod disk;
+mod elections;
 mod inner;
 mod leader;
 mod members;
@@ -19,6 +21,7 @@ mod message;
 mod network;
 mod pace;
 mod problem;
+mod published;
 mod running;
 mod start;
 mod state;
@@ -27,8 +30,10 @@ mod voter;
 mod voters;
 
 pub use client::Client;
+pub use elections::Elections;
 pub use network::Network;
 pub use problem::VoterProblem;
+pub use published::published_groups;
 pub use start::StartError;
 pub use voter::Voter;
 pub use voters::{Voters, WrongCount};

@@ -9,6 +9,8 @@ use openraft::Vote;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
+use rand::TryRng;
+use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
 
 use crate::state::{State, Types};
@@ -41,9 +43,21 @@ pub(crate) enum VoterRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
     Claim(Claim),
-    Release { group: String, token: Token },
-    Report { group: String, report: Report },
-    Order { group: String, order: Order },
+    Release {
+        group: String,
+        token: Token,
+    },
+    Report {
+        group: String,
+        report: Report,
+    },
+    Order {
+        group: String,
+        order: Order,
+        /// The same in all copies of one request. Earlier releases neither send nor read it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<u64>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,6 +90,10 @@ pub(crate) enum Reply {
 }
 
 impl Ask {
+    pub(crate) fn order(group: &str, order: &Order) -> Ask {
+        Ask::Order { group: group.to_owned(), order: order.clone(), id: SysRng.try_next_u64().ok() }
+    }
+
     /// How long to wait for an answer. Leaders wait for a quarter of the lease, and should hear the reason.
     pub(crate) fn limit(&self, voters: &Voters) -> Duration {
         match self {

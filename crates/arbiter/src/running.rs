@@ -4,12 +4,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{Raft, SnapshotPolicy};
+use openraft::error::Fatal;
+use openraft::storage::RaftLogStorage;
+use openraft::{LogId, Raft, SnapshotPolicy};
 
 use crate::disk::Disk;
 use crate::network::{Dialer, Network};
-use crate::state::Types;
-use crate::storage::{Log, Machine};
+use crate::state::{LeaderId, Types};
+use crate::storage::Machine;
 
 /// Entries of the log between two snapshots, and how many are kept after one.
 const LOG_LENGTH: u64 = 100;
@@ -20,6 +22,8 @@ pub(crate) struct Running {
     pub(crate) raft: Raft<Types>,
     pub(crate) machine: Machine,
     pub(crate) heartbeat: Duration,
+    /// The last entry of the log at the start.
+    last_at_start: Option<LogId<u64>>,
 }
 
 impl Running {
@@ -46,10 +50,26 @@ impl Running {
             enable_elect: false,
             ..openraft::Config::default()
         };
-        let log = Log(disk.clone());
         let machine = tokio::task::spawn_blocking(move || Machine::open(disk)).await;
         let machine = machine.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let mut log = machine.log();
+        let last_at_start = log.get_log_state().await.map_err(io::Error::other)?.last_log_id;
         let raft = Raft::new(id, Arc::new(config), dialer, log, machine.clone()).await;
-        Ok(Running { raft: raft.map_err(io::Error::other)?, machine, heartbeat })
+        Ok(Running { raft: raft.map_err(io::Error::other)?, machine, heartbeat, last_at_start })
+    }
+
+    /// Waits until the state has every write that this voter may have acknowledged in `term` before it started.
+    ///
+    /// The commit index is not stored, so the state starts from the last snapshot. A leader that restarts resumes its
+    /// term, and openraft's read barrier then waits only for the first entry of that term. In a new term, that first
+    /// entry follows all acknowledged writes, and there is nothing to wait for here.
+    pub(crate) async fn catch_up(&self, term: LeaderId) -> Result<(), Fatal<u64>> {
+        let Some(last) = self.last_at_start.filter(|last| last.leader_id == term) else {
+            return Ok(());
+        };
+        let mut metrics = self.raft.metrics();
+        let applied =
+            metrics.wait_for(|it| it.last_applied.is_some_and(|it| it.index >= last.index));
+        applied.await.map(drop).map_err(|_| Fatal::Stopped)
     }
 }

@@ -102,7 +102,7 @@ impl<N: Network> Voter<N> {
             move || open(&file, &new)
         });
         let opened = opened.await.map_err(|error| failed(io::Error::other(error)))?;
-        let (disk, identity, age) = match opened.map_err(|error| failed(io::Error::other(error)))? {
+        let (disk, identity, age) = match opened.map_err(|error| failed(to_io(error)))? {
             Opened::Voter { disk, identity, age } => (disk, identity, age),
             Opened::Newer(format) => return Err(StartError::Newer { file, format }),
         };
@@ -138,6 +138,14 @@ impl<N: Network> Voter<N> {
         tokio::spawn(tend(Arc::downgrade(&voter)));
         tokio::spawn(measure_disk(Arc::downgrade(&voter)));
         Ok(Voter(voter))
+    }
+}
+
+/// A file that another voter has open gets the kind `ResourceBusy`, since it is worth waiting for.
+fn to_io(error: redb::Error) -> io::Error {
+    match error {
+        redb::Error::DatabaseAlreadyOpen => io::Error::new(io::ErrorKind::ResourceBusy, error),
+        error => io::Error::other(error),
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use headcount_lead::Token;
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
@@ -11,6 +12,8 @@ use openraft::{
     Entry, ErrorSubject, ErrorVerb, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot,
     SnapshotMeta, StorageError, StoredMembership, Vote,
 };
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::disk::Disk;
 use crate::state::{State, Types};
@@ -21,9 +24,16 @@ const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
 
+/// A snapshot that is not on disk after this time has failed.
+const SNAPSHOT_WRITE_TIME: Duration = Duration::from_secs(60);
+
 /// The log, and what this voter has promised to candidates.
 #[derive(Clone, Debug)]
-pub(crate) struct Log(pub(crate) Disk);
+pub(crate) struct Log {
+    disk: Disk,
+    /// The index of the last entry that the snapshot on disk covers.
+    covered: watch::Receiver<Option<u64>>,
+}
 
 impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
@@ -31,7 +41,7 @@ impl RaftLogReader<Types> for Log {
         range: R,
     ) -> Result<Vec<Entry<Types>>> {
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
-        self.0.entries(range).map_err(read_failed)
+        self.disk.entries(range).map_err(read_failed)
     }
 }
 
@@ -43,19 +53,19 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>> {
-        let last_purged_log_id = self.0.value(PURGED).map_err(read_failed)?;
-        let last: Option<Entry<Types>> = self.0.last_entry().map_err(read_failed)?;
+        let last_purged_log_id = self.disk.value(PURGED).map_err(read_failed)?;
+        let last: Option<Entry<Types>> = self.disk.last_entry().map_err(read_failed)?;
         let last_log_id = last.map(|entry| entry.log_id).or(last_purged_log_id);
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<()> {
         let vote = *vote;
-        self.0.write(move |change| change.set(VOTE, &vote)).await.map_err(write_failed)
+        self.disk.write(move |change| change.set(VOTE, &vote)).await.map_err(write_failed)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>> {
-        self.0.value(VOTE).map_err(read_failed)
+        self.disk.value(VOTE).map_err(read_failed)
     }
 
     async fn append<I>(&mut self, entries: I, written: LogFlushed<Types>) -> Result<()>
@@ -65,21 +75,27 @@ impl RaftLogStorage<Types> for Log {
     {
         let entries: Vec<_> =
             entries.into_iter().map(|entry| (entry.log_id.index, entry)).collect();
-        self.0.write(move |change| change.append(&entries)).await.map_err(write_failed)?;
+        self.disk.write(move |change| change.append(&entries)).await.map_err(write_failed)?;
         written.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, from: LogId<u64>) -> Result<()> {
-        self.0.write(move |change| change.remove(from.index..)).await.map_err(write_failed)
+        self.disk.write(move |change| change.remove(from.index..)).await.map_err(write_failed)
     }
 
     async fn purge(&mut self, up_to: LogId<u64>) -> Result<()> {
+        // openraft purges the log while another task still installs the leader's snapshot. A crash between the two
+        // would leave neither the entries nor their snapshot.
+        let covered = self.covered.wait_for(|covered| *covered >= Some(up_to.index));
+        if !timeout(SNAPSHOT_WRITE_TIME, covered).await.is_ok_and(|covered| covered.is_ok()) {
+            return Err(write_failed(io::Error::other("the snapshot was not written")));
+        }
         let purge = move |change: &crate::disk::Change<'_>| {
             change.set(PURGED, &up_to)?;
             change.remove(..=up_to.index)
         };
-        self.0.write(purge).await.map_err(write_failed)
+        self.disk.write(purge).await.map_err(write_failed)
     }
 }
 
@@ -88,12 +104,25 @@ impl RaftLogStorage<Types> for Log {
 pub(crate) struct Machine {
     disk: Disk,
     state: Arc<Mutex<State>>,
+    /// See [`Log::covered`].
+    covered: watch::Sender<Option<u64>>,
 }
 
 impl Machine {
     pub(crate) fn open(disk: Disk) -> std::result::Result<Machine, redb::Error> {
-        let state = disk.value(SNAPSHOT)?.unwrap_or_default();
-        Ok(Machine { disk, state: Arc::new(Mutex::new(state)) })
+        let state: State = disk.value(SNAPSHOT)?.unwrap_or_default();
+        let covered = watch::Sender::new(state.applied.map(|applied| applied.index));
+        Ok(Machine { disk, state: Arc::new(Mutex::new(state)), covered })
+    }
+
+    /// The log on the same disk.
+    pub(crate) fn log(&self) -> Log {
+        Log { disk: self.disk.clone(), covered: self.covered.subscribe() }
+    }
+
+    /// Whether both are clones of one machine.
+    pub(crate) fn is(&self, other: &Machine) -> bool {
+        Arc::ptr_eq(&self.state, &other.state)
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -101,6 +130,7 @@ impl Machine {
     }
 
     async fn save(&self, state: State) -> Result<()> {
+        let last = state.applied.map(|applied| applied.index);
         let save = move |change: &crate::disk::Change<'_>| {
             // openraft may still write a snapshot after it has stopped, when it runs again with another heartbeat. The
             // log may no longer have what lies between an earlier snapshot and a later one.
@@ -110,7 +140,9 @@ impl Machine {
             }
             Ok(())
         };
-        self.disk.write(save).await.map_err(write_failed)
+        self.disk.write(save).await.map_err(write_failed)?;
+        self.covered.send_modify(|covered| *covered = last.max(*covered));
+        Ok(())
     }
 }
 
@@ -195,8 +227,30 @@ mod tests {
         async fn build(&self) -> Result<(TempDir, Log, Machine)> {
             let directory = tempfile::tempdir().map_err(write_failed)?;
             let disk = Disk::open(&directory.path().join("log")).map_err(read_failed)?;
-            Ok((directory, Log(disk.clone()), Machine::open(disk).map_err(read_failed)?))
+            let machine = Machine::open(disk).map_err(read_failed)?;
+            // These tests purge entries of which there is no snapshot.
+            machine.covered.send_replace(Some(u64::MAX));
+            Ok((directory, machine.log(), machine))
         }
+    }
+
+    /// openraft starts both at once when it gets a snapshot from the leader.
+    #[tokio::test(start_paused = true)]
+    async fn entries_are_purged_only_when_their_snapshot_is_on_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = Disk::open(&directory.path().join("log")).unwrap();
+        let mut machine = Machine::open(disk.clone()).unwrap();
+        let mut log = machine.log();
+        let last = LogId::new(crate::state::LeaderId::new(1, 1), 200);
+        let purging = tokio::spawn(async move { log.purge(last).await });
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(disk.value::<LogId<u64>>(PURGED).unwrap(), None, "a crash would lose entries");
+        let mut state = State::default();
+        state.applied = Some(last);
+        let Snapshot { meta, snapshot } = snapshot(state);
+        machine.install_snapshot(&meta, snapshot).await.unwrap();
+        purging.await.unwrap().unwrap();
+        assert_eq!(disk.value(PURGED).unwrap(), Some(last));
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl<N: Network> Keeper for Voter<N> {
     }
 
     async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
-        self.ask(Ask::Order { group: group.to_owned(), order: order.clone() }).await?.into_status()
+        self.ask(Ask::order(group, order)).await?.into_status()
     }
 }
 

@@ -3,7 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 mod cluster;
+mod elections;
 mod embedded;
 mod ledgers;
 mod members;
+mod stack;
 mod suite;

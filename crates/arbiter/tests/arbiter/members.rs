@@ -1,24 +1,13 @@
 //! The voters are members of a real cluster, and use its encrypted streams.
 
-use std::io;
 use std::time::Duration;
 
 use headcount::Node;
 use headcount::keys::Key;
-use headcount_arbiter::{Client, Network, Voter, Voters};
+use headcount_arbiter::{Elections, Voters};
 use headcount_lead::{Arbiter, ArbiterError};
 
 use crate::suite::{Referee, claim, wait};
-
-#[derive(Clone)]
-struct Streams(Node);
-
-impl Network for Streams {
-    async fn call(&self, voter: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
-        let answer = self.0.call(voter, "arbiter", request).await;
-        answer.map(Vec::from).map_err(io::Error::other)
-    }
-}
 
 async fn start(name: &str, seeds: &[String]) -> Node {
     let key = Key::from_bytes([7; Key::BYTES]).to_text();
@@ -39,15 +28,9 @@ async fn members_vote_over_the_streams_of_their_cluster() {
     }
     let (voters, disk) = (Voters::new(["a", "b", "c"]).unwrap(), tempfile::tempdir().unwrap());
     for node in &nodes[..3] {
-        let (name, streams) = (node.name(), Streams(node.clone()));
-        let started = Voter::start(name, voters.clone(), disk.path().join(name), streams);
-        let voter = started.await.unwrap();
-        node.serve("arbiter", move |request| {
-            let voter = voter.clone();
-            async move { voter.answer(&request).await.into() }
-        });
+        Elections::voter(node, voters.clone(), disk.path().join(node.name())).await.unwrap();
     }
-    let client = Client::new(voters, Streams(nodes[3].clone()));
+    let client = Elections::client(&nodes[3], voters);
     let (referee, claim) = (Referee::default(), claim("g", "x", 1));
     let token = wait(&client, &referee, &claim).await;
     for node in &nodes[..2] {

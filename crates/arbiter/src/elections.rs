@@ -1,0 +1,178 @@
+//! Makes a node a voter, or a client of the voters.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use headcount::{Node, Problem};
+use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
+use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::Client;
+use crate::inner::Inner;
+use crate::network::Network;
+use crate::published::publish;
+use crate::start::StartError;
+use crate::voter::Voter;
+use crate::voters::Voters;
+
+/// How often a voter's problem and groups are published.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A voter whose node has just stopped has this time to finish its last write and unlock its file.
+const UNLOCK_TIME: Duration = Duration::from_secs(5);
+
+/// A node's part in leader election: it is one of the voters, or a client that asks them.
+///
+/// Agents, Python nodes and Rust nodes can be mixed in one cluster. Clones refer to the same voter or client.
+#[derive(Clone, Debug)]
+pub struct Elections {
+    node: Node,
+    role: Role,
+}
+
+#[derive(Clone, Debug)]
+enum Role {
+    /// Only the task [`run`] owns the voter, so that its file is closed when the node stops.
+    Voter(Weak<Inner<Streams>>),
+    Client(Arc<Client<Streams>>),
+}
+
+/// Carries requests to the voters over the connections of the cluster.
+#[derive(Debug)]
+struct Streams(Node);
+
+impl Network for Streams {
+    async fn call(&self, voter: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        // Voters tolerate duplicate requests, so the connection can be reused.
+        let answer = self.0.call_repeatable(voter, Elections::SERVICE, request).await;
+        answer.map(Vec::from).map_err(io::Error::other)
+    }
+}
+
+impl Elections {
+    /// The name of the service on which voters answer. Do not use it for a service of your own.
+    pub const SERVICE: &str = "arbiter";
+
+    /// Makes the node a voter until it stops. The Raft log is kept in `directory`, which is created if it is missing.
+    ///
+    /// The voter's problem appears in [`Node::problems`], and its groups in
+    /// [`published_groups`](crate::published_groups) on every member. Encrypt the cluster: any host that can call the
+    /// voters can elect leaders.
+    ///
+    /// # Errors
+    /// See [`StartError`]. If another voter has the directory open, this first waits up to 5 seconds for it to stop.
+    pub async fn voter(
+        node: &Node,
+        voters: Voters,
+        directory: impl AsRef<Path>,
+    ) -> Result<Elections, StartError> {
+        let (directory, deadline) = (directory.as_ref(), Instant::now() + UNLOCK_TIME);
+        let voter = loop {
+            let network = Streams(node.clone());
+            match Voter::start(node.name(), voters.clone(), directory, network).await {
+                Err(StartError::File { source, .. })
+                    if source.kind() == io::ErrorKind::ResourceBusy
+                        && Instant::now() < deadline =>
+                {
+                    sleep(UNLOCK_TIME / 100).await;
+                }
+                started => break started?,
+            }
+        };
+        let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
+        node.try_serve(Elections::SERVICE, move |call| {
+            let voter = answering.upgrade().map(Voter).ok_or("the voter has stopped");
+            async move { Ok::<_, &str>(voter?.answer(&call.body).await.into()) }
+        });
+        tokio::spawn(run(node.clone(), voter));
+        Ok(Elections { node: node.clone(), role })
+    }
+
+    /// Lets a node that is not one of the voters compete for leadership.
+    pub fn client(node: &Node, voters: Voters) -> Elections {
+        let client = Client::new(voters, Streams(node.clone()));
+        Elections { node: node.clone(), role: Role::Client(Arc::new(client)) }
+    }
+
+    /// A group in which this node can compete: see [`Group::campaign`].
+    pub fn group(&self, name: impl Into<String>) -> Group<Elections> {
+        Group::new(&self.node, name, Arc::new(self.clone()))
+    }
+
+    /// If this node is the Raft leader, passes that role to another voter, so that requests are answered without
+    /// waiting for a Raft election. Call it just before [`Node::leave`]: the voter decides no request afterwards. It
+    /// takes at most a second on a fast network, and does nothing on a client.
+    pub async fn hand_over(&self) {
+        if let Role::Voter(voter) = &self.role
+            && let Ok(voter) = running(voter)
+        {
+            voter.hand_over().await;
+        }
+    }
+
+    /// Ends a request when the node stops, because the request keeps the voter's file open.
+    async fn while_running<T>(
+        &self,
+        request: impl Future<Output = Result<T, ArbiterError>>,
+    ) -> Result<T, ArbiterError> {
+        tokio::select! {
+            biased;
+            () = self.node.stopped() => Err(stopped()),
+            answer = request => answer,
+        }
+    }
+}
+
+/// Owns the voter and publishes its state, until the node stops.
+async fn run(node: Node, voter: Voter<Streams>) {
+    let reporter = node.problem_reporter();
+    while timeout(PUBLISH_INTERVAL, node.stopped()).await.is_err() {
+        // The voter logs its problem itself.
+        let problem = voter.problem().map(|problem| Problem::custom("voters", problem.to_string()));
+        reporter.set_without_log(problem);
+        publish(&node, voter.groups());
+    }
+}
+
+fn running(voter: &Weak<Inner<Streams>>) -> Result<Voter<Streams>, ArbiterError> {
+    voter.upgrade().map(Voter).ok_or_else(stopped)
+}
+
+fn stopped() -> ArbiterError {
+    ArbiterError::Unreachable("this node has stopped".to_owned())
+}
+
+impl Arbiter for Elections {
+    async fn claim(&self, claim: &Claim) -> Result<Answer, ArbiterError> {
+        match &self.role {
+            Role::Client(client) => client.claim(claim).await,
+            Role::Voter(voter) => self.while_running(running(voter)?.claim(claim)).await,
+        }
+    }
+
+    async fn release(&self, group: &str, token: Token) -> Result<(), ArbiterError> {
+        match &self.role {
+            Role::Client(client) => client.release(group, token).await,
+            Role::Voter(voter) => self.while_running(running(voter)?.release(group, token)).await,
+        }
+    }
+}
+
+impl Keeper for Elections {
+    async fn report(&self, group: &str, report: &Report) -> Result<Advice, ArbiterError> {
+        match &self.role {
+            Role::Client(client) => client.report(group, report).await,
+            Role::Voter(voter) => self.while_running(running(voter)?.report(group, report)).await,
+        }
+    }
+
+    async fn order(&self, group: &str, order: &Order) -> Result<Status, ArbiterError> {
+        match &self.role {
+            Role::Client(client) => client.order(group, order).await,
+            Role::Voter(voter) => self.while_running(running(voter)?.order(group, order)).await,
+        }
+    }
+}

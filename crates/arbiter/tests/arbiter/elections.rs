@@ -1,0 +1,180 @@
+//! Nodes in memory that are voters and candidates. Time is virtual.
+
+use std::time::Duration;
+
+use headcount::testing::Cluster;
+use headcount_arbiter::{Elections, StartError, Voters, published_groups};
+use headcount_lead::ledger::{Keeper, Order};
+use headcount_lead::{ArbiterError, ask_to_resign, followers, leader};
+use tempfile::TempDir;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::suite::LEASE;
+
+const VOTERS: [&str; 3] = ["n0", "n1", "n2"];
+
+async fn voter(cluster: &Cluster, disk: &TempDir, name: &str) -> Result<Elections, StartError> {
+    let voters = Voters::new(VOTERS).unwrap();
+    Elections::voter(cluster.node(name), voters, disk.path().join(name)).await
+}
+
+/// Three voters that grant leases, and the member n3.
+async fn start() -> (Cluster, TempDir, Vec<Elections>) {
+    let (cluster, disk) = (Cluster::start(4).await, tempfile::tempdir().unwrap());
+    let mut elections = Vec::new();
+    for name in VOTERS {
+        elections.push(voter(&cluster, &disk, name).await.unwrap());
+    }
+    sleep(LEASE * 3).await;
+    (cluster, disk, elections)
+}
+
+/// Each node leads until it is asked to resign, and competes again at once. Yields the index of each new leader.
+fn compete(elections: &[Elections]) -> mpsc::UnboundedReceiver<usize> {
+    let (sender, leaders) = mpsc::unbounded_channel();
+    for (index, elections) in elections.iter().cloned().enumerate() {
+        let sender = sender.clone();
+        tokio::spawn(async move {
+            loop {
+                let seat = elections.group("g").lease(LEASE).campaign().await;
+                sender.send(index).unwrap();
+                seat.must_resign().await;
+                seat.resign().await;
+            }
+        });
+    }
+    leaders
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_ends_on_the_paused_clock_before_the_next_one_begins() {
+    let (mut cluster, _disk, elections) = start().await;
+    let first = elections[0].group("g").lease(LEASE).campaign().await;
+    cluster.kill("n0").await;
+    let second = elections[1].group("g").lease(LEASE).campaign().await;
+    assert!(second.token().is_ok());
+    assert!(first.token().is_err(), "two leaders");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_restarts_within_one_process() {
+    let (mut cluster, disk, elections) = start().await;
+    elections[0].order("g", &Order::Set("k".to_owned(), "v".to_owned())).await.unwrap();
+    let mut restarted = Vec::new();
+    for name in VOTERS {
+        cluster.kill(name).await;
+        cluster.add(name, |builder| builder).await;
+        restarted.push(voter(&cluster, &disk, name).await.unwrap());
+    }
+    sleep(LEASE * 3).await;
+    assert_eq!(restarted[0].order("g", &Order::Look).await.unwrap().values["k"], "v");
+    let old = elections[0].order("g", &Order::Look).await;
+    assert!(matches!(old, Err(ArbiterError::Unreachable(_))), "{old:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_directory_of_a_running_voter_is_refused() {
+    let (cluster, disk, _elections) = start().await;
+    let refused = voter(&cluster, &disk, "n0").await.unwrap_err().to_string();
+    assert!(refused.contains("already open"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn embedded_voters_publish_a_pause_and_report_their_problem() {
+    let (mut cluster, _disk, elections) = start().await;
+    let _seat = elections[0].group("g").lease(LEASE).campaign().await;
+    elections[1].order("g", &Order::Pause).await.unwrap();
+    sleep(LEASE).await;
+    let status = &published_groups(cluster.node("n3"))["g"];
+    assert_eq!((status.is_paused, status.leader.as_deref()), (true, Some("n0")));
+    cluster.kill("n1").await;
+    cluster.kill("n2").await;
+    sleep(LEASE * 3).await;
+    assert!(cluster.node("n0").problems().iter().any(|problem| problem.kind == "voters"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_that_hand_over_stop_without_a_raft_election() {
+    let (mut cluster, disk, mut elections) = start().await;
+    let client = Elections::client(cluster.node("n3"), Voters::new(VOTERS).unwrap());
+    // One of them is the Raft leader.
+    for (index, name) in VOTERS.into_iter().enumerate() {
+        let begun = Instant::now();
+        elections[index].hand_over().await;
+        cluster.kill(name).await;
+        client.order("g", &Order::Look).await.unwrap();
+        assert!(begun.elapsed() < Duration::from_millis(300), "{name}: {:?}", begun.elapsed());
+        cluster.add(name, |builder| builder).await;
+        elections[index] = voter(&cluster, &disk, name).await.unwrap();
+        sleep(LEASE * 3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_request_to_resign_another_member_leads() {
+    let (cluster, _disk, elections) = start().await;
+    let mut leaders = compete(&elections);
+    let mut last = leaders.recv().await.unwrap();
+    for _ in 0..6 {
+        sleep(LEASE * 11 / 10).await;
+        ask_to_resign(cluster.node("n3"), "g").unwrap().unwrap();
+        let next = timeout(LEASE, leaders.recv()).await.unwrap().unwrap();
+        assert_ne!(next, last);
+        last = next;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_candidate_leads_again_at_once_after_it_has_resigned() {
+    let (cluster, _disk, elections) = start().await;
+    let mut leaders = compete(&elections[..1]);
+    leaders.recv().await.unwrap();
+    ask_to_resign(cluster.node("n0"), "g").unwrap().unwrap();
+    timeout(LEASE / 2, leaders.recv()).await.unwrap();
+    assert_eq!(followers(cluster.node("n0"), "g"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_can_choose_a_candidate_that_only_claims() {
+    let (cluster, _disk, elections) = start().await;
+    let mut leaders = compete(&elections);
+    let mut last = leaders.recv().await.unwrap();
+    for _ in 0..3 {
+        sleep(LEASE * 2).await;
+        let chosen = (last + 2) % VOTERS.len();
+        elections[0].order("g", &Order::Prefer(VOTERS[chosen].to_owned())).await.unwrap();
+        ask_to_resign(cluster.node("n3"), "g").unwrap().unwrap();
+        last = leaders.recv().await.unwrap();
+        assert_eq!(last, chosen);
+    }
+    let unknown = elections[0].order("g", &Order::Prefer("n3".to_owned())).await;
+    assert!(matches!(unknown, Err(ArbiterError::Refused(_))), "{unknown:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_cannot_announce_itself_lets_another_lead() {
+    let (cluster, _disk, elections) = start().await;
+    crate::stack::fill_store(cluster.node("n0"));
+    let _first = compete(&elections[..1]);
+    sleep(LEASE).await;
+    let second = elections[1].group("g").lease(LEASE);
+    let _seat = timeout(LEASE * 5, second.campaign()).await.expect("n0 keeps the lease");
+    sleep(LEASE).await;
+    assert_eq!(leader(cluster.node("n3"), "g").unwrap().member, "n1");
+    let problems = cluster.node("n0").problems();
+    assert!(problems.iter().any(|it| it.kind == "cannot_lead"), "{problems:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_announce_itself_keeps_its_lease_until_it_has_stopped() {
+    let (cluster, _disk, elections) = start().await;
+    let seat = elections[0].group("g").lease(LEASE).campaign().await;
+    let next = elections[1].group("g").lease(LEASE);
+    let next = tokio::spawn(async move { next.campaign().await });
+    cluster.node("n0").store().delete("leader/g").unwrap();
+    crate::stack::fill_store(cluster.node("n0"));
+    seat.lost().await;
+    assert!(!next.is_finished(), "the lease passed on while its holder was leading");
+    timeout(LEASE * 2, next).await.expect("n0 keeps the lease").unwrap();
+}

@@ -1,114 +1,201 @@
 //! Answers the requests of other members from what the driver has published, so that the protocol task has no part in
 //! them.
+//!
+//! A connection holds a permit in each of its states: reading, answering, idle and closing. So their number is bounded.
+//! A request without room is refused at once, because it would hold a connection while it waited. Its caller waits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::Name;
 use headcount_wire::{
-    CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Request, Will,
-    decode_request_from, decode_request_head, encode_call_failure, encode_store_message,
-    encode_view_reply,
+    CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request,
+    RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, decode_request_with,
+    encode_call_failure, encode_refusal, encode_store_message, encode_view_reply,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::capacity::{Class, PerClass};
 use crate::connection::{Connection, ConnectionError};
 use crate::kept::ANSWERER_TIME;
 use crate::remote_view;
-use crate::request::{Reply, read};
-use crate::service::{Call, Services};
+use crate::request::{self, Reply, read};
+use crate::service::{Call, CallScope, Services};
 use crate::shared::Shared;
+use crate::slots::{Lane, Slots};
 use crate::store::Store;
 
+/// At most this many requests are read at once. Their class is not known before that.
+const READING_MAX: usize = 160;
+
+/// At most this many of them are large. A small request arrives together with its head, so large ones never keep voters
+/// and the store out.
+const READING_LARGE_MAX: usize = 128;
+
+const LARGE_BYTES: usize = 16 * 1024;
+
+/// At most this many connections wait until the caller has read their last reply. Others are closed at once.
+const CLOSING_MAX: usize = 32;
+
 /// What the answers are made of.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Answers {
     pub(crate) cluster: ClusterId,
     pub(crate) name: Name,
-    pub(crate) shared: std::sync::Arc<Shared>,
+    pub(crate) voters: Vec<Name>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) store: Store,
     pub(crate) services: Services,
+    pub(crate) room: Room,
 }
 
-/// What became of a request.
-enum Outcome {
-    Answered,
-    /// It has no answer, as one for another cluster.
-    Unanswered,
+/// The permits of the connections.
+#[derive(Debug)]
+pub(crate) struct Room {
+    reading: Semaphore,
+    reading_large: Semaphore,
+    answering: PerClass<Slots>,
+    idle: PerClass<Semaphore>,
+    closing: Semaphore,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        Room {
+            reading: Semaphore::new(READING_MAX),
+            reading_large: Semaphore::new(READING_LARGE_MAX),
+            answering: PerClass::new(|class| Slots::new(class.slots())),
+            idle: PerClass::new(|class| Semaphore::new(class.idle_max())),
+            closing: Semaphore::new(CLOSING_MAX),
+        }
+    }
+}
+
+/// What becomes of a connection after a request.
+enum Next<'a> {
+    Idle(SemaphorePermit<'a>),
+    Close,
     Will(Will),
 }
 
 impl Answers {
-    /// Answers the requests of a member, each within `limit`, until it closes the connection or that must make room.
-    /// If it gives its will, returns that with the connection.
+    /// Answers the requests of a member, each within `limit`. If it gives its will, returns that with the connection.
     pub(crate) async fn answer_all<S>(
-        self,
+        &self,
         mut connection: Connection<S>,
         limit: Duration,
-        room: &Notify,
     ) -> Option<(Will, Connection<S>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let end = Instant::now() + ANSWERER_TIME;
         // The member that asked notices errors itself.
-        while let Ok(Ok(outcome)) = timeout(limit, self.answer(&mut connection)).await {
-            match outcome {
-                Outcome::Answered => {}
-                Outcome::Unanswered => break,
-                Outcome::Will(will) => return Some((will, connection)),
-            }
-            let goes_on = tokio::select! {
-                next = connection.first_bytes() => next.is_ok(),
-                () = room.notified() => false,
-                () = sleep_until(end) => false,
+        while let Ok(Ok(next)) = timeout(limit, self.answer(&mut connection)).await {
+            let _idle = match next {
+                Next::Idle(permit) => permit,
+                Next::Close => break,
+                Next::Will(will) => return Some((will, connection)),
             };
-            if !goes_on {
+            if !matches!(timeout_at(end, connection.first_bytes()).await, Ok(Ok(_))) {
                 break;
             }
+            #[cfg(feature = "testing")]
+            self.shared.frozen.closed().await;
         }
-        connection.close().await;
+        match self.room.closing.try_acquire() {
+            Ok(_closing) => connection.close().await,
+            Err(_) => connection.close_at_once().await,
+        }
         None
     }
 
     /// Answers the next request.
-    async fn answer<S>(&self, connection: &mut Connection<S>) -> Result<Outcome, ConnectionError>
+    async fn answer<S>(&self, connection: &mut Connection<S>) -> Result<Next<'_>, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let Ok(reading) = self.room.reading.try_acquire() else {
+            return self.refuse_unread(connection).await;
+        };
         let mut head = [0; REQUEST_HEAD_BYTES];
         if !connection.read_exact(&mut head).await? {
-            return Ok(Outcome::Unanswered);
+            return Ok(Next::Close);
         }
         let (cluster, length) = decode_request_head(head);
         if cluster != self.cluster {
-            return Ok(Outcome::Unanswered);
+            return Ok(Next::Close);
         }
-        let request = read(connection, length, MAX_REQUEST_BYTES).await?;
-        let Ok((caller, request)) = decode_request_from(&request) else {
-            return Ok(Will::decode_request(&request).map_or(Outcome::Unanswered, Outcome::Will));
+        let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire());
+        let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
+        let bytes = read(connection, length, MAX_REQUEST_BYTES).await?;
+        let Ok((header, request)) = decode_request_with(&bytes) else {
+            return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
         };
-        let (flag, reply) = match self.reply(caller, request).await {
+        drop((bytes, large));
+
+        let (class, lane) = self.classify(&header, &request);
+        let is_for_another = header.callee.as_ref().is_some_and(|callee| *callee != self.name);
+        let slot = (!is_for_another).then(|| self.room.answering[class].try_take(lane)).flatten();
+        let reply = if slot.is_some() {
+            drop(reading);
+            self.reply(&header, request).await
+        } else if is_for_another {
+            Reply::Refused(Refusal::OtherMember(self.name.clone()))
+        } else {
+            self.shared.overload.refused(Some(request::classify(&request).1));
+            Reply::Refused(Refusal::Overloaded)
+        };
+
+        // Older callers understand neither refusals nor the promise to stay open, and the oldest no failures.
+        let is_current = header.callee.is_some();
+        let (failed, reply) = match reply {
             Reply::Body(body) => (0, body),
-            Reply::Failure(failure) => (CALL_FAILURE_BIT, encode_call_failure(&failure)),
-            Reply::Closed => return Ok(Outcome::Unanswered),
+            Reply::Failure(failure) if header.caller.is_some() => {
+                (CALL_FAILURE_BIT, encode_call_failure(&failure))
+            }
+            Reply::Refused(refusal) if is_current => (CALL_FAILURE_BIT, encode_refusal(&refusal)),
+            _ => return Ok(Next::Close),
         };
-        let length = flag | u32::try_from(reply.len()).unwrap_or(u32::MAX).min(!CALL_FAILURE_BIT);
-        connection.write_all(&[&length.to_be_bytes()[..], &reply].concat()).await?;
-        Ok(Outcome::Answered)
+        let idle = self.room.idle[class].try_acquire().ok().filter(|_| !is_for_another);
+        let stays_open = if idle.is_some() && is_current { STAYS_OPEN_BIT } else { 0 };
+        request::write_reply(connection, failed | stays_open, &reply).await?;
+        Ok(idle.map_or(Next::Close, Next::Idle))
     }
 
-    async fn reply(&self, caller: Option<Name>, request: Request) -> Reply {
-        let reads_failures = caller.is_some();
+    async fn refuse_unread<S>(
+        &self,
+        connection: &mut Connection<S>,
+    ) -> Result<Next<'_>, ConnectionError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        self.shared.overload.refused(None);
+        let refusal = encode_refusal(&Refusal::Overloaded);
+        request::write_reply(connection, CALL_FAILURE_BIT, &refusal).await?;
+        Ok(Next::Close)
+    }
+
+    fn classify(&self, header: &RequestHeader, request: &Request) -> (Class, Lane) {
+        let (class, service) = request::classify(request);
+        let caller = header.caller.as_ref();
+        let is_from_voter = || caller.is_some_and(|caller| self.voters.contains(caller));
+        let class = if class == Class::Leases && is_from_voter() { Class::Internal } else { class };
+        (class, Lane { service: service.into(), peer: caller.map(Name::id), depth: header.depth })
+    }
+
+    async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
             Request::View => encode_view_reply(&remote_view::reply(&self.name, &self.shared)),
             Request::Store(message) => encode_store_message(&self.store.answer(&message)),
             Request::Call { service, body } => {
-                match self.services.answer(&service, Call { caller, body }).await {
-                    Ok(body) => body.into(),
-                    Err(failure) if reads_failures => return Reply::Failure(failure),
-                    Err(_) => return Reply::Closed,
+                let scope = CallScope::of_handler(header.depth);
+                let call = Call { caller: header.caller.clone(), body, scope };
+                match self.services.answer(&service, call).await {
+                    Some(Ok(body)) => body.into(),
+                    Some(Err(failure)) => return Reply::Failure(failure),
+                    None => return Reply::Closed,
                 }
             }
         })

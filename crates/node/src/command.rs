@@ -6,12 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use headcount_seal::KeyList;
 use headcount_state::{Life, MemberId, Name, OwnAttributes};
-use headcount_swim::{BanError, Census, Detector, StreamEnd};
+use headcount_swim::{BanError, Census, Detector};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::join_attempts::SeedAnswer;
-use crate::kept::Kept;
-use crate::request::Reply;
 use crate::stats::Parameters;
 
 /// A request from a [`crate::Node`] handle to the driver.
@@ -46,8 +44,6 @@ pub(crate) enum Command {
     SetKeys(KeyList),
     /// Ask every live member for its view.
     Census(oneshot::Sender<Census>),
-    /// Send an encoded request to a member.
-    Ask(Ask),
     /// Send news about keys to a member.
     SendStoreNews(MemberId, Bytes),
     /// Leave the cluster. The reply is the number of peers that acknowledged.
@@ -60,17 +56,4 @@ pub(crate) enum Command {
     Freeze(oneshot::Receiver<()>),
     /// Stop the node.
     Shutdown,
-}
-
-/// A request to a member.
-#[derive(Debug)]
-pub(crate) struct Ask {
-    pub(crate) to: SocketAddr,
-    /// The encoded request.
-    pub(crate) request: Vec<u8>,
-    pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
-    /// Where the connection stays open for further requests.
-    pub(crate) kept: Option<Kept>,
-    /// The member answers at once, so a timeout is the fault of the network. A service may take its time.
-    pub(crate) is_prompt: bool,
 }

@@ -226,6 +226,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(crate) async fn close(self) {
         linger(self.stream).await;
     }
+
+    /// Closes the connection without waiting for the peer.
+    pub(crate) async fn close_at_once(mut self) {
+        // The stream is complete, so errors no longer matter.
+        let _ = timeout(LINGER, self.stream.shutdown()).await;
+    }
 }
 
 /// Reads until `buffer` is full. Returns false if the stream ends before the first byte.

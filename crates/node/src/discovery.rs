@@ -39,7 +39,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// # let _ = headcount::Node::builder("orders").discover(Environment);
 /// ```
 pub trait Discovery: fmt::Debug + Send + Sync + 'static {
-    /// The present seeds as `host:port`. Names are resolved. The node asks before it starts and then every few
+    /// The present seeds as `host` or `host:port`. Names are resolved. The node asks before it starts and then every few
     /// seconds, for as long as it runs. After an error, an empty list or 5 s without an answer it keeps the
     /// seeds that it had.
     fn find(&self) -> impl Future<Output = io::Result<Vec<String>>> + Send;
@@ -97,14 +97,11 @@ impl Source {
         };
         let problem = match found {
             Ok(seeds) => {
-                let (valid, wrong): (Vec<_>, Vec<_>) =
-                    seeds.into_iter().partition(|it| has_port(it));
+                let valid: Vec<_> = seeds.iter().filter_map(|seed| with_port(seed).ok()).collect();
                 if !valid.is_empty() {
                     self.seeds = valid;
                 }
-                wrong
-                    .first()
-                    .map(|seed| format!("{seed:?} has no valid port; write it as host:port"))
+                seeds.iter().find_map(|seed| Some(format!("{seed:?} {}", with_port(seed).err()?)))
             }
             Err(error) => Some(error.to_string()),
         };
@@ -115,22 +112,28 @@ impl Source {
     }
 }
 
-/// Whether a seed ends in a port.
-fn has_port(seed: &str) -> bool {
-    let port = seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    matches!(port, Some(Ok(1..)))
-}
-
-/// Checks that every seed has a port.
+/// A seed as `host:port`, with the default port if it has none.
 ///
 /// # Errors
-/// The error names the first that has none.
-pub(crate) fn check_seeds(seeds: &[String]) -> Result<(), NodeError> {
-    let problem = "has no valid port; write it as host:port";
-    match seeds.iter().find(|seed| !has_port(seed)) {
-        Some(seed) => Err(NodeError::setting("seeds", seed, problem)),
-        None => Ok(()),
+/// Says what is wrong, and what to write.
+pub(crate) fn with_port(seed: &str) -> Result<String, String> {
+    match seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>()) {
+        Some(Ok(1..)) => Ok(seed.to_owned()),
+        _ => text::host_port(seed),
     }
+}
+
+/// Applies [`with_port`] to each seed.
+///
+/// # Errors
+/// The error names the first that is no address.
+pub(crate) fn with_ports(
+    seeds: impl IntoIterator<Item = String>,
+) -> Result<Vec<String>, NodeError> {
+    let seeds = seeds.into_iter();
+    seeds
+        .map(|seed| with_port(&seed).map_err(|why| NodeError::setting("seeds", seed, why)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_seal::KeyList;
@@ -21,10 +22,13 @@ use crate::connection::{Connection, ConnectionError, StreamKeys};
 use crate::endpoint::{Endpoint, lacks_descriptors};
 use crate::event_log::EventLog;
 use crate::join_attempts::{JoinAttempts, SeedAnswer};
+use crate::kept::Kept;
 use crate::problem::Problem;
 use crate::publisher::Publisher;
+use crate::requester::Dial;
 use crate::sealing::Sealing;
 use crate::seeds::{ResolvedSeeds, Seeds};
+use crate::service::ServicesOwner;
 use crate::shared::DriverReport;
 use crate::stats::{NodeStats, Parameters, SocketStats};
 use crate::stream_faults::StreamFaults;
@@ -55,6 +59,9 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
     pub(crate) commands: mpsc::Receiver<Command>,
+    pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
+    pub(crate) kept: Kept,
+    pub(crate) _services: ServicesOwner,
     pub(crate) engine: Engine,
     pub(crate) clock: Clock,
     pub(crate) wall_steps: WallSteps,
@@ -64,7 +71,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) census_replies: Vec<oneshot::Sender<Census>>,
     pub(crate) event_log: EventLog,
     pub(crate) next_report: Instant,
-    pub(crate) answers: Answers,
+    pub(crate) answers: Arc<Answers>,
     /// To the task that spreads keys. What does not fit is dropped, and found by later comparisons.
     pub(crate) store_inputs: mpsc::Sender<StoreInput>,
     pub(crate) publisher: Publisher,
@@ -88,6 +95,7 @@ enum Wake<T: Transport> {
     Will(WillInput),
     Seeds(ResolvedSeeds),
     Command(Option<Command>),
+    Dial(Dial),
     Timer,
 }
 
@@ -103,6 +111,13 @@ impl<T: Transport> Driver<T> {
                 // `reset` to a later time would leave the old one in the runtime, which wakes the thread then.
                 timer.set(sleep_until(next));
             }
+            let full_until = self.streams.full_until();
+            let accept = async {
+                if let Some(until) = full_until {
+                    sleep_until(until).await;
+                }
+                self.endpoint.accept().await
+            };
             // The order never depends on chance, so that tests repeat themselves. The timer comes last,
             // because what is due fires after each of the others, too.
             let wake: Wake<T> = tokio::select! {
@@ -111,8 +126,9 @@ impl<T: Transport> Driver<T> {
                 Some(resolved) = self.seeds.next() => Wake::Seeds(resolved),
                 Some(input) = self.streams.next() => Wake::Stream(input),
                 Some(input) = self.wills.next() => Wake::Will(input),
-                accepted = self.endpoint.accept() => Wake::Connection(accepted),
+                accepted = accept => Wake::Connection(accepted),
                 () = self.endpoint.readable() => Wake::Datagrams,
+                Some(dial) = self.dials.recv() => Wake::Dial(dial),
                 () = timer.as_mut() => Wake::Timer,
             };
             match wake {
@@ -128,6 +144,10 @@ impl<T: Transport> Driver<T> {
                     let _ = thawed.await;
                 }
                 Wake::Command(Some(command)) => self.handle_command(command),
+                Wake::Dial(dial) => {
+                    let keys = StreamKeys::of(self.sealing.sealer());
+                    self.streams.ask(dial, keys, &self.endpoint.transport);
+                }
                 Wake::Timer => {}
             }
             let due = self.tick_is_due();
@@ -186,7 +206,9 @@ impl<T: Transport> Driver<T> {
         match accepted {
             Ok((stream, from)) => {
                 self.endpoint.accept_succeeded();
-                self.streams.accept(from, stream, StreamKeys::of(self.sealing.sealer()));
+                if self.streams.accept(from, stream, StreamKeys::of(self.sealing.sealer())) {
+                    self.endpoint.stats.streams_refused += 1;
+                }
             }
             Err(error) => {
                 self.endpoint.accept_failed(&error);
@@ -211,13 +233,16 @@ impl<T: Transport> Driver<T> {
     fn handle_stream_input(&mut self, input: StreamInput<T::Stream>) {
         let now = self.clock.now();
         let (id, reply) = match input {
-            StreamInput::Opened => return self.endpoint.stats.streams_opened += 1,
+            StreamInput::Opened(to) => {
+                self.join_attempts.connected(to);
+                return self.endpoint.stats.streams_opened += 1;
+            }
             StreamInput::Dialled(dialled) => {
                 return self.stream_faults.record(dialled, &self.engine, self.clock);
             }
             StreamInput::Accepted { from, connection } => return self.serve(now, from, connection),
             StreamInput::Requested(connection) => {
-                return self.streams.answer(connection, self.answers.clone());
+                return self.streams.answer(connection, Arc::clone(&self.answers));
             }
             StreamInput::Will(will, connection) => {
                 if let Some(id) = self.engine.will_received(now, will) {
@@ -311,10 +336,6 @@ impl<T: Transport> Driver<T> {
                 self.census_replies.push(reply);
                 self.engine.take_census(now);
             }
-            Command::Ask(ask) => {
-                let keys = StreamKeys::of(self.sealing.sealer());
-                self.streams.ask(ask, keys, &self.endpoint.transport);
-            }
             Command::SendStoreNews(to, news) => self.engine.send_store_news(to, news),
             Command::Leave(reply) => {
                 self.departure.started = true;
@@ -344,6 +365,7 @@ impl<T: Transport> Driver<T> {
         let ids = keys.ids();
         tracing::info!(keys = %ids, "this node has other keys now: {ids}");
         self.sealing.replace(now, keys);
+        self.kept.clear();
         // The record has room for the keys.
         let _ = self.engine.set_own(now, OwnAttributes::Keys(keys.ids()));
         self.sealing.choose_key(now, self.engine.table());
@@ -399,12 +421,12 @@ impl<T: Transport> Driver<T> {
             self.join_attempts.begin_alone(instant);
             self.stream_faults.report(instant, &self.engine);
             self.sealing.choose_key(now, self.engine.table());
-            let report = report(&self.engine, self.endpoint.stats, &self.sealing, now);
+            let report = report(&self.engine, self.endpoint.current_stats(), &self.sealing, now);
             self.publisher.publish_report(&self.engine, now, report);
             self.publisher.publish_problems(self.join_attempts.problems());
         }
         self.publisher.publish_changes(&self.engine, instant, now);
-        self.update_readiness();
+        self.update_readiness(instant, now);
     }
 
     fn open_streams(&mut self, now: Time) {
@@ -430,12 +452,16 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn update_readiness(&mut self) {
+    fn update_readiness(&mut self, instant: Instant, now: Time) {
         let live = self.engine.table().live_len();
         self.join_attempts.sees_members(live);
         let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
         let ready = is_member && self.join_attempts.has_joined();
         if ready != self.publisher.is_ready() {
+            // Whoever finds the node ready must find the members that it has learned of.
+            if ready && self.publisher.due().is_some() {
+                self.publisher.flush(&self.engine, instant, now);
+            }
             self.publisher.set_ready(ready);
             match ready {
                 true => tracing::info!(
@@ -516,7 +542,7 @@ pub(crate) fn report(
     protocol.bytes_received += seal.overhead_received;
     DriverReport {
         address: engine.table().own_attributes().address,
-        stats: NodeStats { protocol, sockets, seal },
+        stats: NodeStats { protocol, sockets, seal, calls: Default::default() },
         standing: engine.standing(),
         local_health: engine.local_health(),
         isolated: engine.is_isolated(),

@@ -37,6 +37,11 @@ impl<T: Transport> Endpoint<T> {
         }
     }
 
+    /// The counters, with those of the transport.
+    pub(crate) fn current_stats(&self) -> SocketStats {
+        SocketStats { inbox_dropped: self.transport.dropped(), ..self.stats }
+    }
+
     /// Waits until datagrams may be available. Cancel safe.
     pub(crate) async fn readable(&self) {
         self.receive_errors.pause().await;

@@ -5,7 +5,11 @@ use headcount_state::NameError;
 use headcount_wire::CallFailure;
 
 /// What it means that a member closes the connection in place of a reply.
-pub(crate) const CLOSED: &str = "it closed the connection; it is stopping, is overloaded, or runs an older version that gives no reasons";
+const CLOSED: &str =
+    "it closed the connection; it is stopping, or runs an older version that gives no reasons";
+
+/// What to do about overload.
+const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
 
 /// Why a node cannot start or cannot carry out a call. Nothing has changed when an error is
 /// returned. After a failed start no port is bound.
@@ -103,12 +107,22 @@ pub enum CallError {
         /// The cause.
         failure: CallFailure,
     },
-    /// The member closed the connection without a reason. Older versions do so for an unknown service
-    /// and after a panic. The call may have had an effect.
+    /// The member closed the connection without a reason. Older versions do so for an unknown service,
+    /// after a panic and when they are overloaded. The call may have had an effect.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The member's name.
         member: String,
+    },
+    /// Too many calls were in flight, from this node or to the member, and this one found no room before its deadline.
+    /// It had no effect, unless it is repeatable and an earlier connection failed.
+    #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
+    #[non_exhaustive]
+    Overloaded {
+        /// The member's name.
+        member: String,
+        /// The name of the service.
+        service: String,
     },
     /// The member is unknown or silent, or this node has stopped.
     #[error(transparent)]
@@ -122,6 +136,9 @@ impl From<CallError> for NodeError {
                 (member, format!("the service {service} {failure}"))
             }
             CallError::Closed { member } => (member, CLOSED.to_owned()),
+            CallError::Overloaded { member, service } => {
+                (member, format!("the service {service} is overloaded; {FEWER_CALLS}"))
+            }
             CallError::Node(error) => return error,
         };
         NodeError::NoAnswer { member, problem }

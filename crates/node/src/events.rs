@@ -1,5 +1,5 @@
 use std::fmt;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
@@ -7,6 +7,7 @@ use futures_core::Stream;
 use headcount_swim::{Event, Members};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::task::coop::unconstrained;
 
 use crate::shared::{Shared, SharedEvent};
 
@@ -49,7 +50,9 @@ impl Events {
 
     /// The next event, if one is available now.
     pub fn try_next(&mut self) -> Option<Event> {
-        match Pin::new(self).poll_next(&mut Context::from_waker(Waker::noop())) {
+        // Otherwise tokio would make the task yield after 128 events, which would look like the end of them.
+        let next = pin!(unconstrained(self.next()));
+        match next.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(event) => event,
             Poll::Pending => None,
         }

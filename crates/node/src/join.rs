@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::command::Command;
+use crate::discovery::with_port;
 use crate::seeds::resolve;
 
 /// The outcome of [`crate::Node::join`], seed by seed.
@@ -106,7 +107,12 @@ pub(crate) async fn join(
     for seed in seeds {
         let pending = SeedOutcome::Pending;
         report.seeds.push(SeedReport { seed: seed.clone(), address: None, outcome: pending });
-        lookups.spawn(async move { (resolve(&seed).await, seed) });
+        lookups.spawn(async move {
+            match with_port(&seed) {
+                Ok(address) => (resolve(&address).await, seed),
+                Err(problem) => (Err(format!("{seed:?} {problem}")), seed),
+            }
+        });
     }
     while !report.joined() && report.is_pending() {
         tokio::select! {

@@ -43,6 +43,8 @@ pub(crate) struct JoinAttempts {
     complete: bool,
     /// A seed has let this node in, or it began the cluster.
     let_in: bool,
+    /// When this node first knew another member.
+    first_peer: Option<Instant>,
     /// A seed has refused this node.
     refused: bool,
     /// When this node begins a cluster, unless it finds the peers of its last run before.
@@ -54,6 +56,8 @@ pub(crate) struct JoinAttempts {
 #[derive(Debug)]
 struct Attempt {
     until: Instant,
+    /// The seed has accepted the connection, so its table may be on the way.
+    is_connected: bool,
     waiting: Vec<UnboundedSender<SeedAnswer>>,
 }
 
@@ -73,6 +77,7 @@ impl JoinAttempts {
             expected: 0,
             complete: true,
             let_in: false,
+            first_peer: None,
             refused: false,
             alone_at: None,
             alone: None,
@@ -121,7 +126,12 @@ impl JoinAttempts {
 
     /// This node sees so many live members, itself included. They do not know it if its seeds refuse it.
     pub(crate) fn sees_members(&mut self, live: usize) {
-        self.joined |= live > 1 && (self.let_in || !self.refused);
+        if live > 1 && !self.joined && (self.let_in || !self.refused) {
+            // A seed names itself before it sends its table.
+            let since = *self.first_peer.get_or_insert_with(Instant::now);
+            let awaits_table = self.open.values().any(|attempt| attempt.is_connected);
+            self.joined = !awaits_table || since.elapsed() >= self.attempt_timeout;
+        }
         self.complete |= live >= self.expected;
         if let Some(alone) = self.alone.take_if(|_| live > 1) {
             alone.set(None);
@@ -178,11 +188,21 @@ impl JoinAttempts {
         }
         let new = !self.open.contains_key(&seed);
         let until = Instant::now() + self.attempt_timeout;
-        let attempt =
-            self.open.entry(seed).or_insert_with(|| Attempt { until, waiting: Vec::new() });
+        let attempt = self.open.entry(seed).or_insert_with(|| Attempt {
+            until,
+            is_connected: false,
+            waiting: Vec::new(),
+        });
         attempt.waiting.retain(|waiting| !waiting.is_closed());
         attempt.waiting.extend(waiting);
         new
+    }
+
+    /// A stream to this address has opened.
+    pub(crate) fn connected(&mut self, to: SocketAddr) {
+        if let Some(attempt) = self.open.get_mut(&to) {
+            attempt.is_connected = true;
+        }
     }
 
     /// A connection to `seed` has led to this node. Returns true if the attempt goes on with a new connection.

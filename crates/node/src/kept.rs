@@ -1,85 +1,146 @@
 //! Connections that stay open between requests, to members that are asked again and again.
 //!
-//! A member of the first release closes each connection after one reply. Then the next request opens another one.
+//! A member that will read another request says so in its reply. Older members do not, and may close a connection at
+//! any time. Their connections carry only requests that may be repeated.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
+use headcount_state::Instance;
+use headcount_swim::StreamEnd;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::capacity::Class;
 use crate::connection::Connection;
-use crate::request::{self, Reply};
+use crate::request::Reply;
 
 /// A caller uses a connection for this time. So a key that was removed is soon worth nothing.
-const CALLER_TIME: Duration = Duration::from_secs(30);
+pub(crate) const CALLER_TIME: Duration = Duration::from_secs(30);
 
 /// The other side closes it after this time. It is longer, so that no request meets a closed connection.
 pub(crate) const ANSWERER_TIME: Duration = Duration::from_secs(60);
 
-/// A request for the task of an open connection. Without a reply, it must be sent again.
-type Turn = (Vec<u8>, oneshot::Sender<Reply>);
+/// Of the connections to one member that are idle for this time, only one stays open. So a burst does not occupy the
+/// member's room for the connections of other callers.
+const SURPLUS_TIME: Duration = Duration::from_secs(2);
 
-/// The open connections that nobody uses at this moment.
+/// What a connection leads to. The connections to a process that has restarted are never used again, even if its host
+/// could not close them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Destination {
+    pub(crate) address: SocketAddr,
+    pub(crate) instance: Instance,
+    pub(crate) class: Class,
+}
+
+/// One request on a connection.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    /// The encoded request.
+    pub(crate) request: Bytes,
+    pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
+}
+
+/// The open connections that nobody uses at this moment. For each destination, the one that was used last comes last.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Kept(Arc<Mutex<BTreeMap<SocketAddr, Vec<mpsc::Sender<Turn>>>>>);
+pub(crate) struct Kept(Arc<Mutex<BTreeMap<Destination, Vec<Idle>>>>);
+
+/// Hands a turn to the task of an idle connection.
+#[derive(Debug)]
+struct Idle {
+    turn: oneshot::Sender<Turn>,
+    /// The member has promised to read another request.
+    is_promised: bool,
+}
+
+/// The place of a connection among the idle ones.
+#[derive(Debug)]
+pub(crate) struct Offer {
+    kept: Kept,
+    to: Destination,
+    turn: oneshot::Receiver<Turn>,
+}
 
 impl Kept {
-    /// Sends a request over an open connection, if there is one. `None`: it needs a new one. The request may have
-    /// arrived nevertheless.
-    pub(crate) async fn ask(&self, to: SocketAddr, request: &[u8]) -> Option<Reply> {
-        let connection = self.lock().get_mut(&to)?.pop()?;
-        let (reply, answer) = oneshot::channel();
-        connection.try_send((request.to_vec(), reply)).ok()?;
-        answer.await.ok()
-    }
-
-    /// Serves requests over a connection until it is old, fails, or must make room. `limit` is the time for a reply.
-    pub(crate) async fn keep<S>(
-        &self,
-        to: SocketAddr,
-        mut connection: Connection<S>,
-        limit: Duration,
-        room: &Notify,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let end = Instant::now() + CALLER_TIME;
-        let (own, mut turns) = mpsc::channel(1);
-        loop {
-            self.lock().entry(to).or_default().push(own.clone());
-            let turn = tokio::select! {
-                turn = turns.recv() => turn,
-                // The member closed it, or has sent what nobody asked for.
-                _ = connection.first_bytes() => None,
-                () = room.notified() => None,
-                () = sleep_until(end) => None,
-            };
-            let Some((request, mut reply)) = turn else { break };
-            let asked = timeout(limit, request::ask(&mut connection, &request));
-            let answer = tokio::select! {
-                answer = asked => answer,
-                // The caller has stopped waiting. The answer may still come.
-                () = reply.closed() => break,
-            };
-            let Ok(Ok(answer @ (Reply::Body(_) | Reply::Failure(_)))) = answer else { break };
-            // The caller may have stopped waiting just now.
-            let _ = reply.send(answer);
-        }
-        drop(turns);
+    /// Hands a request to an idle connection. Returns false if there is none.
+    pub(crate) fn send(&self, to: Destination, mut turn: Turn, is_repeatable: bool) -> bool {
         let mut kept = self.lock();
-        if let Some(connections) = kept.get_mut(&to) {
-            connections.retain(|connection| !connection.is_closed());
-            if connections.is_empty() {
-                kept.remove(&to);
+        let Some(idle) = kept.get_mut(&to) else { return false };
+        // The connection's `Offer` removes the list once it is empty.
+        while let Some(usable) = idle.iter().rposition(|idle| idle.is_promised || is_repeatable) {
+            match idle.remove(usable).turn.send(turn) {
+                Ok(()) => return true,
+                Err(returned) => turn = returned,
             }
         }
+        false
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Vec<mpsc::Sender<Turn>>>> {
+    /// Lists a connection as idle.
+    pub(crate) fn offer(&self, to: Destination, is_promised: bool) -> Offer {
+        let (sender, turn) = oneshot::channel();
+        self.lock().entry(to).or_default().push(Idle { turn: sender, is_promised });
+        Offer { kept: self.clone(), to, turn }
+    }
+
+    /// Closes all idle connections.
+    pub(crate) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Destination, Vec<Idle>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Offer {
+    /// Waits for the next request. `None` if the connection is to be closed: at `end`, or to make `room`.
+    pub(crate) async fn next_turn<S>(
+        mut self,
+        connection: &mut Connection<S>,
+        end: Instant,
+        room: &Notify,
+    ) -> Option<Turn>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let (kept, to) = (self.kept.clone(), self.to);
+        let is_surplus = async {
+            sleep(SURPLUS_TIME).await;
+            if kept.lock().get(&to).is_none_or(|idle| idle.len() == 1) {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            // The member closed it, or has sent what nobody asked for.
+            _ = connection.first_bytes() => None,
+            () = sleep_until(end) => None,
+            turn = &mut self.turn => turn.ok(),
+            () = room.notified() => None,
+            () = is_surplus => None,
+        }
+    }
+}
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        self.turn.close();
+        if let Ok(turn) = self.turn.try_recv() {
+            // The caller may have stopped waiting.
+            let _ = turn.reply.send(Ok(Reply::NotSent));
+        }
+        let mut kept = self.kept.lock();
+        if let Some(idle) = kept.get_mut(&self.to) {
+            idle.retain(|idle| !idle.turn.is_closed());
+            if idle.is_empty() {
+                kept.remove(&self.to);
+            }
+        }
     }
 }

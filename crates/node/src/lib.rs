@@ -64,6 +64,7 @@ mod advertise;
 mod answers;
 mod builder;
 mod call_all;
+mod capacity;
 mod clock;
 mod command;
 mod connection;
@@ -86,6 +87,7 @@ mod listing;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;
+mod outgoing;
 pub mod ownership;
 mod problem;
 mod publisher;
@@ -93,6 +95,7 @@ pub mod quorum;
 mod random;
 mod remote_view;
 mod request;
+mod requester;
 mod restarts;
 mod saved;
 mod sealing;
@@ -100,6 +103,7 @@ mod seeds;
 mod serve;
 mod service;
 mod shared;
+mod slots;
 mod start;
 pub mod stats;
 pub mod store;
@@ -110,6 +114,7 @@ pub mod testing;
 #[doc(hidden)]
 pub mod text;
 pub mod transport;
+mod unproven;
 #[cfg(feature = "serde")]
 pub mod view;
 mod wills;
@@ -122,10 +127,10 @@ pub use headcount_analytics as analytics;
 pub use headcount_state::{Name, Serving, Status};
 pub use headcount_swim::{Event, Member, Members};
 pub use headcount_wire::CallFailure;
-pub use node::{Leave, Node};
+pub use node::{Leave, Node, WeakNode};
 pub use problem::{Problem, ProblemReporter};
 pub use remote_view::{RemoteLink, RemoteView};
-pub use service::Call;
+pub use service::{Call, CallScope};
 
 /// What a [`Member`] consists of, and what this node knows of it besides.
 pub mod member {

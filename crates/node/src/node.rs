@@ -1,32 +1,28 @@
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
-use headcount_wire::{
-    ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Request, decode_view_reply,
-    encode_request_from,
-};
+use headcount_wire::{Request, decode_view_reply};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::command::{Ask, Command};
+use crate::command::Command;
 use crate::contacts::Contacts;
 use crate::diagnosis::Facts;
-use crate::discovery::check_seeds;
-use crate::error::{CLOSED, NodeError};
+use crate::discovery::with_ports;
+use crate::error::NodeError;
 use crate::events::Events;
 use crate::history::SharedHistory;
 use crate::join::{JoinReport, join};
-use crate::kept::Kept;
 use crate::problem::{Problem, ProblemReporter};
 use crate::quorum::Quorum;
 use crate::remote_view::RemoteView;
-use crate::request::{self, Reply};
+use crate::requester::{Delivery, Requester};
 use crate::service::Services;
 use crate::shared::Shared;
 use crate::stats::{Condition, NodeStats, Parameters, Part};
@@ -47,6 +43,20 @@ pub struct Node {
     inner: Arc<Inner>,
 }
 
+/// A handle that does not keep its node running, for handlers and background tasks. See [`Node::downgrade`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WeakNode {
+    inner: Weak<Inner>,
+}
+
+impl WeakNode {
+    /// The node, unless every [`Node`] handle has been dropped. It may have been shut down.
+    pub fn upgrade(&self) -> Option<Node> {
+        self.inner.upgrade().map(|inner| Node { inner })
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) cluster: String,
@@ -56,7 +66,7 @@ pub(crate) struct Inner {
     pub(crate) shared: Arc<Shared>,
     pub(crate) store: Store,
     pub(crate) services: Services,
-    pub(crate) kept: Kept,
+    pub(crate) requester: Arc<Requester>,
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) runtime: Handle,
     pub(crate) driver: AbortHandle,
@@ -80,6 +90,11 @@ pub struct Leave {
 impl Node {
     pub(crate) fn new(inner: Inner) -> Node {
         Node { inner: Arc::new(inner) }
+    }
+
+    /// A handle that does not keep this node running.
+    pub fn downgrade(&self) -> WeakNode {
+        WeakNode { inner: Arc::downgrade(&self.inner) }
     }
 
     /// The cluster's name.
@@ -215,7 +230,8 @@ impl Node {
 
     /// Counters of the protocol and the sockets.
     pub fn stats(&self) -> NodeStats {
-        self.inner.shared.report.load().stats
+        let shared = &self.inner.shared;
+        NodeStats { calls: shared.overload.stats(), ..shared.report.load().stats }
     }
 
     /// How full each bounded part of the protocol is: queues, tables, pending work. Refreshed once a period.
@@ -283,7 +299,7 @@ impl Node {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
     }
 
-    /// Tries once to join through `seeds` (`host:port`), all at the same time. Returns when one
+    /// Tries once to join through `seeds` (`host` or `host:port`), all at the same time. Returns when one
     /// seed lets this node in, when all have failed, or at the deadline. Dropping the future
     /// cancels the join. On a node that is leaving, all seeds fail at once.
     ///
@@ -308,14 +324,13 @@ impl Node {
     /// sources remain. Known members remain, too.
     ///
     /// # Errors
-    /// [`NodeError::Setting`] if a seed has no port; the old seeds then remain. [`NodeError::Stopped`] if the
+    /// [`NodeError::Setting`] if a seed is no address; the old seeds then remain. [`NodeError::Stopped`] if the
     /// node has stopped.
     pub async fn set_seeds<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,
     ) -> Result<(), NodeError> {
-        let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.to_string()).collect();
-        check_seeds(&seeds)?;
+        let seeds = with_ports(seeds.into_iter().map(|seed| seed.to_string()))?;
         let sent = self.inner.commands.send(Command::SetSeeds(seeds)).await;
         sent.map_err(|_| NodeError::Stopped)
     }
@@ -467,8 +482,7 @@ impl Node {
             return Ok(RemoteView::own(&self.inner.name, &self.inner.shared));
         }
         let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
-        let reply = self.ask(None, name, &Request::View).await?;
-        let reply = reply.body().ok_or_else(|| no_answer(CLOSED.to_owned()))?;
+        let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
         let reply = decode_view_reply(&reply).map_err(|error| no_answer(error.to_string()))?;
         if reply.name.as_str() != name {
             return Err(no_answer(format!("another member, {}, is at its address", reply.name)));
@@ -511,47 +525,13 @@ impl Node {
         self.inner.runtime.spawn(task);
     }
 
-    /// Sends a request to another member, over a kept connection if there is one.
-    pub(crate) async fn ask(
-        &self,
-        kept: Option<&Kept>,
-        name: &str,
-        request: &Request,
-    ) -> Result<Reply, NodeError> {
-        let member = self.member(name).ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
-        let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
-        let cluster = ClusterId::of(self.cluster());
-        let is_prompt = !matches!(request, Request::Call { .. });
-        let request = encode_request_from(cluster, Some(&self.inner.name), request);
-        if request.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
-            return Err(no_answer("the request exceeds 4 MiB; split it".to_owned()));
-        }
-        if let Some(kept) = kept
-            && let Some(reply) = kept.ask(member.address(), &request).await
-        {
-            return Ok(reply);
-        }
-        let (reply, answer) = oneshot::channel();
-        self.command(Command::Ask(Ask {
-            to: member.address(),
-            request,
-            reply,
-            kept: kept.cloned(),
-            is_prompt,
-        }))
-        .await?;
-        match answer.await {
-            Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(end)) => Err(no_answer(request::describe(end))),
-            Err(_) if self.condition().running => {
-                Err(no_answer("too many members are asked at once; try again".to_owned()))
-            }
-            Err(_) => Err(NodeError::Stopped),
-        }
+    pub(crate) fn requester(&self) -> &Requester {
+        &self.inner.requester
     }
 
-    pub(crate) fn kept(&self) -> &Kept {
-        &self.inner.kept
+    #[cfg(feature = "testing")]
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.inner.shared
     }
 
     pub(crate) fn services(&self) -> &Services {

@@ -55,6 +55,7 @@ impl Problem {
         "no_datagrams",
         "no_streams",
         "keys_differ",
+        "overloaded",
         "unreachable",
         "partially_reachable",
         "failed",
@@ -238,6 +239,21 @@ impl RecurringFault {
             }
             _ => problem().log(fields),
         }
+        self.last_burst = Some(now);
+    }
+
+    /// As [`RecurringFault::occurred`], for a fault that is a problem from its first occurrence on.
+    pub(crate) fn report(&mut self, problem: impl FnOnce() -> Problem) {
+        let now = Instant::now();
+        let ago = self.last_burst.map(|at| now.saturating_duration_since(at));
+        if ago.is_some_and(|ago| ago < BURST) {
+            return;
+        }
+        let problem = problem();
+        if ago.is_none_or(|ago| ago >= QUIET) {
+            problem.log(LogFields::default());
+        }
+        self.reporter.replace(Some(problem), Some(now + QUIET));
         self.last_burst = Some(now);
     }
 }

@@ -115,7 +115,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes everything now, because the node is stopping.
+    /// Publishes everything now, because the node becomes ready or is stopping.
     pub(crate) fn flush(&mut self, engine: &Engine, now: Instant, time: Time) {
         self.publish_snapshot(engine, now, time);
         self.send_events(engine, time);

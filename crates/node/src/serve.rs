@@ -3,20 +3,23 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::Name;
 use headcount_wire::{CallFailure, Request};
 
 use crate::error::{CallError, NodeError};
-use crate::kept::Kept;
 use crate::node::Node;
-use crate::request::Reply;
-use crate::service::{Call, Service};
+use crate::requester::{Delivery, too_late};
+use crate::service::{Call, CallScope, Service};
 
 impl Node {
     /// Answers the calls of other members to a service. Another service of this name is replaced. The answer must come
     /// within ten periods, and at least five seconds are left for it. It may go on after its caller has given up.
+    ///
+    /// The handler is dropped when the node stops. If it holds a [`Node`], the node runs until [`Node::shutdown`]; with a
+    /// [`WeakNode`](crate::WeakNode), dropping the last other handle stops it, too.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -58,8 +61,9 @@ impl Node {
     }
 
     /// Calls a service of a member: see [`Node::serve`]. The call and its answer are as safe as all messages of this
-    /// cluster. It takes two round trips, and may have had an effect even if no answer comes. At most 4 MiB. Cancel
-    /// safe.
+    /// cluster. It runs at most once, and may have had an effect even if no answer comes. At most 4 MiB. Cancel safe.
+    ///
+    /// While too many calls are in flight, it waits for room, for up to ten periods. `docs/embedding.md` has the limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
@@ -82,12 +86,28 @@ impl Node {
         service: &str,
         body: impl Into<Bytes>,
     ) -> Result<Bytes, CallError> {
-        self.call_over(None, member, service, body.into()).await
+        self.deliver(member, service, body.into(), Delivery::default()).await
     }
 
-    /// Calls a service as [`Node::call`] does, over a connection that stays open for the next such call. So calls in
-    /// quick succession take one round trip each, and less work. The service may get a call twice: use this only for
-    /// what may be repeated.
+    /// As [`Node::try_call`], with a deadline for waiting and for the answer together. It does not extend the time that
+    /// the handler has.
+    ///
+    /// # Errors
+    /// At the deadline, [`CallError::Overloaded`] if the call is still waiting for room, and otherwise
+    /// [`NodeError::NoAnswer`].
+    pub async fn try_call_within(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, CallError> {
+        let delivery = Delivery { deadline: Some(deadline), ..Delivery::default() };
+        self.deliver(member, service, body.into(), delivery).await
+    }
+
+    /// As [`Node::call`], but if a connection that was kept open fails, the call is sent again over a new one. So the
+    /// service may get it twice: use this only for what may be repeated.
     ///
     /// # Errors
     /// As [`Node::call`].
@@ -110,30 +130,36 @@ impl Node {
         service: &str,
         body: impl Into<Bytes>,
     ) -> Result<Bytes, CallError> {
-        self.call_over(Some(self.kept()), member, service, body.into()).await
+        let delivery = Delivery { is_repeatable: true, ..Delivery::default() };
+        self.deliver(member, service, body.into(), delivery).await
     }
 
-    async fn call_over(
+    async fn deliver(
         &self,
-        kept: Option<&Kept>,
         member: &str,
         service: &str,
         body: Bytes,
+        delivery: Delivery,
     ) -> Result<Bytes, CallError> {
-        let failed = |failure| CallError::Service {
+        if member != self.name() {
+            let request = Request::Call { service: service.to_owned(), body };
+            return Ok(self.requester().ask(member, request, delivery).await?.into());
+        }
+        // It needs no connection, and so no room.
+        let call = Call { caller: Name::new(member).ok(), body, scope: CallScope::current() };
+        let answer = self.services().answer(service, call);
+        let answer = match delivery.deadline {
+            None => answer.await,
+            Some(deadline) => tokio::select! {
+                biased;
+                answer = answer => answer,
+                () = self.requester().sleep(deadline) => return Err(too_late(member, deadline)),
+            },
+        };
+        answer.ok_or(NodeError::Stopped)?.map_err(|failure| CallError::Service {
             member: member.to_owned(),
             service: service.to_owned(),
             failure,
-        };
-        if member == self.name() {
-            let call = Call { caller: Name::new(member).ok(), body };
-            return self.services().answer(service, call).await.map_err(failed);
-        }
-        let request = Request::Call { service: service.to_owned(), body };
-        match self.ask(kept, member, &request).await? {
-            Reply::Body(body) => Ok(body.into()),
-            Reply::Failure(failure) => Err(failed(failure)),
-            Reply::Closed => Err(CallError::Closed { member: member.to_owned() }),
-        }
+        })
     }
 }

@@ -1,19 +1,23 @@
 //! The services with which a node answers calls.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 use bytes::Bytes;
-use dashmap::DashMap;
 use headcount_state::Name;
 use headcount_wire::CallFailure;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Bytes, CallFailure>> + Send>>;
 pub(crate) type Service = Arc<dyn Fn(Call) -> Answer + Send + Sync>;
+
+tokio::task_local! {
+    static SCOPE: CallScope;
+}
 
 /// A call as its service gets it: see [`Node::try_serve`](crate::Node::try_serve).
 #[derive(Clone, Debug)]
@@ -24,31 +28,114 @@ pub struct Call {
     pub caller: Option<Name>,
     /// What the service is asked.
     pub body: Bytes,
+    pub(crate) scope: CallScope,
 }
 
-/// What this node answers to calls, by the name of the service.
-#[derive(Clone, Default)]
-pub(crate) struct Services(Arc<DashMap<String, Service>>);
+impl Call {
+    /// The scope of this call's handler, for calls that another task makes on its behalf.
+    pub fn scope(&self) -> CallScope {
+        self.scope
+    }
+}
 
-impl Services {
-    pub(crate) fn insert(&self, name: String, service: Service) {
-        self.0.insert(name, service);
+/// Marks calls as made on behalf of a handler.
+///
+/// Such nested calls have capacity of their own. Otherwise handlers could take all capacity and then wait for each
+/// other. A handler's own task is in its scope already. Pass the scope on if the handler waits for another task that
+/// makes calls:
+///
+/// ```
+/// # fn serve(node: headcount::Node) {
+/// let own = node.clone();
+/// node.try_serve("forward", move |call| {
+///     let (node, scope) = (own.clone(), call.scope());
+///     let task = tokio::spawn(scope.run(async move { node.call("b", "work", call.body).await }));
+///     async move { task.await.expect("it does not panic") }
+/// });
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct CallScope {
+    /// The number of handlers that wait for a call made in this scope.
+    depth: u8,
+}
+
+impl CallScope {
+    /// Runs `future` in this scope.
+    pub fn run<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        SCOPE.scope(self, future)
     }
 
-    pub(crate) async fn answer(&self, service: &str, call: Call) -> Result<Bytes, CallFailure> {
-        let service = self.0.get(service).ok_or(CallFailure::UnknownService)?.clone();
+    pub(crate) fn current() -> CallScope {
+        SCOPE.try_with(|scope| *scope).unwrap_or(CallScope { depth: 0 })
+    }
+
+    /// The scope of the handler of a call with this depth.
+    pub(crate) fn of_handler(depth: u8) -> CallScope {
+        CallScope { depth: depth.saturating_add(1) }
+    }
+
+    pub(crate) fn depth(self) -> u8 {
+        self.depth
+    }
+}
+
+/// What this node answers to calls, by the name of the service. `None` once the node has stopped.
+///
+/// A handler is never dropped under the lock, because its destructor may use the node.
+#[derive(Clone)]
+pub(crate) struct Services(Arc<Mutex<Option<BTreeMap<String, Service>>>>);
+
+/// Drops all handlers when it is dropped. A handler that holds its node would otherwise keep both in memory for good.
+#[derive(Debug)]
+pub(crate) struct ServicesOwner(Services);
+
+impl Services {
+    pub(crate) fn new() -> (Services, ServicesOwner) {
+        let services = Services(Arc::new(Mutex::new(Some(BTreeMap::new()))));
+        (services.clone(), ServicesOwner(services))
+    }
+
+    pub(crate) fn insert(&self, name: String, service: Service) {
+        let _unused = match &mut *self.lock() {
+            Some(services) => services.insert(name, service),
+            None => Some(service),
+        };
+    }
+
+    /// Runs the handler of a service. `None` if the node has stopped.
+    pub(crate) async fn answer(
+        &self,
+        service: &str,
+        call: Call,
+    ) -> Option<Result<Bytes, CallFailure>> {
+        let Some(service) = self.lock().as_ref()?.get(service).cloned() else {
+            return Some(Err(CallFailure::UnknownService));
+        };
         // The function runs within the future, so that its own panic is caught too.
-        let mut answer = pin!(async move { service(call).await });
-        poll_fn(|context| {
+        let mut answer = pin!(call.scope.run(async move { service(call).await }));
+        let answer = poll_fn(|context| {
             catch_unwind(AssertUnwindSafe(|| answer.as_mut().poll(context)))
                 .unwrap_or(Poll::Ready(Err(CallFailure::Panicked)))
-        })
-        .await
+        });
+        Some(answer.await)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<String, Service>>> {
+        // No code panics while it holds the lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for ServicesOwner {
+    fn drop(&mut self) {
+        let _handlers = self.0.lock().take();
     }
 }
 
 impl fmt::Debug for Services {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.iter().map(|service| service.key().clone())).finish()
+        f.debug_set().entries(self.lock().iter().flat_map(BTreeMap::keys)).finish()
     }
 }

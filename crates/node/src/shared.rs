@@ -12,6 +12,7 @@ use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part};
 use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::watch;
 
+use crate::capacity::Overload;
 use crate::clock::Clock;
 use crate::contact::Contact;
 use crate::diagnosis::SeedProblems;
@@ -24,7 +25,7 @@ use crate::stats::{Condition, NodeStats, Parameters};
 /// pointers.
 pub(crate) type SharedEvent = Arc<Event>;
 
-/// Only the driver writes this, except for the problems. Readers never wait for it.
+/// Only the driver writes this, except for the problems and the overload. Readers never wait for it.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: DashMap<MemberId, Member>,
@@ -37,6 +38,10 @@ pub(crate) struct Shared {
     /// Failed members that have not returned, the latest first.
     pub(crate) missing: ArcSwap<Vec<Member>>,
     pub(crate) problems: ReportedProblems,
+    pub(crate) overload: Overload,
+    /// The node is frozen while this channel has a receiver.
+    #[cfg(feature = "testing")]
+    pub(crate) frozen: watch::Sender<()>,
     /// How full the bounded parts of the engine are.
     pub(crate) parts: ArcSwap<Vec<Part>>,
     events: WeakSender<SharedEvent>,
@@ -89,6 +94,9 @@ impl Shared {
             quorum: ArcSwap::from_pointee(quorum),
             bans: ArcSwap::default(),
             seed_problems: ArcSwap::default(),
+            overload: Overload::new(&problems),
+            #[cfg(feature = "testing")]
+            frozen: watch::Sender::new(()),
             problems,
             missing: ArcSwap::default(),
             parts: ArcSwap::default(),

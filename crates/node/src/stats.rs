@@ -16,6 +16,20 @@ pub struct NodeStats {
     pub sockets: SocketStats,
     /// Encryption counters.
     pub seal: SealStats,
+    /// Counters of calls that found no room.
+    pub calls: CallStats,
+}
+
+/// Counters of calls that found no room, including those of the voters and the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CallStats {
+    /// Calls of this node that had to wait for room, here or at the member.
+    pub waited: u64,
+    /// Calls of this node that were still waiting when their deadline passed or their caller gave up.
+    pub overloaded: u64,
+    /// Times that this node refused a call for lack of room. The caller repeats the call until its deadline.
+    pub refused: u64,
 }
 
 /// Counters of encryption. Refused datagrams and streams change nothing on this node.
@@ -48,6 +62,8 @@ pub struct SocketStats {
     pub send_blocked: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,
+    /// Datagrams and streams that arrived, and were dropped because a queue of the transport was full.
+    pub inbox_dropped: u64,
     /// Errors while accepting streams.
     pub accept_errors: u64,
     /// Streams opened to peers, without failed attempts.

@@ -3,7 +3,6 @@
 //! A task knows nothing of the protocol. It asks the driver for the next [`StreamStep`], carries it
 //! out, and asks again.
 
-use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -14,31 +13,29 @@ use headcount_seal::stream::Preamble;
 use headcount_swim::{StreamEnd, StreamId, StreamOpen, StreamStep};
 use headcount_wire::{Will, frame_length, is_request};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::answers::Answers;
-use crate::command::Ask;
+use crate::capacity::PerClass;
 use crate::connection::{Connection, ConnectionError, StreamKeys};
-use crate::request::{self, Reply};
+use crate::kept::Kept;
+use crate::outgoing::Outgoing;
+use crate::request::{self, StreamLimits, end_of_error, timed_out};
+use crate::requester::Dial;
 use crate::stream_faults::{Dialled, Outcome};
 use crate::transport::Transport;
+use crate::unproven::{Place, Unproven};
 
 /// At most this many open streams in each direction.
 const STREAMS_MAX: usize = 128;
 
-/// At most this many connections of peers that have not shown a key. Another one ends the oldest.
-const UNPROVEN_MAX: usize = 128;
-
-/// If more connections for requests are open in one direction, those that wait for another request make room.
-const REQUESTS_MAX: usize = 64;
-
 /// A message from a stream task to the driver.
 #[derive(Debug)]
 pub(crate) enum StreamInput<S> {
-    /// The stream to a peer is open.
-    Opened,
+    /// The stream to this address is open.
+    Opened(SocketAddr),
     /// A peer opened a stream, and has a key of this node if one is needed.
     Accepted { from: SocketAddr, connection: Connection<S> },
     /// A member has a request.
@@ -65,57 +62,31 @@ type Connecting<S> = Pin<Box<dyn Future<Output = io::Result<S>> + Send>>;
 #[derive(Debug)]
 pub(crate) struct Streams<S> {
     opened: JoinSet<()>,
-    /// Connections whose peers have not shown a key yet, the oldest first.
-    unproven: JoinSet<()>,
-    oldest: VecDeque<AbortHandle>,
+    /// Connections whose peers have not shown a key yet.
+    proving: JoinSet<()>,
+    unproven: Unproven,
     accepted: JoinSet<()>,
-    /// Requests of this node.
-    asked: Requests,
-    /// Requests of other members.
-    answered: Requests,
+    /// Connections for the requests of this node. Each is idle, or its request holds a slot.
+    asked: PerClass<(JoinSet<()>, Outgoing)>,
+    /// Connections for the requests of other members. [`Answers`] bounds their number.
+    answered: JoinSet<()>,
     to_driver: mpsc::UnboundedSender<StreamInput<S>>,
     inputs: mpsc::UnboundedReceiver<StreamInput<S>>,
     limits: StreamLimits,
 }
 
-/// Connections for requests, in one direction.
-#[derive(Debug, Default)]
-struct Requests {
-    tasks: JoinSet<()>,
-    /// Tells the connection that has waited longest for another request to make room.
-    room: Arc<Notify>,
-}
-
-/// Timeouts of a stream.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StreamLimits {
-    /// Timeout for opening a stream, and for the first frame of a peer that opened one.
-    pub(crate) dial: Duration,
-    /// Timeout for the whole stream.
-    pub(crate) total: Duration,
-}
-
-impl StreamLimits {
-    /// Dial: 3 periods, within 1 to 5 seconds. Total: 10 periods, at least 5 seconds.
-    pub(crate) fn for_period(period: Duration) -> StreamLimits {
-        let second = Duration::from_secs(1);
-        StreamLimits {
-            dial: (period * 3).clamp(second, second * 5),
-            total: (period * 10).max(second * 5),
-        }
-    }
-}
-
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
-    pub(crate) fn new(limits: StreamLimits) -> Streams<S> {
+    pub(crate) fn new(limits: StreamLimits, kept: &Kept) -> Streams<S> {
+        let outgoing =
+            || Outgoing { kept: kept.clone(), room: Arc::default(), limit: limits.total };
         let (to_driver, inputs) = mpsc::unbounded_channel();
         Streams {
             opened: JoinSet::new(),
-            unproven: JoinSet::new(),
-            oldest: VecDeque::new(),
+            proving: JoinSet::new(),
+            unproven: Unproven::new(limits.dial),
             accepted: JoinSet::new(),
-            asked: Requests::default(),
-            answered: Requests::default(),
+            asked: PerClass::new(|_| (JoinSet::new(), outgoing())),
+            answered: JoinSet::new(),
             to_driver,
             inputs,
             limits,
@@ -140,7 +111,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
             let task = StreamTask::new(open.id, to_driver.clone());
             let outcome = match connect.await {
                 Ok(stream) => {
-                    task.send(StreamInput::Opened);
+                    task.send(StreamInput::Opened(open.to));
                     task.run(stream, limits.total, limits.total).await
                 }
                 Err(end) => {
@@ -154,18 +125,23 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         spawn(&mut self.opened, STREAMS_MAX, run)
     }
 
+    /// The time before which no connection should be accepted, unless an input comes first.
+    pub(crate) fn full_until(&mut self) -> Option<Instant> {
+        self.unproven.full_until()
+    }
+
     /// Takes a connection from a peer. [`StreamInput::Accepted`] or [`StreamInput::Rejected`] follows.
     ///
     /// A peer that sends nothing keeps nobody out: it ends after a short timeout, or when many others
-    /// come.
+    /// come. Returns true if such a connection was closed for this one.
     pub(crate) fn accept(
         &mut self,
         from: SocketAddr,
         incoming: impl Future<Output = io::Result<S>> + Send + 'static,
         keys: StreamKeys,
-    ) {
+    ) -> bool {
         let (to_driver, dial) = (self.to_driver.clone(), self.limits.dial);
-        let prove = async move {
+        let prove = |place: Place| async move {
             let accept = async {
                 let mut connection = Connection::accept(&keys, incoming.await?).await?;
                 let first = connection.first_bytes().await?;
@@ -182,17 +158,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
                     StreamInput::Rejected { from, error }
                 }
             };
+            // Before the driver wakes up, so that it finds the room.
+            drop(place);
             // Fails only if the driver has ended.
             let _ = to_driver.send(accepted);
         };
-        reap(&mut self.unproven);
-        self.oldest.retain(|task| !task.is_finished());
-        if self.oldest.len() >= UNPROVEN_MAX
-            && let Some(oldest) = self.oldest.pop_front()
-        {
-            oldest.abort();
-        }
-        self.oldest.push_back(self.unproven.spawn(prove));
+        reap(&mut self.proving);
+        self.unproven.add(|place| self.proving.spawn(prove(place)))
     }
 
     /// Serves an accepted stream. Returns false if too many are open.
@@ -224,72 +196,33 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
     /// Sends a request over a new connection.
     pub(crate) fn ask<T: Transport<Stream = S>>(
         &mut self,
-        ask: Ask,
+        dial: Dial,
         keys: StreamKeys,
         transport: &T,
     ) {
-        let Ask { to, request, mut reply, kept, is_prompt } = ask;
-        let (to_driver, limits) = (self.to_driver.clone(), self.limits);
+        let (to, class, to_driver) = (dial.to.address, dial.to.class, self.to_driver.clone());
         let (connect, began) = (self.dial(to, keys, transport), Instant::now());
         // Fails only if the driver has ended.
         let report =
             move |outcome| _ = to_driver.send(StreamInput::Dialled(Dialled { to, began, outcome }));
-        let ask = async move {
-            let mut connection = connect.await.inspect_err(|end| {
-                report(Outcome::NotOpened(request::describe(end.clone())));
-            })?;
-            let answer = timeout(limits.total, request::ask(&mut connection, &request)).await;
-            report(match &answer {
-                Ok(Ok(Reply::Body(body))) => {
-                    Outcome::Opened { largest_bytes: body.len().max(request.len()) }
-                }
-                Err(_) if is_prompt => Outcome::Stalled,
-                _ => Outcome::Opened { largest_bytes: 0 },
-            });
-            let answer = answer.map_err(|_| timed_out("no answer came", limits.total))?;
-            Ok((answer.map_err(end_of_error)?, connection))
-        };
-        let room = self.asked.room.clone();
-        let ask = async move {
-            let answer = tokio::select! {
-                answer = ask => answer,
-                // The caller has stopped waiting.
-                () = reply.closed() => return,
-            };
-            let (answer, connection) = answer.map_or_else(
-                |end| (Err(end), None),
-                |(answer, connection)| (Ok(answer), Some(connection)),
-            );
-            // The caller may have stopped waiting just now.
-            let _ = reply.send(answer);
-            if let Some((connection, kept)) = connection.zip(kept) {
-                kept.keep(to, connection, limits.total, &room).await;
-            }
-        };
-        // Without room, the caller learns it by the end of the channel.
-        self.asked.spawn(ask);
+        let (tasks, outgoing) = self.asked.get_mut(class);
+        reap(tasks);
+        if tasks.len() >= class.slots() {
+            outgoing.room.notify_one();
+        }
+        tasks.spawn(outgoing.clone().run(dial, connect, report));
     }
 
     /// Answers the requests of a member.
-    pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Answers) {
-        let (total, room) = (self.limits.total, self.answered.room.clone());
-        let to_driver = self.to_driver.clone();
+    pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Arc<Answers>) {
+        let (total, to_driver) = (self.limits.total, self.to_driver.clone());
+        reap(&mut self.answered);
         self.answered.spawn(async move {
-            if let Some((will, connection)) = answers.answer_all(connection, total, &room).await {
+            if let Some((will, connection)) = answers.answer_all(connection, total).await {
                 // Fails only if the driver has ended.
                 let _ = to_driver.send(StreamInput::Will(will, connection));
             }
         });
-    }
-}
-
-impl Requests {
-    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        reap(&mut self.tasks);
-        if self.tasks.len() >= REQUESTS_MAX {
-            self.room.notify_one();
-        }
-        spawn(&mut self.tasks, REQUESTS_MAX * 2, task);
     }
 }
 
@@ -437,20 +370,6 @@ where
     }
 }
 
-fn end_of_error(error: ConnectionError) -> StreamEnd {
-    match error {
-        ConnectionError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            StreamEnd::Refused
-        }
-        ConnectionError::Io(error) => StreamEnd::Failed(error.to_string()),
-        ConnectionError::Keys(problem) => StreamEnd::NoCommonKey(problem),
-    }
-}
-
-fn timed_out(what: &str, after: Duration) -> StreamEnd {
-    StreamEnd::Failed(format!("{what} within {after:?}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -461,6 +380,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use crate::publisher::tests::engine;
+    use crate::unproven::UNPROVEN_MAX;
 
     fn stream_id() -> StreamId {
         let peer = SocketAddr::from(([127, 0, 0, 1], 9));
@@ -477,7 +397,7 @@ mod tests {
         let limits = StreamLimits::for_period(Duration::from_secs(1));
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let mut streams = Streams::new(limits);
+        let mut streams = Streams::new(limits, &Kept::default());
         let mut silent = Vec::new();
         for _ in 0..=UNPROVEN_MAX {
             silent.push(TcpStream::connect(address).await.expect("accepted"));
@@ -492,6 +412,20 @@ mod tests {
             assert!(matches!(streams.next().await, Some(StreamInput::Rejected { .. })));
         }
         assert!(start.elapsed() <= limits.dial, "{:?}", start.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_peers_delay_further_connections_only_once() {
+        let limits = StreamLimits::for_period(Duration::from_secs(1));
+        let mut streams = Streams::<TcpStream>::new(limits, &Kept::default());
+        let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
+        for _ in 0..UNPROVEN_MAX * 4 {
+            if let Some(until) = streams.full_until() {
+                tokio::time::sleep_until(until).await;
+            }
+            streams.accept(from, std::future::pending(), plain_keys());
+        }
+        assert_eq!(start.elapsed(), Duration::from_secs(1));
     }
 
     #[tokio::test]

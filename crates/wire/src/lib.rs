@@ -48,9 +48,10 @@ pub use heartbeat::{Heartbeat, Vitals};
 pub use parameters::Parameters;
 pub use pool::AttributesPool;
 pub use request::{
-    CALL_FAILURE_BIT, CallFailure, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Request,
-    decode_call_failure, decode_request, decode_request_from, decode_request_head,
-    encode_call_failure, encode_request, encode_request_from, is_request,
+    CALL_FAILURE_BIT, CallFailure, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal,
+    Request, RequestHeader, STAYS_OPEN_BIT, decode_call_failure, decode_refusal, decode_request,
+    decode_request_from, decode_request_head, decode_request_with, encode_call_failure,
+    encode_refusal, encode_request, encode_request_from, encode_request_with, is_request,
 };
 pub use sketch::{SYMBOL_BYTES, SketchPart, sketch_room, wants_room};
 pub use store::{decode_store_message, encode_store_message, store_room};

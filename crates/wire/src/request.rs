@@ -1,4 +1,4 @@
-//! Requests of one member to another, each on a stream of its own.
+//! Requests of one member to another, on streams of their own.
 
 use bytes::{Buf, BufMut, Bytes};
 use headcount_state::Name;
@@ -24,6 +24,22 @@ pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// This bit of a reply's length says that a [`CallFailure`] follows in place of the reply.
 pub const CALL_FAILURE_BIT: u32 = 1 << 31;
+
+/// This bit of a reply's length promises that the receiver will read another request from the stream, until the stream
+/// is a minute old. It is set only for a caller that names its [callee](RequestHeader::callee).
+pub const STAYS_OPEN_BIT: u32 = 1 << 30;
+
+/// The optional fields of a request. Older members neither send nor read them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RequestHeader {
+    /// The member that asks. A caller that names itself may get a [`CallFailure`].
+    pub caller: Option<Name>,
+    /// The member that is asked. A caller that names it may get a [`Refusal`].
+    pub callee: Option<Name>,
+    /// The number of handlers that wait for this request.
+    pub depth: u8,
+}
 
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,7 +73,18 @@ pub fn encode_request_from(
     caller: Option<&Name>,
     request: &Request,
 ) -> Vec<u8> {
-    let caller = caller.map(Name::to_string).unwrap_or_default();
+    let header = RequestHeader { caller: caller.cloned(), ..RequestHeader::default() };
+    encode_request_with(cluster, &header, request)
+}
+
+/// As [`encode_request`], with the optional fields.
+pub fn encode_request_with(
+    cluster: ClusterId,
+    header: &RequestHeader,
+    request: &Request,
+) -> Vec<u8> {
+    let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
+    let (caller, callee, depth) = (text(&header.caller), text(&header.callee), header.depth.into());
     let kind = match request {
         Request::View => Kind::View(proto::ViewRequest {}),
         Request::Store(message) => Kind::Store(store::to_proto(message)),
@@ -65,7 +92,7 @@ pub fn encode_request_from(
             Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
         }
     };
-    with_head(cluster, &proto::Request { kind: Some(kind), caller })
+    with_head(cluster, &proto::Request { kind: Some(kind), caller, callee, depth })
 }
 
 pub(crate) fn with_head(cluster: ClusterId, request: &proto::Request) -> Vec<u8> {
@@ -97,10 +124,25 @@ pub fn decode_request(bytes: &[u8]) -> Result<Request, DecodeError> {
 /// # Errors
 /// [`DecodeError`] if any part of it is invalid.
 pub fn decode_request_from(bytes: &[u8]) -> Result<(Option<Name>, Request), DecodeError> {
-    let proto::Request { caller, kind } = proto::Request::decode(bytes)?;
-    let caller = (!caller.is_empty()).then(|| Name::new(&caller)).transpose();
-    let caller = caller.map_err(|_| DecodeError::invalid("request.caller"))?;
-    Ok((caller, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
+    decode_request_with(bytes).map(|(header, request)| (header.caller, request))
+}
+
+/// As [`decode_request`], with the optional fields.
+///
+/// # Errors
+/// [`DecodeError`] if any part of it is invalid.
+pub fn decode_request_with(bytes: &[u8]) -> Result<(RequestHeader, Request), DecodeError> {
+    let proto::Request { caller, callee, depth, kind } = proto::Request::decode(bytes)?;
+    let name = |text: &str, field| {
+        let name = (!text.is_empty()).then(|| Name::new(text));
+        name.transpose().map_err(|_| DecodeError::invalid(field))
+    };
+    let header = RequestHeader {
+        caller: name(&caller, "request.caller")?,
+        callee: name(&callee, "request.callee")?,
+        depth: u8::try_from(depth).unwrap_or(u8::MAX),
+    };
+    Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
 }
 
 fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
@@ -151,6 +193,38 @@ pub fn decode_call_failure(bytes: &[u8]) -> Result<CallFailure, DecodeError> {
     Ok(match failure.cause() {
         Cause::UnknownService => CallFailure::UnknownService,
         Cause::Panicked => CallFailure::Panicked,
-        Cause::Failed => CallFailure::Failed(failure.message),
+        Cause::Failed | Cause::Overloaded | Cause::OtherMember => {
+            CallFailure::Failed(failure.message)
+        }
     })
+}
+
+/// Why a member did not carry out a request. It is sent in the place of a [`CallFailure`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The member has no room. The request may be sent again.
+    Overloaded,
+    /// The request is not for this member, whose name this is.
+    OtherMember(Name),
+}
+
+/// Encodes a refusal, without its length.
+pub fn encode_refusal(refusal: &Refusal) -> Vec<u8> {
+    let (cause, message) = match refusal {
+        // An older caller shows the text.
+        Refusal::Overloaded => (Cause::Overloaded, "the member is overloaded".to_owned()),
+        Refusal::OtherMember(name) => (Cause::OtherMember, name.to_string()),
+    };
+    proto::CallFailure { cause: cause.into(), message }.encode_to_vec()
+}
+
+/// Decodes a refusal, without its length. `None` if it is any other failure.
+pub fn decode_refusal(bytes: &[u8]) -> Option<Refusal> {
+    let failure = proto::CallFailure::decode(bytes).ok()?;
+    match failure.cause() {
+        Cause::Overloaded => Some(Refusal::Overloaded),
+        Cause::OtherMember => Name::new(&failure.message).ok().map(Refusal::OtherMember),
+        Cause::Failed | Cause::UnknownService | Cause::Panicked => None,
+    }
 }

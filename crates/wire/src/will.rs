@@ -43,7 +43,7 @@ impl Will {
     /// Encodes the request that gives it to a member of `cluster`, with its head.
     pub fn encode_request(&self, cluster: ClusterId) -> Vec<u8> {
         let will = proto::Will { id: self.member.as_u64(), secret: self.secret.to_vec() };
-        with_head(cluster, &proto::Request { kind: Some(Kind::Will(will)), caller: String::new() })
+        with_head(cluster, &proto::Request { kind: Some(Kind::Will(will)), ..Default::default() })
     }
 
     /// Decodes a request without its head. `None` if it is no will.

@@ -134,6 +134,10 @@ impl Transport for Quic {
         Ok((datagram.len(), from))
     }
 
+    fn dropped(&self) -> u64 {
+        self.shared.datagrams.dropped() + self.shared.streams.dropped()
+    }
+
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
         let datagram = Bytes::copy_from_slice(datagram);
         let open =

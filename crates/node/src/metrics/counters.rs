@@ -43,12 +43,13 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
     ];
     family(encoder, "exchanges", help, "method", ConstCounter::new, exchanges)?;
     let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, pings for \
-                other members (ping-req), and datagrams that waited for a stream";
+                other members (ping-req), datagrams that waited for a stream, and what the transport received";
     let dropped = [
         ("outbox", p.outbox_dropped),
         ("dissemination", p.dissemination_dropped),
         ("pings", p.relays_dropped),
         ("tunnel", p.tunnel_dropped),
+        ("inbox", stats.sockets.inbox_dropped),
     ];
     family(encoder, "buffer_dropped", help, "buffer", ConstCounter::new, dropped)
 }
@@ -63,7 +64,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 36] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 39] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -149,6 +150,17 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 36] {
         ("streams_opened", "Streams opened to peers", s.streams_opened),
         ("streams_accepted", "Streams accepted from peers", s.streams_accepted),
         ("streams_failed", "Streams that ended before they were complete", s.streams_failed),
+        ("calls_waited", "Calls of this node that had to wait for room", stats.calls.waited),
+        (
+            "calls_overloaded",
+            "Calls of this node that ended without finding room",
+            stats.calls.overloaded,
+        ),
+        (
+            "calls_refused",
+            "Times that this node refused a call for lack of room",
+            stats.calls.refused,
+        ),
         ("send_errors", "Datagrams that the operating system failed to send", s.send_errors),
         ("send_blocked", "Datagrams dropped because the send buffer was full", s.send_blocked),
         ("receive_errors", "Errors while receiving datagrams", s.receive_errors),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use headcount_swim::StoreInput;
+use headcount_swim::{Electorate, StoreInput};
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinSet;
@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::prepare::Prepared;
 use crate::address_watch::AddressWatch;
-use crate::answers::Answers;
+use crate::answers::{Answers, Room};
 use crate::clock::WallSteps;
 use crate::command::Command;
 use crate::diagnosis;
@@ -27,6 +27,8 @@ use crate::node::{Inner, Node};
 use crate::problem::ReportedProblems;
 use crate::publisher::Publisher;
 use crate::quorum::QuorumSnapshot;
+use crate::request::StreamLimits;
+use crate::requester::Requester;
 use crate::saved;
 use crate::sealing::Sealing;
 use crate::seeds::Seeds;
@@ -35,7 +37,7 @@ use crate::shared::Shared;
 use crate::stats::SocketStats;
 use crate::store::{Link, Store, StoreTask};
 use crate::stream_faults::StreamFaults;
-use crate::streams::{StreamLimits, Streams};
+use crate::streams::Streams;
 use crate::transport::{Transport, is_tcp_only};
 use crate::wills::Wills;
 
@@ -64,21 +66,39 @@ impl Prepared {
         let seeds = self.spawn_resolver(&shared);
         let written = self.spawn_file_tasks(&shared, &commands);
         let Prepared { settings, name, instance, clock, .. } = self;
-        let link = Link { cluster, commands: commands.downgrade() };
+        let (limits, kept) = (StreamLimits::for_period(period), Kept::default());
+        let (requester, dials) =
+            Requester::new(cluster, name.clone(), Arc::clone(&shared), limits, kept.clone());
+        let requester = Arc::new(requester);
+        let link = Link { requester: Arc::clone(&requester), commands: commands.downgrade() };
         let store = Store::new(self.store, instance, clock, Arc::clone(&shared), link);
-        let answers = Answers { cluster, name, shared, store, services: Services::default() };
-        let limits = StreamLimits::for_period(period);
+        let (services, services_owner) = Services::new();
+        let answers = Answers {
+            cluster,
+            name: name.clone(),
+            voters: match &self.engine.config().electorate {
+                Electorate::Voters(names) => names.clone(),
+                _ => Vec::new(),
+            },
+            shared: Arc::clone(&shared),
+            store: store.clone(),
+            services: services.clone(),
+            room: Room::default(),
+        };
         let driver = Driver {
-            store_inputs: spawn_store_task(&answers.store, &answers.shared),
-            endpoint: Endpoint::new(transport, &answers.shared.problems),
-            answers: answers.clone(),
+            store_inputs: spawn_store_task(&store, &shared),
+            endpoint: Endpoint::new(transport, &shared.problems),
+            answers: Arc::new(answers),
             sealing,
-            streams: Streams::new(limits),
-            stream_faults: StreamFaults::new(limits.total, answers.shared.problems.reporter()),
+            streams: Streams::new(limits, &kept),
+            stream_faults: StreamFaults::new(limits.total, shared.problems.reporter()),
             address_watch,
             wills: Wills::new(cluster, limits.dial),
             seeds,
             commands: command_queue,
+            dials,
+            kept,
+            _services: services_owner,
             engine: self.engine,
             clock,
             wall_steps: WallSteps::start(),
@@ -90,7 +110,6 @@ impl Prepared {
             publisher,
         };
 
-        let Answers { name, shared, store, services, .. } = answers;
         Node::new(Inner {
             cluster: settings.cluster,
             name,
@@ -99,7 +118,7 @@ impl Prepared {
             shared,
             store,
             services,
-            kept: Kept::default(),
+            requester,
             commands,
             runtime: Handle::current(),
             driver: tokio::spawn(driver.run().in_current_span()).abort_handle(),

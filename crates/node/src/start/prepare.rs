@@ -11,7 +11,7 @@ use super::NewProcess;
 use crate::advertise::{self, Origin};
 use crate::builder::Builder;
 use crate::clock::Clock;
-use crate::discovery::check_seeds;
+use crate::discovery::with_ports;
 use crate::error::NodeError;
 use crate::history::OpenedHistory;
 use crate::saved::Saved;
@@ -117,12 +117,12 @@ impl Builder {
     }
 
     async fn find_seeds(&mut self, fixed: Vec<String>) -> Result<SeedSettings, NodeError> {
-        check_seeds(&fixed)?;
+        let (chosen, fixed) = (with_ports(std::mem::take(&mut self.seeds))?, with_ports(fixed)?);
         let mut sources = std::mem::take(&mut self.sources);
         for source in &mut sources {
             source.refresh().await;
         }
-        Ok(SeedSettings { chosen: std::mem::take(&mut self.seeds), fixed, sources })
+        Ok(SeedSettings { chosen, fixed, sources })
     }
 
     /// Leaves room for encryption in each datagram, unless the transport encrypts.
@@ -196,7 +196,7 @@ impl Builder {
             let problem = "is out of range; use up to 16 MiB";
             return Err(NodeError::setting("store_bytes", self.store_bytes, problem));
         }
-        check_seeds(&self.seeds)
+        Ok(())
     }
 }
 

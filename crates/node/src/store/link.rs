@@ -1,20 +1,19 @@
 //! Sends the messages of the store through the driver. A message is dropped if the driver has much to do.
 
-use std::net::SocketAddr;
+use std::sync::Arc;
 
-use headcount_state::MemberId;
+use headcount_state::{MemberId, Name};
 use headcount_store::Message;
-use headcount_wire::{
-    ClusterId, Request, decode_store_message, encode_request, encode_store_message,
-};
-use tokio::sync::{mpsc, oneshot};
+use headcount_wire::{Request, decode_store_message, encode_store_message};
+use tokio::sync::mpsc;
 
-use crate::command::{Ask, Command};
+use crate::command::Command;
+use crate::requester::{Delivery, Requester};
 
 /// The way from the store to its peers. It does not keep the node running.
 #[derive(Debug)]
 pub(crate) struct Link {
-    pub(crate) cluster: ClusterId,
+    pub(crate) requester: Arc<Requester>,
     pub(crate) commands: mpsc::WeakSender<Command>,
 }
 
@@ -25,11 +24,9 @@ impl Link {
     }
 
     /// Sends a request, and returns its reply.
-    pub(super) async fn ask(&self, to: SocketAddr, message: Message) -> Option<Message> {
-        let (reply, answer) = oneshot::channel();
-        let request = encode_request(self.cluster, &Request::Store(message));
-        self.command(Command::Ask(Ask { to, request, reply, kept: None, is_prompt: true }));
-        decode_store_message(&answer.await.ok()?.ok()?.body()?).ok()
+    pub(super) async fn ask(&self, peer: &Name, message: Message) -> Option<Message> {
+        let reply = self.requester.ask(peer.as_str(), Request::Store(message), Delivery::default());
+        decode_store_message(&reply.await.ok()?).ok()
     }
 
     fn command(&self, command: Command) {

@@ -232,8 +232,8 @@ impl Store {
 
     /// Sends a request to a member, and returns its reply.
     async fn ask(&self, peer: MemberId, request: Message) -> Option<Message> {
-        let address = self.inner.shared.directory.get(&peer)?.address();
-        self.inner.link.ask(address, request).await
+        let name = self.inner.shared.directory.get(&peer)?.name().clone();
+        self.inner.link.ask(&name, request).await
     }
 
     /// What a member lacks that holds this.

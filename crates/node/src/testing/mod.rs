@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::builder::Builder;
@@ -73,6 +73,8 @@ struct Host {
 #[must_use = "the node goes on when this is dropped"]
 pub struct Frozen {
     _until_dropped: oneshot::Sender<()>,
+    /// Holds up the requests on kept connections, which do not pass through the protocol task.
+    _requests: watch::Receiver<()>,
 }
 
 /// Stops a node until the result is dropped. Works on every transport.
@@ -80,7 +82,7 @@ pub async fn freeze(node: &Node) -> Frozen {
     let (frozen, thawed) = oneshot::channel();
     // Fails only if the node has stopped.
     let _ = node.command(Command::Freeze(thawed)).await;
-    Frozen { _until_dropped: frozen }
+    Frozen { _until_dropped: frozen, _requests: node.shared().frozen.subscribe() }
 }
 
 impl Cluster {
@@ -158,7 +160,7 @@ impl Cluster {
         self.host_mut(name).frozen = None;
     }
 
-    /// Cuts the network between two groups, in both directions.
+    /// Cuts the network between two groups, in both directions. Open streams stall until [`Cluster::heal`], as with TCP.
     pub fn cut<N: AsRef<str>, M: AsRef<str>>(
         &self,
         one: impl IntoIterator<Item = N>,

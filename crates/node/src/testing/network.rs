@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
-use tokio::io::{DuplexStream, duplex};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::transport::{Inbox, Transport};
 
-/// Time that a datagram takes, unless a test delays it.
+/// Time that a datagram or the bytes of a stream take, unless a test delays it.
 const LATENCY: Duration = Duration::from_micros(500);
 
 /// Size of a stream's buffer, in each direction.
@@ -40,12 +40,15 @@ struct State {
     links: BTreeMap<(SocketAddr, SocketAddr), Link>,
     /// Number of datagrams sent, which orders those that arrive at one moment.
     sent: u64,
+    /// Wakes the streams that a cut has stalled.
+    healed: Arc<Notify>,
 }
 
 /// What a node has received and not read yet.
 #[derive(Debug)]
 struct Host {
     datagrams: BTreeMap<(Instant, u64), (SocketAddr, Vec<u8>)>,
+    datagrams_dropped: u64,
     datagram_arrived: Arc<Notify>,
     streams: Arc<Inbox<(SocketAddr, DuplexStream)>>,
 }
@@ -76,6 +79,7 @@ impl Network {
             hosts: BTreeMap::new(),
             links: BTreeMap::new(),
             sent: 0,
+            healed: Arc::default(),
         })))
     }
 
@@ -85,6 +89,7 @@ impl Network {
             (Arc::new(Notify::new()), Arc::new(Inbox::new(STREAMS_MAX)));
         let host = Host {
             datagrams: BTreeMap::new(),
+            datagrams_dropped: 0,
             datagram_arrived: Arc::clone(&datagram_arrived),
             streams: Arc::clone(&streams),
         };
@@ -109,7 +114,9 @@ impl Network {
 
     /// Removes the faults of all links.
     pub(crate) fn heal(&self) {
-        self.state().links.clear();
+        let mut state = self.state();
+        state.links.clear();
+        state.healed.notify_waiters();
     }
 
     fn link(&self, from: SocketAddr, to: SocketAddr) -> Link {
@@ -129,11 +136,45 @@ impl Network {
             std::future::pending::<()>().await;
         }
         sleep(LATENCY * 2 + there.delay + back.delay).await;
-        let mut state = self.state();
-        let host = state.hosts.get_mut(&to).ok_or(io::ErrorKind::ConnectionRefused)?;
-        let (near, far) = duplex(STREAM_BYTES);
-        host.streams.push((from, far));
+        let ((near, near_end), (far, far_end)) = (duplex(STREAM_BYTES), duplex(STREAM_BYTES));
+        self.state()
+            .hosts
+            .get(&to)
+            .ok_or(io::ErrorKind::ConnectionRefused)?
+            .streams
+            .push((from, far));
+        let ((from_near, to_near), (from_far, to_far)) = (split(near_end), split(far_end));
+        tokio::spawn(self.clone().carry(from, to, from_near, to_far));
+        tokio::spawn(self.carry(to, from, from_far, to_near));
         Ok(near)
+    }
+
+    /// Carries one direction of a stream over its link, and then its end.
+    async fn carry(
+        self,
+        from: SocketAddr,
+        to: SocketAddr,
+        mut source: ReadHalf<DuplexStream>,
+        mut sink: WriteHalf<DuplexStream>,
+    ) -> io::Result<()> {
+        let (healed, mut bytes) =
+            (Arc::clone(&self.state().healed), Vec::with_capacity(STREAM_BYTES));
+        loop {
+            bytes.clear();
+            let has_ended = source.read_buf(&mut bytes).await? == 0;
+            sleep(LATENCY + self.link(from, to).delay).await;
+            loop {
+                let heal = healed.notified();
+                if !self.link(from, to).cut {
+                    break;
+                }
+                heal.await;
+            }
+            if has_ended {
+                return sink.shutdown().await;
+            }
+            sink.write_all(&bytes).await?;
+        }
     }
 }
 
@@ -189,8 +230,16 @@ impl Transport for Memory {
         if host.datagrams.len() < INBOX_MAX {
             host.datagrams.insert(key, (self.address, datagram.to_vec()));
             host.datagram_arrived.notify_one();
+        } else {
+            host.datagrams_dropped += 1;
         }
         Ok(())
+    }
+
+    fn dropped(&self) -> u64 {
+        let datagrams =
+            self.network.state().hosts.get(&self.address).map(|it| it.datagrams_dropped);
+        datagrams.unwrap_or_default() + self.streams.dropped()
     }
 
     async fn accept(&self) -> io::Result<(Self::Incoming, SocketAddr)> {

@@ -1,4 +1,5 @@
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -10,21 +11,34 @@ pub struct Inbox<T> {
     queue: Mutex<VecDeque<T>>,
     capacity: usize,
     arrived: Notify,
+    dropped: AtomicU64,
 }
 
 impl<T> Inbox<T> {
     /// An empty queue for at most `capacity` items.
     pub fn new(capacity: usize) -> Inbox<T> {
-        Inbox { queue: Mutex::new(VecDeque::new()), capacity, arrived: Notify::new() }
+        Inbox {
+            queue: Mutex::new(VecDeque::new()),
+            capacity,
+            arrived: Notify::new(),
+            dropped: AtomicU64::new(0),
+        }
     }
 
-    /// Adds an item, unless the queue is full.
+    /// Adds an item. If the queue is full, the item is dropped and counted.
     pub fn push(&self, item: T) {
         let mut queue = self.queue();
         if queue.len() < self.capacity {
             queue.push_back(item);
             self.arrived.notify_one();
+        } else {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// The number of items that found the queue full, for [`Transport::dropped`](crate::transport::Transport::dropped).
+    pub fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
     }
 
     /// Takes the next item, if there is one.

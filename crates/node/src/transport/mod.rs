@@ -62,6 +62,11 @@ pub trait Transport: Send + Sync + 'static {
     /// [`io::ErrorKind::WouldBlock`] if there is none. Any other error is counted and logged.
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
+    /// How many datagrams and streams have arrived and were dropped because a queue of the transport was full.
+    fn dropped(&self) -> u64 {
+        0
+    }
+
     /// Sends a datagram without waiting. It may get lost.
     ///
     /// # Errors

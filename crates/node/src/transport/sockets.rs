@@ -49,6 +49,10 @@ impl Transport for Sockets {
         either!(self, transport => transport.receive(buffer))
     }
 
+    fn dropped(&self) -> u64 {
+        either!(self, transport => transport.dropped())
+    }
+
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
         either!(self, transport => transport.send(to, datagram))
     }

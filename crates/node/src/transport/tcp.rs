@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::future::{Ready, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -73,6 +73,8 @@ struct Shared {
     links: Mutex<BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>>,
     /// The number of connections for datagrams that were accepted.
     accepted: AtomicU32,
+    /// The number of accepted connections that were closed because too many were open.
+    refused: AtomicU64,
 }
 
 impl Tcp {
@@ -88,17 +90,20 @@ impl Tcp {
             streams: Inbox::new(INBOX_MAX),
             links: Mutex::default(),
             accepted: AtomicU32::new(0),
+            refused: AtomicU64::new(0),
         });
         Ok(Tcp { listener, local, shared, connections: Mutex::default() })
     }
 
-    /// Runs a connection. Its errors do not matter: the next datagram opens another one.
-    fn spawn(&self, connection: impl Future<Output = io::Result<()>> + Send + 'static) {
+    /// Runs a connection, unless too many are open. Its errors do not matter: the next datagram opens another one.
+    fn spawn(&self, connection: impl Future<Output = io::Result<()>> + Send + 'static) -> bool {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         while connections.try_join_next().is_some() {}
-        if connections.len() < CONNECTIONS_MAX {
+        let has_room = connections.len() < CONNECTIONS_MAX;
+        if has_room {
             connections.spawn(connection);
         }
+        has_room
     }
 }
 
@@ -119,6 +124,11 @@ impl Transport for Tcp {
         let length = datagram.len().min(buffer.len());
         buffer[..length].copy_from_slice(&datagram[..length]);
         Ok((length, from))
+    }
+
+    fn dropped(&self) -> u64 {
+        let Shared { datagrams, streams, refused, .. } = &*self.shared;
+        datagrams.dropped() + streams.dropped() + refused.load(Ordering::Relaxed)
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
@@ -147,7 +157,9 @@ impl Transport for Tcp {
                 accepted = self.listener.accept() => {
                     let (stream, from) = accepted?;
                     let shared = Arc::clone(&self.shared);
-                    self.spawn(serve(without_delay(stream), canonical(from), shared));
+                    if !self.spawn(serve(without_delay(stream), canonical(from), shared)) {
+                        self.shared.refused.fetch_add(1, Ordering::Relaxed);
+                    }
                 }
             }
         }

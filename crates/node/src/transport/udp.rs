@@ -26,6 +26,9 @@ const KEEPALIVE: Duration = Duration::from_secs(120);
 
 const ACCEPT_BACKLOG: i32 = 1_024;
 
+/// At most this many resets are skipped in one receive, so that the node's timers get their turn.
+const RESETS_MAX: usize = 64;
+
 /// UDP for datagrams and TCP for streams: the default transport.
 #[derive(Debug)]
 pub struct Udp {
@@ -63,6 +66,18 @@ impl Udp {
         Ok(Udp { udp, std_udp, diverted, tcp, local })
     }
 
+    fn receive_from_socket(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        // After a pause of this process, tokio may not know yet that datagrams are there. Then it does
+        // not call the closure. If it does, it learns from the error that all were read.
+        let mut asked = false;
+        let received = self.udp.try_io(Interest::READABLE, || {
+            asked = true;
+            self.std_udp.recv_from(buffer)
+        });
+        let received = if asked { received } else { self.std_udp.recv_from(buffer) };
+        received.map(|(length, from)| (length, canonical(from)))
+    }
+
     /// Maps IPv4 addresses to IPv6 if the socket is an IPv6 socket.
     fn to_socket_family(&self, to: SocketAddr) -> SocketAddr {
         match to {
@@ -97,15 +112,11 @@ impl Transport for Udp {
             buffer[..length].copy_from_slice(&datagram[..length]);
             return Ok((length, canonical(from)));
         }
-        // After a pause of this process, tokio may not know yet that datagrams are there. Then it does
-        // not call the closure. If it does, it learns from the error that all were read.
-        let mut asked = false;
-        let received = self.udp.try_io(Interest::READABLE, || {
-            asked = true;
-            self.std_udp.recv_from(buffer)
-        });
-        let received = if asked { received } else { self.std_udp.recv_from(buffer) };
-        received.map(|(length, from)| (length, canonical(from)))
+        skip_resets(|| self.receive_from_socket(buffer))
+    }
+
+    fn dropped(&self) -> u64 {
+        self.diverted.dropped()
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
@@ -117,7 +128,7 @@ impl Transport for Udp {
         Ok((ready(Ok(without_delay(stream))), canonical(from)))
     }
 
-    /// Outgoing streams are bound to the address of the datagrams, unless that is the unspecified
+    /// Outgoing streams come from the address of the datagrams, unless that is the unspecified
     /// address. So a host with several addresses uses one for both.
     fn connect(
         &self,
@@ -131,9 +142,32 @@ impl Transport for Udp {
     }
 }
 
+/// Receives a datagram. On Windows, each datagram that was sent to a closed port makes a later receive fail with
+/// `ConnectionReset`. That is no fault of the socket, and datagrams may wait behind it.
+fn skip_resets<T>(mut receive: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    let is_reset = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionReset;
+    let mut results = (0..RESETS_MAX).map(|_| receive());
+    let received = results.find(|result| !result.as_ref().is_err_and(is_reset));
+    received.unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into()))
+}
+
+/// Whether the system chooses `source` by itself for packets to this address. Sends nothing.
+fn is_default_source(source: IpAddr, to: SocketAddr) -> bool {
+    let any: IpAddr =
+        if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let chosen =
+        net::UdpSocket::bind((any, 0)).and_then(|probe| probe.connect(to).and(probe.local_addr()));
+    chosen.is_ok_and(|chosen| chosen.ip() == source)
+}
+
 pub(crate) async fn connect(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    if !source.is_unspecified() && source.is_ipv4() == to.is_ipv4() {
+    // Binding reserves an ephemeral port for all destinations and all processes of the host, until a minute after the
+    // connection has closed. Without it, a port serves many destinations.
+    if !source.is_unspecified()
+        && source.is_ipv4() == to.is_ipv4()
+        && !is_default_source(source, to)
+    {
         socket.bind((source, 0).into())?;
     }
     // Best effort: without it, a will may get lost.
@@ -250,6 +284,28 @@ mod tests {
             if let Ok((_, from)) = udp.receive(&mut [0; 16]) {
                 return from;
             }
+        }
+    }
+
+    #[test]
+    fn a_reset_is_no_error_and_hides_no_datagram() {
+        let reset = || Err(io::ErrorKind::ConnectionReset.into());
+        let mut results = [reset(), reset(), Ok(7)].into_iter();
+        assert_eq!(skip_resets(|| results.next().expect("enough")).ok(), Some(7));
+        assert_eq!(skip_resets(reset).expect_err("none").kind(), io::ErrorKind::WouldBlock);
+    }
+
+    /// Only Linux has more than one loopback address.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_stream_comes_from_the_address_of_the_node_and_reserves_a_port_only_if_it_must() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let to = listener.local_addr().expect("bound");
+        for (source, is_default) in [([127, 0, 0, 1], true), ([127, 0, 0, 2], false)] {
+            let source = IpAddr::from(source);
+            assert_eq!(is_default_source(source, to), is_default);
+            let _stream = connect(source, to).await.expect("it listens");
+            assert_eq!(listener.accept().await.expect("a connection").1.ip(), source);
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use headcount::testing::{Memory, Network};
 use headcount::transport::Transport;
 use headcount::{CallError, CallFailure, Node, NodeError};
-use headcount_wire::{ClusterId, Request, encode_request};
+use headcount_wire::{ClusterId, Request, STAYS_OPEN_BIT, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -207,4 +207,118 @@ async fn a_member_that_closes_without_a_reason_has_an_error_of_its_own() {
     let (answer, read) = tokio::join!(b.try_call("a", "greet", ""), close);
     read.expect("the request arrives");
     assert!(matches!(answer, Err(CallError::Closed { .. })), "{answer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_does_not_run_on_another_member_that_took_the_address() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    a.shutdown().await;
+    // Without seeds, so that the caller does not know who is there.
+    let other = Node::builder("calls").name("c").start_on(members.network.bind(a.address())).await;
+    let other = other.expect("it starts");
+    other.serve("echo", async |_| panic!("the call is for a"));
+    for answer in [b.call("a", "echo", "").await, b.call_repeatable("a", "echo", "").await] {
+        let error = answer.expect_err("a is gone").to_string();
+        assert_eq!(error, "a does not answer: another member, c, is at its address");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_calls_in_succession_use_one_local_port() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    a.serve("quick", async |body| body);
+    for _ in 0..500 {
+        b.call("a", "quick", "").await.expect("it answers");
+    }
+    assert_eq!(members.opened(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_holds_its_node_is_dropped_at_shutdown() {
+    let node = Members::new().add("a", 1).await;
+    let state = Arc::new(());
+    let serve = |service: &str| {
+        let held = (node.clone(), Arc::clone(&state));
+        node.serve(service, move |body| {
+            let _ = &held;
+            async { body }
+        });
+    };
+    serve("before");
+    node.shutdown().await;
+    serve("after");
+    assert_eq!(Arc::strong_count(&state), 1);
+    assert!(matches!(node.call("a", "before", "").await, Err(NodeError::Stopped)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_weak_handle_does_not_keep_its_node_running() {
+    let node = Members::new().add("a", 1).await;
+    let (weak, held, mut events) = (node.downgrade(), node.downgrade(), node.events());
+    node.serve("name", move |_| {
+        let name = held.upgrade().map(|node| node.name().to_owned());
+        async { name.unwrap_or_default().into() }
+    });
+    assert_eq!(node.call("a", "name", "").await.expect("it answers"), "a");
+    drop(node);
+    assert!(weak.upgrade().is_none());
+    while events.next().await.is_some() {}
+}
+
+/// Takes the place of `node`. Answers the first call on each connection, with these bits in the length, and closes the
+/// connection when it has read the second. Returns the number of calls that it has read.
+async fn answer_once_per_connection(members: &Members, node: &Node, bits: u32) -> Arc<AtomicUsize> {
+    node.shutdown().await;
+    let (port, calls) = (members.network.bind(node.address()), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&calls);
+    let answer = async move |mut stream: tokio::io::DuplexStream| {
+        for _ in 0..2 {
+            let mut request = [0; 256];
+            if stream.read(&mut request).await? == 0 || !request.windows(4).any(|it| it == b"echo")
+            {
+                break;
+            }
+            if counted.fetch_add(1, Ordering::Relaxed) % 2 == 0 || bits == 0 {
+                stream.write_all(&bits.to_be_bytes()).await?;
+            }
+        }
+        io::Result::Ok(())
+    };
+    tokio::spawn(async move {
+        while let Ok((incoming, _)) = port.accept().await {
+            let (answer, stream) = (answer.clone(), incoming.await.expect("it is open"));
+            tokio::spawn(async move { answer(stream).await });
+        }
+    });
+    calls
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_repeatable_call_is_sent_again_after_a_kept_connection_fails() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    let calls = answer_once_per_connection(&members, &a, STAYS_OPEN_BIT).await;
+    b.call("a", "echo", "").await.expect("it answers");
+    assert!(matches!(b.try_call("a", "echo", "").await, Err(CallError::Closed { .. })));
+    assert_eq!(calls.swap(0, Ordering::Relaxed), 2);
+    for _ in 0..2 {
+        b.call_repeatable("a", "echo", "").await.expect("it answers");
+    }
+    assert_eq!(calls.load(Ordering::Relaxed), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_connections_to_an_older_member_are_reused_only_for_repeatable_calls() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    let calls = answer_once_per_connection(&members, &a, 0).await;
+    sleep(Duration::from_millis(100)).await;
+    members.opened();
+    for _ in 0..5 {
+        b.call("a", "echo", "").await.expect("it answers");
+    }
+    b.call_repeatable("a", "echo", "").await.expect("it answers");
+    assert_eq!((calls.load(Ordering::Relaxed), members.opened()), (6, 5));
 }

@@ -6,6 +6,7 @@ mod member_keys;
 mod memory;
 mod networks;
 mod node;
+mod overload;
 mod own_writes;
 mod ownership;
 mod problems;

@@ -153,3 +153,79 @@ async fn an_evicted_dead_member_is_no_longer_missing() {
     cluster.node("n0").evict("n3", Duration::from_secs(60), "replaced").await.expect("room");
     cluster.until(|| missing(&cluster, "n0") == 0 && missing(&cluster, "n1") == 0).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn cuts_freezes_and_delays_affect_connections_that_are_already_open() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.node("n0").serve("echo", async |body| body);
+    let caller = cluster.node("n1").clone();
+    let answers_within = async |millis| {
+        let call = caller.call_repeatable("n0", "echo", "");
+        matches!(tokio::time::timeout(Duration::from_millis(millis), call).await, Ok(Ok(_)))
+    };
+    assert!(answers_within(10).await);
+    cluster.cut(["n0"], ["n1"]);
+    assert!(!answers_within(500).await, "cut");
+    cluster.heal();
+    assert!(answers_within(10).await);
+    cluster.freeze("n0").await;
+    sleep(Duration::from_millis(1)).await;
+    assert!(!answers_within(500).await, "frozen");
+    cluster.thaw("n0");
+    assert!(answers_within(10).await);
+    cluster.delay(Duration::from_millis(100), ["n0"], ["n1"]);
+    assert!(!answers_within(99).await, "delayed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_ready_lists_all_members() {
+    let mut cluster = Cluster::start(4).await;
+    for number in 4..12 {
+        let node = cluster.add(&format!("n{number}"), |builder| builder).await;
+        node.ready().await.expect("it runs");
+        assert_eq!(node.members().live_len(), number + 1);
+        cluster.agreement().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_next_yields_every_waiting_event() {
+    let cluster = Cluster::start(1).await;
+    let (node, mut events) = (cluster.node("n0"), cluster.node("n0").events());
+    for number in 0..400 {
+        node.set_tag("number", number.to_string()).await.expect("it fits");
+        sleep(Duration::from_millis(200)).await;
+    }
+    let updates = std::iter::from_fn(|| events.try_next());
+    assert_eq!(updates.filter(|event| matches!(event, Event::Updated(_))).count(), 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seed_without_a_port_gets_the_default_port() {
+    let network = headcount::testing::Network::new(0);
+    let start = async |host: u8, seeds: &[&str]| {
+        let builder = Node::builder("ports").name(host.to_string()).seeds(seeds);
+        builder.start_on(network.bind(([127, 0, 0, host], 7_946).into())).await.expect("it starts")
+    };
+    let first = start(1, &[]).await;
+    let (_second, third, fourth) =
+        (start(2, &["127.0.0.1"]).await, start(3, &[]).await, start(4, &[]).await);
+    third.set_seeds(["127.0.0.1"]).await.expect("it is a seed");
+    assert!(fourth.join(["127.0.0.1"], Duration::from_secs(5)).await.joined());
+    tokio::time::timeout(Duration::from_secs(120), first.wait_for(4)).await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_finds_the_inbox_of_a_transport_full_is_counted() {
+    use headcount::transport::{Inbox, Transport};
+
+    let inbox = Inbox::new(1);
+    (0..3).for_each(|item| inbox.push(item));
+    assert_eq!(inbox.dropped(), 2);
+    let network = headcount::testing::Network::new(0);
+    let [own, mut peer] = [1, 2].map(|host| network.bind(([127, 0, 0, host], 7_946).into()));
+    let node = Node::builder("full").name("a").start_on(own).await.expect("it starts");
+    (0..4_100).for_each(|_| peer.send(node.address(), &[]).expect("sent"));
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(node.stats().sockets.inbox_dropped, 4);
+}

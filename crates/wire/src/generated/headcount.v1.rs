@@ -884,6 +884,14 @@ pub struct Request {
     /// The name of the member that asks. Only a caller that names itself gets a CallFailure; for others the stream closes.
     #[prost(string, tag = "4")]
     pub caller: ::prost::alloc::string::String,
+    /// The name of the member that is asked. Any other member refuses the request. A caller that gives this name also
+    /// understands refusals, and the second highest bit of a reply's length: it says that the receiver will read another
+    /// request from this stream until the stream is a minute old.
+    #[prost(string, tag = "6")]
+    pub callee: ::prost::alloc::string::String,
+    /// The number of handlers that wait for this request. Nested calls have capacity of their own.
+    #[prost(uint32, tag = "7")]
+    pub depth: u32,
     /// What is asked for. Required.
     #[prost(oneof = "request::Kind", tags = "1, 2, 3, 5")]
     pub kind: ::core::option::Option<request::Kind>,
@@ -939,6 +947,10 @@ pub mod call_failure {
         UnknownService = 1,
         /// The service panicked.
         Panicked = 2,
+        /// A refusal: the receiver has no room. The request had no effect, and may be sent again.
+        Overloaded = 3,
+        /// A refusal: the receiver is not the callee. The request had no effect. The message is the receiver's name.
+        OtherMember = 4,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -950,6 +962,8 @@ pub mod call_failure {
                 Self::Failed => "CAUSE_FAILED",
                 Self::UnknownService => "CAUSE_UNKNOWN_SERVICE",
                 Self::Panicked => "CAUSE_PANICKED",
+                Self::Overloaded => "CAUSE_OVERLOADED",
+                Self::OtherMember => "CAUSE_OTHER_MEMBER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -958,6 +972,8 @@ pub mod call_failure {
                 "CAUSE_FAILED" => Some(Self::Failed),
                 "CAUSE_UNKNOWN_SERVICE" => Some(Self::UnknownService),
                 "CAUSE_PANICKED" => Some(Self::Panicked),
+                "CAUSE_OVERLOADED" => Some(Self::Overloaded),
+                "CAUSE_OTHER_MEMBER" => Some(Self::OtherMember),
                 _ => None,
             }
         }

@@ -147,7 +147,7 @@ async fn a_failed_start_names_the_setting_and_binds_nothing() {
         (loopback_builder(&long).bind(free), "name"),
         (loopback_builder("a").bind(free).period(Duration::from_nanos(1)), "period"),
         (loopback_builder("a").bind(free).advertise("0.0.0.0"), "advertise"),
-        (loopback_builder("a").bind(free).seeds(["no-port"]), "seeds"),
+        (loopback_builder("a").bind(free).seeds(["host:no-port"]), "seeds"),
         (loopback_builder("a").bind(free).event_buffer(0), "event_buffer"),
         (loopback_builder("a").bind("nonsense"), "bind"),
     ];

@@ -5,9 +5,10 @@ use headcount_reconcile::Symbol;
 use headcount_state::{Instance, MemberId};
 use headcount_store::{Delta, Entry, Held, Item, MapName, Message, Owner, SharedEntry, Update};
 use headcount_wire::{
-    CallFailure, ClusterId, REQUEST_HEAD_BYTES, Request, decode_call_failure, decode_request,
-    decode_request_from, decode_request_head, decode_store_message, encode_request,
-    encode_request_from, encode_store_message, frame_length, is_request,
+    CallFailure, ClusterId, REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader,
+    decode_call_failure, decode_refusal, decode_request, decode_request_from, decode_request_head,
+    decode_request_with, decode_store_message, encode_call_failure, encode_refusal, encode_request,
+    encode_request_from, encode_request_with, encode_store_message, frame_length, is_request,
 };
 use proptest::prelude::*;
 
@@ -99,6 +100,26 @@ fn a_caller_must_have_a_valid_name() {
     assert_eq!(&bytes[REQUEST_HEAD_BYTES..], b"\x0a\0\x22\x01a");
     assert_eq!(decode_request_from(b"\x0a\0\x22\x01a").ok(), Some((Some(caller), Request::View)));
     assert!(decode_request_from(b"\x0a\0\x22\x01\n").is_err());
+}
+
+#[test]
+fn a_request_may_name_its_callee_and_its_depth() {
+    let mut header = RequestHeader::default();
+    (header.callee, header.depth) = (headcount_state::Name::new("b").ok(), 2);
+    let bytes = encode_request_with(CLUSTER, &header, &Request::View);
+    assert_eq!(&bytes[REQUEST_HEAD_BYTES..], b"\x0a\0\x32\x01b\x38\x02");
+    assert_eq!(decode_request_with(&bytes[REQUEST_HEAD_BYTES..]), Ok((header, Request::View)));
+    assert!(decode_request_with(b"\x0a\0\x32\x01\n").is_err());
+}
+
+#[test]
+fn a_refusal_is_told_apart_from_the_failure_of_a_handler() {
+    let other = Refusal::OtherMember(headcount_state::Name::new("c").unwrap());
+    for refusal in [Refusal::Overloaded, other] {
+        assert_eq!(decode_refusal(&encode_refusal(&refusal)), Some(refusal));
+    }
+    let failure = CallFailure::Failed("the member is overloaded".to_owned());
+    assert_eq!(decode_refusal(&encode_call_failure(&failure)), None);
 }
 
 #[test]

@@ -1,0 +1,140 @@
+//! Divides a node's connections for requests among classes of traffic, so that no class can starve another.
+//!
+//! Membership has streams of its own. The application's connections are sized to leave room for everything else under a
+//! limit of 1,024 open files.
+
+use std::ops::Index;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use crate::problem::{Problem, RecurringFault, ReportedProblems};
+use crate::stats::CallStats;
+
+/// The name of the voters' service, in the agent and in all examples of every release.
+const VOTER_SERVICE: &str = "arbiter";
+
+/// Traffic with capacity of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    /// Calls of the application, and requests for views.
+    Application,
+    /// Calls to voters.
+    Leases,
+    /// The store, and the calls that a voter gets from other voters. Candidates wait for those, so they must not compete
+    /// with them.
+    Internal,
+}
+
+impl Class {
+    pub(crate) fn of_service(service: &str) -> Class {
+        if service == VOTER_SERVICE { Class::Leases } else { Class::Application }
+    }
+
+    /// The number of requests in flight in each direction, without the slots for nested calls.
+    pub(crate) fn slots(self) -> usize {
+        match self {
+            Class::Application => 192,
+            Class::Leases => 144,
+            Class::Internal => 48,
+        }
+    }
+
+    /// The number of accepted connections that stay open for another request.
+    pub(crate) fn idle_max(self) -> usize {
+        match self {
+            Class::Application => 128,
+            Class::Leases => 64,
+            Class::Internal => 32,
+        }
+    }
+}
+
+/// A value for each class.
+#[derive(Debug)]
+pub(crate) struct PerClass<T>([T; 3]);
+
+impl<T> PerClass<T> {
+    pub(crate) fn new(value: impl FnMut(Class) -> T) -> PerClass<T> {
+        PerClass([Class::Application, Class::Leases, Class::Internal].map(value))
+    }
+
+    pub(crate) fn get_mut(&mut self, class: Class) -> &mut T {
+        &mut self.0[class as usize]
+    }
+}
+
+impl<T> Index<Class> for PerClass<T> {
+    type Output = T;
+
+    fn index(&self, class: Class) -> &T {
+        &self.0[class as usize]
+    }
+}
+
+/// Counts the requests that found no room, and reports them as a problem.
+#[derive(Debug)]
+pub(crate) struct Overload {
+    waited: AtomicU64,
+    overloaded: AtomicU64,
+    refused: AtomicU64,
+    sending: Mutex<RecurringFault>,
+    receiving: Mutex<RecurringFault>,
+}
+
+impl Overload {
+    pub(crate) fn new(problems: &ReportedProblems) -> Overload {
+        Overload {
+            waited: AtomicU64::new(0),
+            overloaded: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            sending: Mutex::new(RecurringFault::new(problems)),
+            receiving: Mutex::new(RecurringFault::new(problems)),
+        }
+    }
+
+    pub(crate) fn stats(&self) -> CallStats {
+        CallStats {
+            waited: self.waited.load(Ordering::Relaxed),
+            overloaded: self.overloaded.load(Ordering::Relaxed),
+            refused: self.refused.load(Ordering::Relaxed),
+        }
+    }
+
+    /// A request of this node has begun to wait for room.
+    pub(crate) fn waits(&self) {
+        self.waited.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A request of this node has waited for so long that it is a problem.
+    pub(crate) fn waits_long(&self, member: &str, service: &str) {
+        self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
+            let text = format!(
+                "calls to its service {service} find no room; make fewer calls at once, or find out why they take \
+                 long"
+            );
+            Problem::new("overloaded", text).about(member)
+        });
+    }
+
+    /// A request of this node has ended without ever having room.
+    pub(crate) fn gave_up(&self, member: &str, service: &str) {
+        self.overloaded.fetch_add(1, Ordering::Relaxed);
+        self.waits_long(member, service);
+    }
+
+    /// This node has refused a request. `service` is `None` if the request was not read.
+    pub(crate) fn refused(&self, service: Option<&str>) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        let mut fault = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
+        fault.occurred(Default::default(), || {
+            let text = match service {
+                Some(service) => format!(
+                    "this node has no room for more calls to its service {service:.64}; find out why its handlers \
+                     take long, or spread the calls over more members"
+                ),
+                None => "this node receives too many large calls at once; send fewer or smaller ones".to_owned(),
+            };
+            Problem::new("overloaded", text)
+        });
+    }
+}

@@ -1,0 +1,286 @@
+//! Admission control: decides which requests may be in flight at once.
+//!
+//! The requests of one service, one peer and one nesting depth form a *lane*. The more a lane, its service and its peer
+//! already hold, the more slots must be free for it to get another one. So a stuck handler or a dead member never takes
+//! all slots, and several of them leave a share to the others. Switches divide their buffers in the same way ("dynamic
+//! thresholds").
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use headcount_state::MemberId;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+/// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane gets up to 2/3 of the
+/// slots, and one service or peer up to 8/9.
+const LOAD_PER_FREE_SLOT: usize = 8;
+
+/// Each level of nested calls has this many slots more than the level above it. So the innermost calls always make
+/// progress, and handlers that call each other do not deadlock.
+const SLOTS_PER_DEPTH: usize = 4;
+
+/// Deeper levels get no further slots.
+const DEPTH_MAX: u8 = 8;
+
+/// The requests of one lane that its peer has refused are sent again at least this far apart.
+const RETRY_SPACING: Duration = Duration::from_millis(10);
+
+/// `None` stands for all callers that do not give their name.
+type Peer = Option<MemberId>;
+
+/// Requests that are admitted in the order of their arrival.
+#[derive(Clone, Debug)]
+pub(crate) struct Lane {
+    pub(crate) service: Arc<str>,
+    pub(crate) peer: Peer,
+    /// The number of handlers that wait for the request.
+    pub(crate) depth: u8,
+}
+
+/// A fixed number of slots. Clones are the same.
+#[derive(Clone, Debug)]
+pub(crate) struct Slots(Arc<Mutex<State>>);
+
+/// A slot, or a place in the queue for one. Dropping it gives up either.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    slots: Slots,
+    lane: Lane,
+    arrival: u64,
+    /// Resolves when the slot is granted. `None` if it has been.
+    granted: Option<oneshot::Receiver<()>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    size: usize,
+    held: usize,
+    /// Numbers the requests in the order of their arrival.
+    arrivals: u64,
+    held_by_peer: BTreeMap<(u8, Peer), usize>,
+    services: BTreeMap<(u8, Arc<str>), Service>,
+}
+
+/// The lanes of one service and depth.
+#[derive(Debug, Default)]
+struct Service {
+    held: usize,
+    lanes: BTreeMap<Peer, LaneState>,
+    /// The arrival of the first waiting request of each lane.
+    first_waiting: BTreeSet<(u64, Peer)>,
+}
+
+#[derive(Debug, Default)]
+struct LaneState {
+    held: usize,
+    waiting: BTreeMap<u64, oneshot::Sender<()>>,
+    last_retry: Option<Instant>,
+}
+
+/// Weighs the slots that are held by a request's lane, service and peer.
+fn load(lane: usize, service: usize, peer: usize) -> usize {
+    2 * lane + service + peer
+}
+
+impl Slots {
+    pub(crate) fn new(size: usize) -> Slots {
+        Slots(Arc::new(Mutex::new(State { size, ..State::default() })))
+    }
+
+    /// Takes a slot, or a place in the queue if there is no room.
+    pub(crate) fn request(&self, lane: Lane) -> Slot {
+        let mut state = self.lock();
+        state.arrivals += 1;
+        let arrival = state.arrivals;
+        // No waiting request has room, so this one cannot overtake any of its lane.
+        let granted = if state.has_room(&lane) {
+            state.hold(&lane);
+            None
+        } else {
+            let (grant, granted) = oneshot::channel();
+            state.change_lane(&lane, |lane| lane.waiting.insert(arrival, grant));
+            Some(granted)
+        };
+        Slot { slots: self.clone(), lane, arrival, granted }
+    }
+
+    /// Takes a slot if there is room.
+    pub(crate) fn try_take(&self, lane: Lane) -> Option<Slot> {
+        Some(self.request(lane)).filter(Slot::is_granted)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        // No code panics while it holds the lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slot {
+    pub(crate) fn is_granted(&self) -> bool {
+        self.granted.is_none()
+    }
+
+    /// Waits until the slot is granted. Cancel safe.
+    pub(crate) async fn granted(&mut self) {
+        if let Some(granted) = &mut self.granted {
+            // The sender is dropped only together with this slot.
+            let _ = granted.await;
+            self.granted = None;
+        }
+    }
+
+    /// The earliest time to repeat a request that the peer has refused.
+    pub(crate) fn next_retry(&self, now: Instant) -> Instant {
+        self.slots.lock().change_lane(&self.lane, |lane| {
+            *lane.last_retry.insert(lane.last_retry.map_or(now, |at| at.max(now)) + RETRY_SPACING)
+        })
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut state = self.slots.lock();
+        if state.change_lane(&self.lane, |lane| lane.waiting.remove(&self.arrival)).is_none() {
+            state.release(&self.lane);
+        }
+    }
+}
+
+impl State {
+    fn load_limit(&self, depth: u8) -> usize {
+        let size = self.size + SLOTS_PER_DEPTH * usize::from(depth.min(DEPTH_MAX));
+        LOAD_PER_FREE_SLOT * size.saturating_sub(self.held)
+    }
+
+    fn has_room(&self, lane: &Lane) -> bool {
+        let service = self.services.get(&(lane.depth, Arc::clone(&lane.service)));
+        self.has_room_in(service.unwrap_or(&Service::default()), lane.depth, lane.peer)
+    }
+
+    fn has_room_in(&self, service: &Service, depth: u8, peer: Peer) -> bool {
+        let by_lane = service.lanes.get(&peer).map_or(0, |lane| lane.held);
+        let by_peer = self.held_by_peer.get(&(depth, peer)).copied().unwrap_or_default();
+        load(by_lane, service.held, by_peer) < self.load_limit(depth)
+    }
+
+    fn hold(&mut self, lane: &Lane) {
+        self.held += 1;
+        *self.held_by_peer.entry((lane.depth, lane.peer)).or_default() += 1;
+        self.change_lane(lane, |lane| lane.held += 1);
+    }
+
+    /// Frees a slot, and admits the waiting requests that then have room.
+    fn release(&mut self, lane: &Lane) {
+        self.held -= 1;
+        let peer = (lane.depth, lane.peer);
+        if let Some(held @ 2..) = self.held_by_peer.remove(&peer) {
+            self.held_by_peer.insert(peer, held - 1);
+        }
+        self.change_lane(lane, |lane| lane.held -= 1);
+        while let Some(next) = self.oldest_with_room() {
+            self.hold(&next);
+            if let Some((_, grant)) = self.change_lane(&next, |lane| lane.waiting.pop_first()) {
+                // The receiver is dropped only after its slot has left the queue.
+                let _ = grant.send(());
+            }
+        }
+    }
+
+    /// The lane of the longest waiting request that has room. Unless its whole service is at the limit, a lane lacks
+    /// room only if its peer holds slots. So the time does not grow with the number of waiting lanes.
+    fn oldest_with_room(&self) -> Option<Lane> {
+        let candidates = self.services.iter().filter_map(|((depth, name), service)| {
+            if load(0, service.held, 0) >= self.load_limit(*depth) {
+                return None;
+            }
+            let mut waiting = service.first_waiting.iter();
+            let (arrival, peer) = waiting.find(|(_, to)| self.has_room_in(service, *depth, *to))?;
+            Some((*arrival, name, *peer, *depth))
+        });
+        let (_, service, peer, depth) = candidates.min_by_key(|(arrival, ..)| *arrival)?;
+        Some(Lane { service: Arc::clone(service), peer, depth })
+    }
+
+    /// Changes a lane, keeps its service's sums true, and forgets both once they are unused.
+    fn change_lane<R>(&mut self, lane: &Lane, change: impl FnOnce(&mut LaneState) -> R) -> R {
+        let key = (lane.depth, Arc::clone(&lane.service));
+        let service = self.services.entry(key.clone()).or_default();
+        let state = service.lanes.entry(lane.peer).or_default();
+        let first = |state: &LaneState| state.waiting.keys().next().map(|at| (*at, lane.peer));
+        if let Some(first) = first(state) {
+            service.first_waiting.remove(&first);
+        }
+        service.held -= state.held;
+        let result = change(state);
+        service.held += state.held;
+        service.first_waiting.extend(first(state));
+        if state.held == 0 && state.waiting.is_empty() {
+            service.lanes.remove(&lane.peer);
+        }
+        if service.lanes.is_empty() {
+            self.services.remove(&key);
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::Xoshiro256PlusPlus;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    fn lane(service: usize, peer: usize, depth: u8) -> Lane {
+        let peer = Some(MemberId::of(&peer.to_string()));
+        Lane { service: service.to_string().into(), peer, depth }
+    }
+
+    fn fill(slots: &Slots, lane: impl Fn(usize) -> Lane) -> Vec<Slot> {
+        (0..1_000).filter_map(|number| slots.try_take(lane(number))).collect()
+    }
+
+    fn is_waiting(slot: &Slot) -> bool {
+        slot.granted.as_ref().is_some_and(oneshot::Receiver::is_empty)
+    }
+
+    #[test]
+    fn a_lane_a_service_and_a_peer_each_leave_room_for_others() {
+        let slots = Slots::new(192);
+        assert_eq!(fill(&slots, |_| lane(0, 0, 0)).len(), 128);
+        assert_eq!(fill(&slots, |peer| lane(0, peer, 0)).len(), 171);
+        assert_eq!(fill(&slots, |service| lane(service, 0, 0)).len(), 171);
+        assert_eq!(fill(&slots, |number| lane(number, number, 0)).len(), 192);
+    }
+
+    #[test]
+    fn each_depth_has_room_when_the_levels_above_it_are_full() {
+        let slots = Slots::new(192);
+        let levels = (0..=DEPTH_MAX).map(|depth| fill(&slots, |it| lane(it, it, depth)));
+        let levels: Vec<_> = levels.collect();
+        assert!(levels[1..].iter().all(|level| level.len() == SLOTS_PER_DEPTH));
+    }
+
+    #[test]
+    fn no_request_waits_while_it_has_room_and_nothing_is_left_behind() {
+        let (slots, mut rng) = (Slots::new(12), Xoshiro256PlusPlus::seed_from_u64(0));
+        let mut all: Vec<Slot> = Vec::new();
+        for _ in 0..3_000 {
+            if rng.random_range(0..60) < all.len() {
+                all.remove(rng.random_range(0..all.len()));
+            } else {
+                let (service, peer) = (rng.random_range(0..3), rng.random_range(0..3));
+                all.push(slots.request(lane(service, peer, rng.random_range(0..2))));
+            }
+            let state = slots.lock();
+            assert_eq!(state.held, all.iter().filter(|slot| !is_waiting(slot)).count());
+            assert!(state.held <= 12 + SLOTS_PER_DEPTH);
+            assert!(!all.iter().any(|slot| is_waiting(slot) && state.has_room(&slot.lane)));
+        }
+        all.clear();
+        let state = slots.lock();
+        assert!(state.held == 0 && state.services.is_empty() && state.held_by_peer.is_empty());
+    }
+}

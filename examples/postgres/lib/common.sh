@@ -1,10 +1,12 @@
-# The configuration, messages and queries.
+# Messages, queries and state files.
 #
 # $STATE is a folder beside the data, so that no copy or rewind touches it. Its files outlast a crash:
 #   lead        the state of `headcount lead`
 #   system      the group's system identifier
 #   creating    this host has created the database, and has not led yet
 #   in-sync     the data is a primary's, or has caught up with one at least once
+#   standby     the server is a standby, and only a granted promotion may end that; its last known timeline
+#   by-hand     the server has become a primary without a lease; its last timeline before that
 #   promoting   a promotion has begun
 #   rewinding   pg_rewind has begun to change the data
 #   recovering  the data needs WAL of this timeline to become consistent
@@ -13,62 +15,55 @@
 #
 # $NOTES.* are answers of the running server, which spare a later hook its query.
 
-CONFIG=${HEADCOUNT_POSTGRES_CONFIG:-/etc/headcount/postgres.conf}
-
 say() { echo "$*" >&2; }
 fail() { say "$@"; exit 1; }
 # For faults that need the operator. systemd does not restart after this status.
 refuse() { say "error: $*"; exit 78; }
-
-read_config() {
-    [[ -r $CONFIG ]] || refuse "cannot read $CONFIG: run 'headcount-postgres join' as root first"
-    HOSTS='' PASSWORD='' NETWORK=samenet SYNC=1 MAX_LAG=16777216 LEASE=5s GROUP=db CLUSTER='' ON_PRIMARY=''
-    INITDB=--locale=C.UTF-8 TLS='sslmode=require channel_binding=require' NAME=$HOSTNAME
-    # shellcheck source=/dev/null
-    . "$CONFIG"
-    read -ra MEMBERS <<<"$HOSTS"
-    [[ $HOSTS != *[^a-zA-Z0-9._\ -]* ]] || refuse "$CONFIG: HOSTS must be host names with spaces between them"
-    [[ " $HOSTS " == *" $NAME "* ]] || refuse "$CONFIG: add this host, $NAME, to HOSTS"
-    [[ $PASSWORD ]] || refuse "$CONFIG: set a PASSWORD"
-    [[ $LEASE =~ ^[1-9][0-9]*s$ ]] || refuse "$CONFIG: LEASE must be whole seconds, such as 5s"
-    [[ $MAX_LAG =~ ^[0-9]+$ ]] || refuse "$CONFIG: MAX_LAG must be a number of bytes"
-    [[ $SYNC == [0-9] && $SYNC -lt ${#MEMBERS[@]} ]] || refuse "$CONFIG: SYNC must be below the number of HOSTS"
-}
-
-# Hooks inherit what `run` has found. That is quick, and an edited file cannot change the rules of a running leader.
-load_config() {
-    if [[ ! ${HEADCOUNT_POSTGRES_LOADED-} ]]; then
-        read_config
-        find_cluster
-        export HEADCOUNT_POSTGRES_LOADED=1 HOSTS NAME SYNC LEASE GROUP TLS ON_PRIMARY CLUSTER DATA LOG PGPORT PGHOST
-    fi
-    read -ra MEMBERS <<<"$HOSTS"
-    BIN=/usr/lib/postgresql/${CLUSTER%/*}/bin ETC=/etc/postgresql/$CLUSTER STATE=$DATA.headcount
-    DEFAULTS=$ETC/conf.d/00-headcount.conf ROLE=$ETC/conf.d/zz-headcount.conf
-    NOTES=/run/postgresql/${CLUSTER/\//-}.headcount
-    export LC_ALL=C PGOPTIONS='-c statement_timeout=0 -c search_path=pg_catalog -c client_min_messages=error'
-    umask 077
-    cd /
-}
-
-find_cluster() {
-    local found version name
-    found=$(pg_lsclusters --no-header | awk -v wanted="$CLUSTER" 'wanted == "" || wanted == $1 "/" $2')
-    [[ $found && $found != *$'\n'* ]] || refuse "$CONFIG: set CLUSTER to one that pg_lsclusters lists, such as 15/main"
-    read -r version name PGPORT _ _ DATA LOG <<<"$found"
-    ((${version%.*} >= 15)) || refuse "PostgreSQL $version is too old: upgrade to 15 or later"
-    CLUSTER=$version/$name DATA=$(realpath -m "$DATA")
-    PGHOST=$(pg_conftool --short "$version" "$name" show unix_socket_directories) || PGHOST=/var/run/postgresql
-    PGHOST=${PGHOST%%,*}
-}
 
 PSQL=(--no-psqlrc --no-password --quiet --no-align --tuples-only --field-separator=' ' --set=ON_ERROR_STOP=1)
 
 # Each argument is a transaction at this host's server.
 sql() { "$BIN/psql" "${PSQL[@]}" --dbname=postgres "${@/#/--command=}"; }
 
-# sql_within SECONDS STATEMENT
-sql_within() { timeout --foreground "$1" "$BIN/psql" "${PSQL[@]}" --dbname=postgres --command="$2"; }
+# ask SECONDS STATEMENT..: sets ANSWER to the last row. 0 seconds mean no limit. Returns 1 if the server runs but gives
+# no session: it has not opened yet, or it refuses the login for the reason in REFUSAL. Other faults end the hook.
+ask() {
+    local status=0 limit=() statements=("${@:2}")
+    REFUSAL=''
+    if is_stopped || [[ $STATUS == stopping* ]]; then fail "the server does not accept connections"; fi
+    is_ready || return 1
+    [[ $1 == 0 ]] || limit=(timeout --foreground "$1")
+    ANSWER=$("${limit[@]}" "$BIN/psql" "${PSQL[@]}" --dbname=postgres "${statements[@]/#/--command=}" 2>&1) || status=$?
+    if ((status == 0)); then
+        ANSWER=${ANSWER##*$'\n'}
+        return 0
+    fi
+    if ((status != 2)) || ! "$BIN/pg_isready" -q; then fail "the server does not answer${ANSWER:+: $ANSWER}"; fi
+    REFUSAL=$(reason_in "$ANSWER")
+    return 1
+}
+
+# Prints the server's own words from a connection error of psql.
+reason_in() {
+    local line=${1%%$'\n'*}
+    line=${line##*failed: }
+    echo "${line#FATAL:  }"
+}
+
+# Sets SOURCE to the connection string for this host.
+connect_to() {
+    SOURCE="host=$1 port=$PGPORT user=headcount dbname=postgres passfile=$ETC/headcount.pgpass $TLS connect_timeout=5"
+    SOURCE+=" keepalives_idle=10 keepalives_interval=5 keepalives_count=3"
+}
+
+# Each argument is a transaction at SOURCE. Clients that wait for a replica may hold all ordinary connections, so this
+# uses a replication connection if one is free.
+remote_sql() {
+    local status=0 command=("$BIN/psql" "${PSQL[@]}" "${@/#/--command=}")
+    PGOPTIONS+=' -c idle_session_timeout=30s' "${command[@]}" --dbname="$SOURCE replication=database" || status=$?
+    ((status == 2)) || return $status
+    "${command[@]}" --dbname="$SOURCE"
+}
 
 # write FILE LINE..: replaces a file atomically and durably.
 write() {

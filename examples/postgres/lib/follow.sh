@@ -5,8 +5,7 @@ STUCK_LOOKS=50
 
 on_follow() {
     LEADER=${HEADCOUNT_LEADER:?} SLOT=$(slot_of "$NAME")
-    SOURCE="host=$LEADER port=$PGPORT user=headcount passfile=$ETC/headcount.pgpass $TLS connect_timeout=5"
-    SOURCE+=" keepalives_idle=10 keepalives_interval=5 keepalives_count=3"
+    connect_to "$LEADER"
     announce "$LEADER"
     if ! has_data; then
         ask_leader
@@ -14,7 +13,7 @@ on_follow() {
     elif [[ -e $STATE/rewinding ]]; then
         ask_leader
         copy "a rewind was interrupted"
-    elif [[ -e $STATE/recovering || -e $DATA/backup_label ]] && ! is_ready; then
+    elif [[ -e $STATE/recovering || -e $DATA/backup_label ]] && ! is_consistent; then
         ask_leader
         resume_recovery
     else
@@ -22,19 +21,20 @@ on_follow() {
     fi
     attach
     start_standby "${LEADER_LIMITS[@]}"
-    rm -f "$STATE/recovering" "$STATE/copying"
     catch_up
+    rm -f "$STATE"/{recovering,copying,by-hand}
+    mark_as_standby
+    note_timeline
     [[ -e $STATE/in-sync ]] || write "$STATE/in-sync"
-    # The slots of a former primary would keep WAL for nobody.
-    sql "select pg_drop_replication_slot(slot_name) from pg_replication_slots
-         where starts_with(slot_name, 'headcount_') and not active" >/dev/null
+    rm -f "$NOTES.survey"
+    # The survey repeats this, and reports a failure.
+    (ask 0 "$(keep_slots "$LEADER")") || true
     say "streams from $LEADER"
 }
 
-leader_sql() { "$BIN/psql" "${PSQL[@]}" --dbname="$SOURCE dbname=postgres" "${@/#/--command=}"; }
-
 attach() {
     : >"$NOTES.final"
+    : >"$NOTES.detached"
     set_role "primary_conninfo = '$SOURCE application_name=$NAME'" "primary_slot_name = '$SLOT'"
 }
 
@@ -42,7 +42,7 @@ attach() {
 ask_leader() {
     local answer system limits free=''
     if is_stopped || ! is_attached; then free=$(free_slot); fi
-    answer=$(leader_sql "$free" "$(create_slot "$SLOT")" "$(await_promotion)" "
+    answer=$(remote_sql "$free" "$(create_slot "$SLOT")" "$(await_promotion)" "
         select system_identifier, timeline, $WRITTEN $LIMIT_COLUMNS,
             E'\n' || encode(coalesce(pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 1 << 24, true), ''),
                             'escape')
@@ -69,74 +69,90 @@ resume_recovery() {
 # Leaves the server running, unless it has WAL that the leader lacks, or lower limits.
 reuse_data() {
     local own i
-    [[ -e $DATA/standby.signal ]] || stop_server 0
-    if is_ready && is_attached && [[ $UPSTREAM == "$LEADER" ]]; then
-        ask_standby
-    elif ! recall_final_position; then
-        detach
-        start_standby
-        ask_standby "$AWAIT_DETACHED"
+    is_standby || stop_server 0
+    mark_as_standby
+    if ! { is_ready && is_attached && [[ $UPSTREAM == "$LEADER" ]] && ask_standby; }; then
+        recall_final_position || seal
     fi
     remove_placeholders
     ask_leader
-    rewind_if_diverged "$OFFSET"
+    if has_false_history; then
+        copy "it was promoted by hand, and its WAL cannot be told from the leader's"
+        return
+    fi
+    rewind_if_diverged
     read -ra own <<<"$OWN_LIMITS"
     for i in "${!LIMITS[@]}"; do
         ((own[i] >= LEADER_LIMITS[i])) || stop_server 60000
     done
 }
 
-# Commits wait for this replica, so it does not ask again what it has told for the election.
-recall_final_position() {
-    local teller
-    is_ready && read -r teller OFFSET OWN_LIMITS 2>/dev/null <"$NOTES.final" && [[ $teller == "$POSTMASTER" ]]
+# A server that became a primary without a lease may have written to a timeline whose number the leader has used, too.
+# Neither the histories nor pg_rewind would show that.
+has_false_history() {
+    [[ -e $STATE/by-hand ]] || return 1
+    local known=$(($(<"$STATE/by-hand") + 0))
+    read_timeline
+    ((TIMELINE <= known || LEADER_TIMELINE > known))
 }
 
 rewind_if_diverged() {
-    local end=$1 history='' fork starved
+    local history='' fork
     read_timeline
     ((TIMELINE == 1)) || history=$(<"$DATA/$(history_file "$TIMELINE")")
-    fork=$(fork_of "$history"$'\n'"$TIMELINE $(lsn "$end")" "$LEADER_HISTORY")
-    ((end > fork)) || return 0
+    fork=$(fork_of "$history"$'\n'"$TIMELINE $(lsn "$OFFSET")" "$LEADER_HISTORY")
+    ((OFFSET > fork)) || return 0
     # The rest may be half a record, which does not count. The replay tells.
-    detach
-    while true; do
-        starved=$(sql "$AWAIT_DETACHED" "select $IS_STARVED")
-        [[ $starved == f ]] || break
-        sleep 0.1
-    done
-    end=$(sql "select $REPLAYED")
-    ((end <= fork)) || rewind "$fork" "$end"
+    seal
+    await_replay
+    ((REPLAYED_OFFSET <= fork)) || rewind "$fork" "$REPLAYED_OFFSET"
 }
 
 # Waits until the server streams on the leader's timeline, and has all that the leader had at the start.
 catch_up() {
-    local answer streams starved offset last=0 looks=0
+    local streams starved offset last=0 looks=0 told=$SECONDS
     while ((looks < STUCK_LOOKS)); do
         sleep 0.1
-        answer=$(sql "select $IS_STREAMING, $IS_STARVED, $RECEIVED")
-        read -r streams starved offset <<<"$answer"
-        read_timeline
-        if [[ $streams == t ]] && ((TIMELINE == LEADER_TIMELINE && offset >= LEADER_OFFSET)); then return; fi
+        ask 0 "select $IS_STREAMING, $IS_STARVED, $RECEIVED" || observe_without_session
+        read -r streams starved offset <<<"$ANSWER"
+        if [[ $streams == t ]] && ((offset >= LEADER_OFFSET)); then
+            read_timeline
+            ((TIMELINE != LEADER_TIMELINE)) || return 0
+        fi
         if ((offset > last)); then
             last=$offset looks=0
         elif [[ $starved == t ]]; then
             looks=$((looks + 1))
         fi
     done
+    read_timeline
     unstick "$offset"
+}
+
+# Sets ANSWER as the query of catch_up would, from the leader's view and from the files.
+observe_without_session() {
+    if ! is_consistent; then
+        tell_of_recovery
+        ANSWER='f f 0'
+        return
+    fi
+    ANSWER=$(remote_sql "select state = 'streaming', false, flush_lsn - '0/0' from pg_stat_replication
+        where flush_lsn is not null and pid = (select active_pid from pg_replication_slots where slot_name = '$SLOT')")
+    [[ ! $ANSWER ]] || return 0
+    scan_new_wal
+    if is_replay_idle; then ANSWER="f t $OFFSET"; else ANSWER="f f $OFFSET"; fi
 }
 
 # Removes what may keep the server from streaming at this offset, and fails, so that the hook runs again.
 unstick() {
     local segment is_gone=f
     segment=$(segment_of "$1" "$LEADER_HISTORY" "$(control 'Bytes per WAL segment')")
-    [[ ! $segment ]] || is_gone=$(leader_sql "select size is null from pg_stat_file('pg_wal/$segment', true)")
+    [[ ! $segment ]] || is_gone=$(remote_sql "select size is null from pg_stat_file('pg_wal/$segment', true)")
     if [[ $is_gone == t ]]; then
         copy "neither $LEADER nor the archive has the WAL at $(lsn "$1")"
         exec "$SELF" follow
     fi
-    leader_sql "$(free_slot)"
+    remote_sql "$(free_slot)"
     # Only a restart lets the server give up a timeline that it was about to enter.
     ((TIMELINE == LEADER_TIMELINE)) || stop_server 60000
     fail "the server does not stream from $LEADER: see $LOG"

@@ -1,13 +1,18 @@
 # The hooks of `headcount lead`, except --on-follow, and those of systemd and the archiver.
 
-# Sets MODE to primary, streaming or waiting, and OFFSET.
+# Sets MODE to primary, streaming or waiting, and DETAILS to these further columns. DETAILS is empty if the server gives
+# no session. Such a server is alive, and may serve its clients or confirm commits.
 ask_server() {
-    local answer
-    is_ready || fail "the server does not accept connections"
-    answer=$(sql_within "$LEASE" "select
-        case when not pg_is_in_recovery() then 'primary' when $IS_STREAMING then 'streaming' else 'waiting' end,
-        case when pg_is_in_recovery() then $RECEIVED else $WRITTEN end") || fail "the server does not answer"
-    MODE=${answer% *} OFFSET=${answer#* }
+    DETAILS=''
+    if ask "$LEASE" "select case when not pg_is_in_recovery() then 'primary'
+                                 when $IS_STREAMING then 'streaming' else 'waiting' end ${1:+, $1}"; then
+        read -r MODE DETAILS <<<"$ANSWER"
+    elif is_in_recovery; then
+        if has_process walreceiver; then MODE=streaming; else MODE=waiting; fi
+    else
+        is_ready || fail "the server does not accept connections"
+        MODE=primary
+    fi
     echo "$EPOCHSECONDS $POSTMASTER $MODE" >"$NOTES.mode" || true
 }
 
@@ -21,23 +26,12 @@ was_just() {
 require_sound_data() {
     [[ ! -e $STATE/rewinding ]] || fail "the rewind is not finished, so this host cannot lead"
     [[ -e $STATE/in-sync && ! -e $DATA/backup_label ]] || fail "this replica was never in sync, so it cannot lead"
-    [[ ! -e $STATE/recovering ]] || is_ready || fail "the data is not consistent yet, so this host cannot lead"
+    [[ ! -e $STATE/recovering ]] || is_consistent || fail "the data is not consistent yet, so this host cannot lead"
 }
 
 on_position() {
     has_data || fail "this host has no data yet"
-    if [[ ${HEADCOUNT_VACANT-} ]]; then
-        # The old primary may only have stood still. No commit of it is confirmed after this position.
-        detach
-        require_sound_data
-        start_standby
-        ask_standby "$AWAIT_DETACHED"
-        forget_later_timelines
-        echo "$POSTMASTER $OFFSET $OWN_LIMITS" >"$NOTES.final" || true
-        MODE=waiting
-    else
-        ask_server
-    fi
+    if [[ ${HEADCOUNT_VACANT-} ]]; then final_position; else current_position; fi
     read_timeline
     if [[ $MODE == primary ]]; then
         echo "$TIMELINE $OFFSET primary"
@@ -47,8 +41,42 @@ on_position() {
     fi
 }
 
+current_position() {
+    local replayed problems
+    warn "${CONFIG_WARNINGS-}"
+    find_audit
+    ask_server "case when pg_is_in_recovery() then $RECEIVED else $WRITTEN end, coalesce($REPLAYED, 0), $AUDIT"
+    read -r OFFSET replayed problems <<<"$DETAILS"
+    [[ $DETAILS ]] || scan_new_wal
+    if [[ $MODE != primary && -e $DATA/standby.signal && ! -e $STATE/promoting ]]; then mark_as_standby; fi
+    report_problems "$problems" "$replayed"
+    [[ $MODE != streaming ]] || start_survey
+}
+
+# The old primary may only have stood still. No commit of it is confirmed after this position.
+final_position() {
+    MODE=waiting
+    detach
+    is_standby || stop_server 0
+    mark_as_standby
+    require_sound_data
+    if [[ -e $NOTES.resigned ]]; then
+        rm "$NOTES.resigned"
+        # A switchover may wait for this position, and the files give it sooner than a start of the server.
+        if is_stopped && [[ $(control 'Database cluster state') == 'shut down' ]]; then
+            scan_wal
+            return
+        fi
+    fi
+    seal
+    forget_later_timelines
+    echo "$POSTMASTER $OFFSET $OWN_LIMITS"$'\n'"$REPLAYED_OFFSET" >"$NOTES.final" || true
+}
+
 on_check() {
     if [[ ${HEADCOUNT_TOKEN-} ]]; then
+        # Scripts of an earlier release leave this file after a promotion.
+        [[ ! -e $STATE/standby ]] || rm -f "$STATE/standby" || true
         was_just primary && return
         ask_server
         [[ $MODE == primary ]] || fail "the leader's server is a replica"
@@ -66,15 +94,22 @@ on_check() {
 on_promote() {
     detach
     if [[ -e $DATA/standby.signal ]]; then
+        recall_final_position || final_position
         require_sound_data
+        require_full_replay
         skip_to_timeline "${HEADCOUNT_TIMELINE:?}"
         : >"$STATE/promoting"
         : >"$DATA/promote"
         signal USR1
+    elif recall_final_position; then
+        fail "somebody has promoted the server since it reported its position"
     fi
-    sql "$(await_promotion "$UNBLOCK_REPLAY")"
+    until ask 0 "$(await_promotion "$UNBLOCK_REPLAY")"; do
+        if is_ready && ! is_in_recovery; then break; fi
+        sleep 0.02
+    done
     announce "$NAME"
-    rm -f "$STATE/creating" "$STATE/promoting" "$STATE/recovering" "$NOTES.final"
+    rm -f "$STATE"/{standby,creating,promoting,recovering} "$NOTES".{final,detached}
     settle_in &>/dev/null &
 }
 
@@ -96,18 +131,19 @@ on_demote() {
     case ${HEADCOUNT_REASON-} in
         resign | stop)
             # Clients still write during this checkpoint, and it shortens that of the shutdown.
-            sql_within "$((third_ms + 1))e-3" checkpoint || true
+            (ask "$((third_ms + 1))e-3" checkpoint) 2>/dev/null || true
             stop_server $((end_ms - ${EPOCHREALTIME/./} / 1000))
+            : >"$NOTES.resigned" || true
             ;;
         start) is_standby || stop_server 0 ;;
         *) stop_server 0 ;;
     esac
-    mark_as_standby
+    try_to_mark
 }
 
 on_fence() {
     kill_server
-    mark_as_standby
+    try_to_mark
 }
 
 # ExecStopPost: `headcount lead` may have been killed with its guard.
@@ -116,19 +152,8 @@ on_stopped() {
     if [[ $(systemctl is-system-running 2>/dev/null) == stopping ]]; then stop_server 60000; fi
 }
 
-# A promotion removes `promote` long before standby.signal, so the files alone do not tell.
-is_standby() { [[ -e $DATA/standby.signal && ! -e $STATE/promoting ]]; }
-
-# The server is no primary even if somebody starts it by hand. A broken disk must not fail the demotion.
-mark_as_standby() {
-    has_data || return 0
-    if [[ ! -e $DATA/standby.signal ]] && is_attached; then
-        # Its timeline would win an election, without the last commits of the real primary.
-        say "this replica was promoted by hand, and cannot lead until it is in sync again"
-        rm -f "$STATE/in-sync" || true
-    fi
-    if touch "$DATA/standby.signal"; then rm -f "$STATE/promoting" || true; fi
-}
+# A broken disk must not fail the demotion.
+try_to_mark() { if has_data; then (mark_as_standby) || true; fi; }
 
 # For archive_command, which runs in the data folder. A host that stood still may have lost its seat unawares. A clean
 # shutdown ends within the lease, and must archive the last WAL.

@@ -1,6 +1,7 @@
 # The operator's commands: new, join and leave.
 
 INSTALLED=/usr/local/lib/headcount-postgres
+AGENT_RESTART=/etc/systemd/system/headcount.service.d/postgres.conf
 
 as_postgres() { runuser -u postgres -- "$BIN/$1" "${@:2}"; }
 answers() { as_postgres pg_isready -q -t 60; }
@@ -58,6 +59,15 @@ command_join() {
 install_agent() {
     local toml=/etc/headcount/agent.toml
     install "$HERE/headcount" /usr/local/bin/
+    mkdir -p "${AGENT_RESTART%/*}"
+    cat >"$AGENT_RESTART" <<END
+# The primary renews its lease through the agent, so a crashed agent must be back well within a lease.
+[Unit]
+StartLimitIntervalSec=0
+
+[Service]
+RestartSec=250ms
+END
     if [[ -e $toml ]]; then
         grep -q '^voter' $toml || refuse "$toml names no voters: add them as docs/leaders.md says"
         return
@@ -101,8 +111,13 @@ command_leave() {
     [[ ! -e $DEFAULTS ]] || sed -i '/^restart_after_crash/d' "$DEFAULTS"
     [[ ! -e $ROLE ]] || sed -i '/^#/d; /^restore_command/d; /^max_standby_/d' "$ROLE"
     sed -i 's/^manual\b/auto/' "$ETC/start.conf"
-    rm -rf "$STATE"
+    rm -rf "$STATE" "$AGENT_RESTART"
     systemctl daemon-reload
-    if answers; then pg_ctlcluster --skip-systemctl-redirect "$CLUSTER" reload; fi
+    if answers; then
+        pg_ctlcluster --skip-systemctl-redirect "$CLUSTER" reload
+        # Nothing would advance a replica's slots any more.
+        as_postgres psql "${PSQL[@]}" -c "select pg_drop_replication_slot(slot_name) from pg_replication_slots
+            where starts_with(slot_name, 'headcount_') and not active and pg_is_in_recovery()" postgres >/dev/null
+    fi
     echo "PostgreSQL runs on without failover, and starts with this host. $ROLE has its replication settings."
 }

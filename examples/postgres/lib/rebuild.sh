@@ -5,7 +5,7 @@ SPARE_BYTES=$((64 << 20))
 
 # rewind FORK END: takes back the WAL between these offsets. Leaves the server stopped.
 rewind() {
-    local command=("$BIN/pg_rewind" --target-pgdata="$DATA" --source-server="$SOURCE dbname=postgres"
+    local command=("$BIN/pg_rewind" --target-pgdata="$DATA" --source-server="$SOURCE"
         --config-file="$ETC/postgresql.conf" --no-ensure-shutdown) output
     if ! can_rewind; then
         copy "the data has diverged at $(lsn "$1"), and cannot be rewound without checksums or wal_log_hints"
@@ -13,15 +13,15 @@ rewind() {
     fi
     keep_wal "$1" "$2"
     # pg_rewind reads the timelines and the end of the WAL from the control files.
-    leader_sql checkpoint
-    sql checkpoint
+    remote_sql checkpoint
+    ask 0 checkpoint || true
     stop_server 600000
     attach
     [[ ! $(configured restore_command) ]] || command+=(--restore-target-wal)
     write "$STATE/rewinding"
     if output=$("${command[@]}" 2>&1) && [[ -e $DATA/backup_label ]]; then
         write "$STATE/recovering" "$LEADER_TIMELINE"
-        rm "$STATE/rewinding"
+        rm -f "$STATE/rewinding" "$STATE/by-hand"
         say "has rewound the data to $(lsn "$1")"
         return
     fi
@@ -67,7 +67,7 @@ require_room() {
 copy() {
     local sizes folders folder options=()
     discard_unfinished_copy
-    sizes=$(leader_sql "select pg_tablespace_size(oid), coalesce(nullif(pg_tablespace_location(oid), ''), '$DATA.copy')
+    sizes=$(remote_sql "select pg_tablespace_size(oid), coalesce(nullif(pg_tablespace_location(oid), ''), '$DATA.copy')
                         from pg_tablespace")
     require_room "a copy of $LEADER ($1)" <<<"$sizes"
     say "copies $LEADER, because $1"
@@ -81,7 +81,7 @@ copy() {
         is_empty "$folder" || fail "the copy needs $folder, which is not empty: move it away"
     done
     write "$STATE/copying" "${folders[@]}"
-    leader_sql "$(free_slot)" "$(create_slot "$SLOT")"
+    remote_sql "$(free_slot)" "$(create_slot "$SLOT")"
     "$BIN/pg_basebackup" --dbname="$SOURCE" --no-password --pgdata="$DATA.copy" --slot="$SLOT" --checkpoint=fast \
         --no-manifest "${options[@]}"
     : >"$DATA.copy/standby.signal"
@@ -122,5 +122,5 @@ set_aside() {
         mv -T "$folder" "$folder.$suffix"
         ln -sfT "$folder.$suffix" "$link"
     done
-    rm -f "$STATE/rewinding" "$STATE/recovering"
+    rm -f "$STATE"/{rewinding,recovering,standby,by-hand}
 }

@@ -40,9 +40,11 @@ enrol() {
 
 inspect() {
     local setting
+    printf '%s' "${CONFIG_WARNINGS-}" >&2
     require_renamable "$DATA"
     grep -q "^ *include_dir *=\? *'conf.d'" "$ETC/postgresql.conf" ||
         refuse "end $ETC/postgresql.conf with: include_dir = 'conf.d'"
+    refuse_unsafe_settings
     has_data || return 0
     can_rewind || say "this server CANNOT REWIND: it has neither checksums nor wal_log_hints, so a former primary" \
         "copies all data. Set wal_log_hints = on on all hosts, and restart their servers"
@@ -57,6 +59,29 @@ inspect() {
         [[ $(sql 'show listen_addresses') != localhost ]] ||
             refuse "no other host reaches this server: set listen_addresses = '*', and restart it"
     fi
+}
+
+# The early form of the audit, which later asks the running server.
+refuse_unsafe_settings() {
+    local setting file later=() found
+    local ours='^\s*(synchronous_standby_names|primary_conninfo|primary_slot_name)\b'
+    for file in "$ETC"/conf.d/*.conf; do
+        if [[ $file > $ROLE ]]; then later+=("$file"); fi
+    done
+    found=$(sed "1,/^ *include_dir *=\? *'conf.d'/s/.*//" "$ETC/postgresql.conf" |
+        grep -HinoE --label="$ETC/postgresql.conf" "$ours" - "${later[@]}") || true
+    [[ ! $found ]] || refuse "remove ${found//$'\n'/ and }, which would override $ROLE"
+    found=$(configured recovery_min_apply_delay) || refuse "PostgreSQL cannot read its settings in $ETC"
+    [[ $found == 0 ]] || refuse "remove recovery_min_apply_delay: a delayed replica cannot be one of the HOSTS"
+    for setting in "${FULL_REPLAY[@]}"; do
+        # This leaves out postgresql.auto.conf, from which clear_overrides removes the targets.
+        [[ $(configured "${setting%=*}" -c "data_directory=$ETC") == "${setting#*=}" ]] ||
+            refuse "remove ${setting%=*} from the files in $ETC: a replica must replay all WAL"
+    done
+    ((SYNC > 0)) || return 0
+    [[ $(configured synchronous_commit) =~ ^(on|remote_apply)$ ]] ||
+        refuse "set synchronous_commit = on, or accept lost commits with SYNC=0 in $CONFIG"
+    [[ $(configured fsync) == on ]] || refuse "set fsync = on, or accept lost commits with SYNC=0 in $CONFIG"
 }
 
 # Reads or sets the group's system identifier. Waits for the voters.

@@ -5,6 +5,10 @@ LIMITS=(max_connections max_worker_processes max_wal_senders max_prepared_transa
 CONTROL_LIMITS=(max_connections max_worker_processes max_wal_senders max_prepared_xacts max_locks_per_xact)
 printf -v LIMIT_COLUMNS ", current_setting('%s')" "${LIMITS[@]}"
 
+# A recovery target or a delay would keep a standby from replaying commits that it has confirmed. These options override
+# all files.
+FULL_REPLAY=(recovery_target{,_lsn,_name,_time,_xid}'=' recovery_target_timeline=latest recovery_min_apply_delay=0)
+
 # What the role headcount needs for pg_rewind and for the size of a copy. No replica may be there to confirm it.
 GRANTS="set synchronous_commit = local;
     grant pg_checkpoint, pg_read_all_stats to headcount;
@@ -12,8 +16,8 @@ GRANTS="set synchronous_commit = local;
     grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
         pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to headcount"
 
-# Prints a setting as the files have it.
-configured() { "$BIN/postgres" -C "$1" --config-file="$ETC/postgresql.conf"; }
+# configured NAME OPTION..: prints a setting as the files have it.
+configured() { "$BIN/postgres" -C "$1" --config-file="$ETC/postgresql.conf" -c log_min_messages=fatal "${@:2}"; }
 
 # Prints options that raise the LIMITS to those in the WAL, and to the arguments.
 raised_limits() {
@@ -23,7 +27,8 @@ raised_limits() {
         ((needed >= ${primary[i]-0})) || needed=${primary[i]}
         own=$(configured "${LIMITS[i]}")
         ((own < needed)) || continue
-        say "raises ${LIMITS[i]} from $own to the primary's $needed: set it in $ETC/postgresql.conf, too"
+        say "raises ${LIMITS[i]} from $own to the primary's $needed: set it in $ETC/postgresql.conf, too." \
+            "To lower it, pause the group and restart the primary first"
         printf -- '-c %s=%s ' "${LIMITS[i]}" "$needed"
     done
 }
@@ -50,13 +55,20 @@ detach() {
 # Sets UPSTREAM to the host that the server is told to stream from.
 is_attached() { [[ -e $ROLE && $(<"$ROLE") =~ \'host=([^ ]+) ]] && UPSTREAM=${BASH_REMATCH[1]}; }
 
-set_role() {
-    local host others='' quorum='' text
+# Sets QUORUM to this host's value of synchronous_standby_names.
+find_quorum() {
+    local host others=''
     for host in "${MEMBERS[@]}"; do
         [[ $host == "$NAME" ]] || others+=${others:+, }\"$host\"
     done
-    ((SYNC == 0)) || quorum="ANY $SYNC ($others)"
-    printf -v text '\n%s' "synchronous_standby_names = '$quorum'" "$@"
+    QUORUM=''
+    ((SYNC == 0)) || QUORUM="ANY $SYNC ($others)"
+}
+
+set_role() {
+    local text
+    find_quorum
+    printf -v text '\n%s' "synchronous_standby_names = '$QUORUM'" "$@"
     text="# headcount-postgres replaces this file at each change of the primary.$text"
     if [[ ! -e $ROLE || $(<"$ROLE") != "$text" ]]; then write "$ROLE" "$text"; fi
     clear_overrides
@@ -65,13 +77,15 @@ set_role() {
 
 # postgresql.auto.conf overrides all other files. ALTER SYSTEM, pg_basebackup and backup tools write to it.
 clear_overrides() {
-    local file=$DATA/postgresql.auto.conf restore
-    local ours='(primary_conninfo|primary_slot_name|synchronous_standby_names|restore_command)[ =]'
-    [[ -e $file && $'\n'$(<"$file") =~ $'\n'\ *$ours ]] || return 0
-    if restore=$(grep '^ *restore_command' "$file"); then
+    local file=$DATA/postgresql.auto.conf restore text
+    local ours='(primary_conninfo|primary_slot_name|synchronous_standby_names|restore_command|recovery_target[a-z_]*)'
+    [[ -e $file ]] || return 0
+    text=$'\n'$(<"$file")
+    [[ ${text,,} =~ $'\n'[[:blank:]]*${ours}[[:blank:]=] ]] || return 0
+    if restore=$(grep -i '^\s*restore_command' "$file"); then
         write "$ETC/conf.d/restore-command.conf" "$restore"
         say "moves restore_command to $ETC/conf.d/restore-command.conf"
     fi
-    write "$file" "$(sed -E "s/^ *$ours/# &/" "$file")"
-    say "has commented out the replication settings in $file: $ROLE has them"
+    write "$file" "$(sed -E "s/^\s*${ours}[[:blank:]=]/# &/I" "$file")"
+    say "has commented out the replication settings and recovery targets in $file"
 }

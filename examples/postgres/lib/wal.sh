@@ -15,20 +15,6 @@ UNBLOCK_REPLAY="perform pg_stat_clear_snapshot();
         where backend_type = 'client backend' and xact_start is not null and pid <> pg_backend_pid();
     end if"
 
-# Waits until RECEIVED is final on a detached standby. After a start, only the replay finds the end of the local WAL.
-AWAIT_DETACHED="do \$\$ begin
-    if current_setting('primary_conninfo') <> '' or not pg_is_in_recovery() then
-        raise 'the server is no detached standby: look for errors in the view pg_file_settings';
-    end if;
-    perform pg_wal_replay_resume();
-    loop
-        $UNBLOCK_REPLAY;
-        exit when not exists (select from pg_stat_get_activity(null) where backend_type = 'walreceiver')
-            and (pg_last_wal_receive_lsn() is not null or $IS_STARVED);
-        perform pg_sleep(0.005);
-    end loop;
-end \$\$"
-
 # Prints a statement that waits for a promotion, and repeats $1 meanwhile. pg_promote() looks only ten times a second.
 await_promotion() {
     echo "do \$\$ begin while pg_is_in_recovery() loop ${1-null}; perform pg_sleep(0.005); end loop; end \$\$"
@@ -37,14 +23,8 @@ await_promotion() {
 PLACEHOLDER='# This timeline was given to another host.'
 
 lsn() { printf '%X/%X' $(($1 >> 32)) $(($1 & 0xFFFFFFFF)); }
+offset_of() { echo $((16#${1%/*} << 32 | 16#${1#*/})); }
 history_file() { printf 'pg_wal/%08X.history' "$1"; }
-
-# Sets OFFSET and OWN_LIMITS, after these statements.
-ask_standby() {
-    local answer
-    answer=$(sql "$@" "select $RECEIVED $LIMIT_COLUMNS")
-    OFFSET=${answer%% *} OWN_LIMITS=${answer#* }
-}
 
 # Sets SEGMENTS to the WAL files, and TIMELINE to that of the newest. The control file knows it only after a checkpoint.
 read_timeline() {
@@ -53,20 +33,63 @@ read_timeline() {
     TIMELINE=$((16#${SEGMENTS[-1]: -24:8}))
 }
 
-# A standby aims at a timeline once it has the history file. A promotion would name that timeline as its parent, even
-# without any of its WAL, and replicas could not follow such a history. Only a restart changes the aim.
-forget_later_timelines() {
-    local file later=()
+# segment_file OFFSET SEGMENT_BYTES: prints the path of the file that has this offset on TIMELINE.
+segment_file() { printf '%s/pg_wal/%08X%08X%08X' "$DATA" "$TIMELINE" $(($1 >> 32)) $((($1 & 0xFFFFFFFF) / $2)); }
+
+# Sets OFFSET to the end of the last whole record in pg_wal, without the server. Reads from the last checkpoint or the
+# start of the timeline. An argument is a later offset at which a record is known to end.
+scan_wal() {
+    local size checkpoint timeline end first last output
     read_timeline
-    for file in "$DATA"/pg_wal/????????.history; do
-        if ((16#${file: -16:8} > TIMELINE)); then later+=("$file"); fi
-    done
-    ((${#later[@]})) || return 0
-    say "restarts the server, which has no WAL of the timelines after $TIMELINE"
-    stop_server 60000
-    rm "${later[@]}"
-    start_standby
-    ask_standby "$AWAIT_DETACHED"
+    size=$(control 'Bytes per WAL segment')
+    checkpoint=$(offset_of "$(control 'Latest checkpoint location')")
+    OFFSET=$((checkpoint > ${1-0} ? checkpoint : ${1-0}))
+    if ((TIMELINE > 1)); then
+        while read -r timeline end _; do
+            [[ $timeline == [0-9]* ]] || continue
+            end=$(offset_of "$end")
+            ((end <= OFFSET)) || OFFSET=$end
+        done <"$DATA/$(history_file "$TIMELINE")"
+    fi
+    first=$(segment_file "$OFFSET" "$size")
+    if [[ -e $first ]]; then
+        # Without a last file, pg_waldump waits for the next one, and then prints no result.
+        for last in "${SEGMENTS[@]}"; do
+            [[ $last < $first ]] && continue
+            end=$(((16#${last: -16:8} << 32) + (16#${last: -8} + 1) * size))
+            [[ -e $(segment_file "$end" "$size") ]] || break
+        done
+        # It ends with an error where the WAL ends.
+        output=$("$BIN/pg_waldump" --stats --start="$(lsn "$OFFSET")" "$first" "$last" 2>&1) || true
+        if [[ $output =~ 'WAL statistics between '[0-9A-F/]+' and '([0-9A-F/]+) ]]; then
+            OFFSET=$(offset_of "${BASH_REMATCH[1]}")
+        elif [[ $output != *'could not find a valid record after'* ]]; then
+            fail "cannot find the end of the WAL: $output"
+        fi
+    fi
+    ((OFFSET > checkpoint)) || fail "$DATA/pg_wal lacks the last checkpoint, at $(lsn "$checkpoint")"
+}
+
+# Like scan_wal, for a running server. Reads only what is new since the last call.
+scan_new_wal() {
+    local server timeline known=0
+    read_timeline
+    read -r server timeline known 2>/dev/null <"$NOTES.scanned" || true
+    [[ ${server-} == "$POSTMASTER" && $timeline == "$TIMELINE" ]] || known=0
+    scan_wal "$known"
+    echo "$POSTMASTER $TIMELINE $OFFSET" >"$NOTES.scanned" || true
+}
+
+# is_partial_record START END: whether the WAL between these offsets is less than one record.
+is_partial_record() {
+    local start=$1 size page length
+    size=$(control 'Bytes per WAL segment') page=$(control 'WAL block size')
+    # A page header has 40 bytes at the start of a segment, and 24 elsewhere. A record begins with its length.
+    ((start % page)) || start=$((start + (start % size ? 24 : 40)))
+    ((start < $2)) || return 0
+    length=$(od --address-radix=n --format=u4 --skip-bytes=$((start % size)) --read-bytes=4 \
+        "$(segment_file "$start" "$size")") || return 1
+    ((start + length + (length / (page - 40) + 1) * 40 > $2))
 }
 
 # Makes the next promotion begin this timeline: PostgreSQL takes the first one without a history file. Two hosts that

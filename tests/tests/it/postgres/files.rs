@@ -12,7 +12,7 @@ fn example(name: &str) -> String {
 
 /// Runs a command after a file of `lib`, and returns what it printed.
 fn call(file: &str, command: &str) -> String {
-    let script = format!("set -eu; . \"$0\"; {command}");
+    let script = format!("set -euo pipefail; . \"${{0%/*}}/common.sh\"; . \"$0\"; {command}");
     let output = Command::new("bash").args(["-c", &script, &example(file)]).output();
     text(&output.expect("bash runs")).trim().to_owned()
 }
@@ -60,23 +60,72 @@ fn the_last_segment_of_a_timeline_is_sent_from_the_file_of_the_next() {
     }
 }
 
-#[test]
-fn a_fault_in_the_configuration_is_named() {
-    let shipped = fs::read_to_string(example("postgres.conf")).expect("the file");
-    assert!(shipped.lines().count() < 15);
+/// Reads this text as postgres.conf. Returns the warnings and some settings, or the error and the exit status.
+fn read_config(text: &str) -> String {
     let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, text).expect("a file");
+    let path = file.path().display().to_string();
+    let print = "echo \"${CONFIG_WARNINGS-}$HOSTS|$PASSWORD|$SYNC|$INITDB\"";
+    let command =
+        format!("CONFIG={path}; trap 'echo exit $?' ERR; (trap - ERR; read_config; {print})");
+    call("lib/config.sh", &command).replace(&path, "FILE")
+}
+
+const CLEAN: &str = "HOSTS=\"pg1 pg2 pg3\"\nNAME=pg1 PASSWORD=secret\n";
+
+#[test]
+fn a_fault_in_the_configuration_is_named_with_its_line() {
     for (line, words) in [
-        ("", "accepted"),
-        ("NAME=pg4", "add this host, pg4, to HOSTS"),
+        ("HOSTS='pg2 pg3'", "add this host, pg1, to HOSTS"),
         ("HOSTS=pg1,pg2,pg3", "with spaces"),
         ("PASSWORD=", "set a PASSWORD"),
         ("LEASE=500ms", "whole seconds"),
         ("MAX_LAG=16MB", "number of bytes"),
         ("SYNC=3", "below the number of HOSTS"),
+        ("SYNC = 0", "without spaces"),
+        ("SYNC= 0", "without spaces"),
+        ("HOSTS=pg1 pg2 pg3", "single quotes"),
+        ("PASSWORD=\"pa$$word\"", "single quotes"),
+        ("PASSWORD=\"pa$word\"", "single quotes"),
+        ("PASSWORD=\"pa$1\"", "single quotes"),
+        ("PASSWORD=pa(ss", "single quotes"),
+        ("PASSWORD='open", "single quotes"),
     ] {
-        fs::write(&file, format!("{shipped}NAME=pg1 PASSWORD=secret\n{line}")).expect("a file");
-        let command = format!("CONFIG={}; read_config; echo accepted", file.path().display());
-        let said = call("lib/common.sh", &command);
-        assert!(said.contains(words), "{line}: {said}");
+        let said = read_config(&format!("{CLEAN}{line}\nGROUP=db\n"));
+        assert!(said.contains("error: FILE, line 3: ") && said.contains(words), "{line}: {said}");
+        assert!(said.starts_with("exit 78"), "{line}: {said}");
     }
+}
+
+#[test]
+fn a_likely_mistake_in_the_configuration_is_named_and_stops_nothing() {
+    for (line, words) in [
+        ("sync=0", "sync is not a setting"),
+        ("LEASE=2s SYNCH=0", "SYNCH is not a setting"),
+        ("HOSTS='pg1 pg2 pg2 pg3'", "HOSTS names pg2 twice"),
+    ] {
+        let said = read_config(&format!("{CLEAN}{line}\nGROUP=db\n"));
+        assert!(said.starts_with(&format!("FILE, line 3: {words}")), "{line}: {said}");
+        assert!(said.ends_with(&format!("\n{}", read_config(CLEAN))), "{line}: {said}");
+    }
+}
+
+#[test]
+fn a_configuration_from_windows_means_the_same() {
+    let shipped = fs::read_to_string(example("postgres.conf")).expect("the file");
+    assert!(shipped.lines().count() < 15);
+    for text in [format!("{shipped}{CLEAN}SYNC=0\n"), format!("{CLEAN}SYNC=0\n")] {
+        for text in [text.replace('\n', "\r\n"), format!("\u{feff}{text}"), text] {
+            assert_eq!(read_config(&text), "pg1 pg2 pg3|secret|0|--locale=C.UTF-8", "{text:?}");
+        }
+    }
+}
+
+#[test]
+fn the_configuration_is_shell_code() {
+    let text = "prefix=pg; export PGCONNECT_TIMEOUT=3\nHOSTS=\"${prefix}1 ${prefix}2\" NAME=$(echo pg1)\n\
+                if [[ -e ${BASH_SOURCE[0]} ]]; then SYNC=0; fi\nPASSWORD='pa$$word' INITDB+=' -k'";
+    assert_eq!(read_config(text), "pg1 pg2|pa$$word|0|--locale=C.UTF-8 -k");
+    let unquoted = read_config(&format!("{CLEAN}PASSWORD=a$#b$@c$-"));
+    assert_eq!(unquoted, "pg1 pg2 pg3|a0bcehuBc|1|--locale=C.UTF-8");
 }

@@ -62,36 +62,47 @@ pub(super) fn until(what: &str, mut done: impl FnMut() -> bool) {
     });
 }
 
+/// The folder and the major version of the server: that in `HEADCOUNT_POSTGRES`, or Debian's newest.
+fn installation() -> Option<(PathBuf, u32)> {
+    let Some(folder) = std::env::var_os("HEADCOUNT_POSTGRES").map(PathBuf::from) else {
+        let debian = |version| (PathBuf::from(format!("/usr/lib/postgresql/{version}")), version);
+        return (15..30).map(debian).rfind(|(folder, _)| folder.join("bin/initdb").exists());
+    };
+    let output = Command::new(folder.join("bin/postgres")).arg("--version").output();
+    let printed = text(&output.expect("HEADCOUNT_POSTGRES is a folder with bin/postgres"));
+    let version = printed.split(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse().ok());
+    Some((folder, version.expect("postgres prints its version")))
+}
+
 pub(super) fn with_hosts(test: &str, body: impl FnOnce(&mut Group)) {
-    let has =
-        |version: &u32| Path::new(&format!("/usr/lib/postgresql/{version}/bin/initdb")).exists();
     let has_overlay =
         std::fs::read_to_string("/proc/filesystems").is_ok_and(|all| all.contains("overlay"));
-    let (Some(version), true) = ((15..30).rfind(has), has_overlay) else {
+    let (Some((server, version)), true) = (installation(), has_overlay) else {
         return skip("overlayfs and PostgreSQL 15 or later (apt install postgresql)");
     };
     program(); // A build may need the network.
-    in_namespace(test, |net| body(&mut Group::new(net, version)));
+    in_namespace(test, |net| body(&mut Group::new(net, &server, version)));
 }
 
 pub(super) struct Group {
     hosts: [Host; 3],
     /// The parent of each running host's first process.
     power: [Option<Child>; 3],
-    version: u32,
+    pub(super) version: u32,
     /// The operator's home folder.
     home: tempfile::TempDir,
 }
 
 impl Group {
-    fn new(net: &Namespace, version: u32) -> Group {
+    fn new(net: &Namespace, server: &Path, version: u32) -> Group {
         let hosts = net.hosts([("pg1", "10.99.0.1"), ("pg2", "10.99.0.2"), ("pg3", "10.99.0.3")]);
         let home = tempfile::tempdir().expect("a folder");
         let mut group = Group { hosts, power: [None, None, None], version, home };
         for host in 0..3 {
             let script = source().join("tests/tests/it/postgres/host.sh");
-            let output = group.hosts[host].command(script).arg(source()).arg(program()).output();
-            let output = output.expect("the script starts");
+            let mut command = group.hosts[host].command(script);
+            command.arg(source()).arg(program()).arg(server).arg(version.to_string());
+            let output = command.output().expect("the script starts");
             assert!(output.status.success(), "{}", text(&output));
             group.power_on(host);
         }
@@ -158,6 +169,7 @@ impl Group {
             ("PATH", "/usr/local/bin:/run/tools:/usr/sbin:/usr/bin:/sbin:/bin"),
             ("HOME", "/run/home"),
             ("LANG", "C.UTF-8"),
+            ("PGHOST", "/var/run/postgresql"),
             ("AS_POSTGRES", "setpriv --reuid postgres --regid postgres --init-groups"),
             ("VERSION", &version.to_string()),
             ("BIN", &format!("/usr/lib/postgresql/{version}/bin")),

@@ -1,7 +1,8 @@
 //! A new group, and the faults that must not cost it an acknowledged row.
 
 use super::clients::{self, Clients};
-use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
+use super::group::{Group, LEASE, guide, others, until, with_hosts};
+use super::steps::write_past_a_replica;
 
 #[test]
 fn a_new_group_keeps_every_acknowledged_row() {
@@ -50,7 +51,9 @@ fn the_primary_moves_to_a_named_host(group: &Group) {
     group.run(old, &guide("resign"));
     assert_eq!(group.write("after the switchover"), 1);
     until("the old primary follows", || group.has(old, "after the switchover"));
-    until("it has no slots", || group.holds(old, "count(*) = 0 from pg_replication_slots"));
+    until("it keeps WAL only for the other replica", || {
+        group.holds(old, "array_agg(slot_name) = '{headcount_pg3}' from pg_replication_slots")
+    });
 }
 
 fn a_former_primary_rewinds_and_keeps_its_wal(group: &mut Group) {
@@ -67,18 +70,6 @@ fn a_former_primary_rewinds_and_keeps_its_wal(group: &mut Group) {
     // It ends with an error where the WAL ends.
     let dump = "$BIN/pg_waldump -r Heap $(ls $DATA.diverged-*/*[0-9A-F] | tail -n 1) || true";
     assert!(group.run(old, dump).contains("INSERT"));
-}
-
-/// Writes a row that one replica lacks. Returns the primary, the other replica and that one.
-fn write_past_a_replica(group: &Group, row: &str) -> [usize; 3] {
-    let primary = group.await_replicas();
-    let [ahead, behind] = others(primary);
-    let name = NAMES[behind];
-    let sender = format!("select pid from pg_stat_replication where application_name = '{name}'");
-    group.run(primary, &format!("kill -STOP {}", group.sql(primary, &sender)));
-    assert_eq!(group.write(row), primary);
-    assert!(!group.has(behind, row));
-    [primary, ahead, behind]
 }
 
 fn one_of_three_hosts_does_not_lead(group: &mut Group) {

@@ -1,5 +1,6 @@
 #!/bin/sh
-# host.sh SOURCE PROGRAM: turns a mount namespace with an empty /run into a fresh Debian host with disks in memory.
+# host.sh SOURCE PROGRAM [SERVER VERSION]: turns a mount namespace with an empty /run into a fresh Debian host with
+# disks in memory. The folder SERVER becomes its only installation of PostgreSQL.
 set -eu
 mkdir /run/home /run/source /run/tools /run/etc /run/etc.work
 mount --bind -o ro "$1" /run/source
@@ -10,6 +11,14 @@ mount --bind "$2" /run/program
 printf '#!/bin/sh\nexec /run/program "$@"\n' >/run/tools/headcount
 cp /run/source/tests/tests/it/postgres/systemctl /run/tools
 chmod 755 /run/tools/*
+
+if [ $# -gt 2 ]; then
+    mkdir /run/server
+    mount --bind "$3" /run/server
+    mount -t tmpfs -o mode=755 tmpfs /usr/lib/postgresql
+    mkdir "/usr/lib/postgresql/$4"
+    mount --bind /run/server "/usr/lib/postgresql/$4"
+fi
 
 mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/etc.work overlay /etc
 mkdir -p /etc/headcount /etc/postgresql /etc/systemd/system

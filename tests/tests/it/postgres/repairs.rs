@@ -1,26 +1,13 @@
 //! Rarer faults, and how the group repairs itself.
 
-use super::group::{Group, LEASE, NAMES, guide, others, until, with_hosts};
+use super::group::{Group, LEASE, guide, others, until, with_hosts};
+use super::steps::{START, STOP, await_row, configure};
 
-const STOP: &str = "systemctl stop headcount-postgres; pg_ctlcluster $VERSION main stop";
 const MAY_ARCHIVE: &str = "/usr/local/bin/headcount-postgres may-archive";
-const START: &str = "systemctl start headcount-postgres";
-
-fn await_row(group: &Group, host: usize, row: &str) {
-    group.write(row);
-    until(&format!("{} has {row}", NAMES[host]), || group.has(host, row));
-}
 
 fn kill_when_exists(group: &mut Group, host: usize, file: &str) {
     group.run(host, &format!("timeout 90 sh -c 'until [ -e {file} ]; do sleep 0.01; done'"));
     group.kill(host);
-}
-
-fn configure(group: &Group, settings: &str) {
-    for host in 0..3 {
-        let reload = "[ ! -e $DATA/postmaster.pid ] || pg_ctlcluster $VERSION main reload";
-        group.run(host, &format!("echo \"{settings}\" >>$ETC/conf.d/test.conf; {reload}"));
-    }
 }
 
 /// Makes the primary write more WAL than it keeps.

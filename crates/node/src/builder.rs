@@ -130,8 +130,8 @@ impl Builder {
         self
     }
 
-    /// Members through which to join the cluster, as `host:port`. Default: none; the node then
-    /// begins a cluster of one, which others may join.
+    /// Members through which to join the cluster, as `host:port`, or as `host` for port 7946. Default: none; the node
+    /// then begins a cluster of one, which others may join.
     ///
     /// The node tries all seeds at once and retries forever. It resolves host names anew each time,
     /// and once a minute when it has joined. That never removes a member. The node is ready once a

@@ -7,15 +7,16 @@ use bytes::Bytes;
 use headcount_state::Name;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use crate::error::{CallError, NodeError};
+use crate::error::CallError;
 use crate::node::Node;
+use crate::service::CallScope;
 
 impl Node {
-    /// Calls a service of each of `members` at the same time, as [`Node::try_call`] does, and returns one result per
-    /// member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not answered
-    /// by then gets [`NodeError::NoAnswer`]; its call may still have had an effect. Cancel safe.
+    /// Calls a service of each of `members` at the same time, as [`Node::try_call_within`] does, and returns one result
+    /// per member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not
+    /// answered by then gets [`NoAnswer`](crate::NodeError::NoAnswer), and its call may still have had an effect. A call
+    /// that found no room gets [`CallError::Overloaded`]. Cancel safe.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -43,30 +44,16 @@ impl Node {
         let (names, body): (BTreeSet<Name>, Bytes) =
             (members.into_iter().map(|member| member.name().clone()).collect(), body.into());
         async move {
-            let mut calls = JoinSet::new();
-            for name in &names {
-                let (node, name) = (self.clone(), name.clone());
-                let (service, body) = (service.to_owned(), body.clone());
-                calls.spawn(async move {
-                    let result = node.try_call(name.as_str(), &service, body).await;
-                    (name, result)
-                });
-            }
-            let mut results = BTreeMap::new();
-            let all = async {
-                while let Some(joined) = calls.join_next().await {
-                    results.extend(joined);
-                }
-            };
-            // The members without a result get an error below.
-            let _ = timeout(deadline, all).await;
+            let (mut calls, scope) = (JoinSet::new(), CallScope::current());
             for name in names {
-                results.entry(name).or_insert_with_key(|name| {
-                    let problem = format!("no answer came within the deadline of {deadline:?}");
-                    Err(NodeError::NoAnswer { member: name.to_string(), problem }.into())
-                });
+                let (node, service, body) = (self.clone(), service.to_owned(), body.clone());
+                calls.spawn(scope.run(async move {
+                    let result =
+                        node.try_call_within(name.as_str(), &service, body, deadline).await;
+                    (name, result)
+                }));
             }
-            results
+            calls.join_all().await.into_iter().collect()
         }
     }
 }

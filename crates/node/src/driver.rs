@@ -126,9 +126,9 @@ impl<T: Transport> Driver<T> {
                 Some(resolved) = self.seeds.next() => Wake::Seeds(resolved),
                 Some(input) = self.streams.next() => Wake::Stream(input),
                 Some(input) = self.wills.next() => Wake::Will(input),
+                Some(dial) = self.dials.recv() => Wake::Dial(dial),
                 accepted = accept => Wake::Connection(accepted),
                 () = self.endpoint.readable() => Wake::Datagrams,
-                Some(dial) = self.dials.recv() => Wake::Dial(dial),
                 () = timer.as_mut() => Wake::Timer,
             };
             match wake {
@@ -446,6 +446,7 @@ impl<T: Transport> Driver<T> {
             Ok(()) => {
                 tracing::info!(%address, %old, "this node has moved from {old} to {address}");
                 self.join_attempts.set_advertised(address);
+                self.kept.clear();
             }
             // The members' pings to the old address fail, which is reported as `not_reached`.
             Err(error) => tracing::info!(%address, "this node cannot move to {address}: {error}"),

@@ -88,7 +88,7 @@ impl Kept {
         Offer { kept: self.clone(), to, turn }
     }
 
-    /// Closes all idle connections.
+    /// Closes all idle connections, because this node's keys or its address have changed.
     pub(crate) fn clear(&self) {
         self.lock().clear();
     }

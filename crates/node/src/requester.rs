@@ -213,11 +213,11 @@ impl Pending<'_> {
             let (reply, answer) = oneshot::channel();
             (Turn { request: request.clone(), reply }, answer)
         };
+        // If the member's host is dead, a new connection fails sooner than a kept one.
+        let may_reuse = is_call && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
-        let may_reuse = is_call && self.requester.shared.frozen.is_closed();
-        #[cfg(not(feature = "testing"))]
-        let may_reuse = is_call;
+        let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();
         let (first, answer) = turn();
         if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
             match self.reply(answer).await {
@@ -257,8 +257,9 @@ impl Pending<'_> {
         let timer = self.requester.sleep(time.saturating_sub(self.elapsed()));
         tokio::select! {
             biased;
-            output = future => Ok(Some(output)),
+            // First, because a timer panics once the node's runtime has shut down.
             () = self.requester.dials.closed() => Err(NodeError::Stopped),
+            output = future => Ok(Some(output)),
             () = timer => Ok(None),
         }
     }

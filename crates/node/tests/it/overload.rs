@@ -69,6 +69,19 @@ async fn a_thousand_concurrent_calls_all_succeed_and_each_runs_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_call_to_each_of_200_members_succeeds() {
+    let mut cluster = Cluster::new(0);
+    for number in 0..200 {
+        serve_after(&cluster.add(&format!("n{number}"), |it| it).await, "echo", PROMPT);
+    }
+    let (caller, mut calls) = (cluster.node("n0"), Calls::new());
+    for member in &caller.wait_for(200).await.unwrap() {
+        start_calls(&mut calls, 1, caller, member.name().as_str(), "echo");
+    }
+    all_succeed(calls).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_encrypted_connections_from_distant_callers_is_accepted_whole() {
     let (mut cluster, names) = (Cluster::new(0), ["a", "b", "c", "d"]);
     for name in names {
@@ -94,6 +107,7 @@ async fn large_calls_from_many_callers_all_succeed() {
         calls.spawn(async move { caller.try_call("n0", "length", body).await });
     }
     all_succeed(calls).await;
+    assert!(cluster.node("n0").stats().calls.refused > 0, "some had to be sent again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,4 +297,66 @@ async fn handlers_that_call_from_other_tasks_do_not_deadlock_in_their_scope() {
         });
     }
     call_around_the_ring(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_that_use_call_all_do_not_deadlock() {
+    let cluster = Cluster::start(3).await;
+    for node in cluster.nodes() {
+        let own = node.clone();
+        node.try_serve("forward", move |call| {
+            let node = own.clone();
+            async move {
+                let Some((next, hops)) = next_hop(&node, &call.body) else { return Ok(call.body) };
+                let next = node.member(next).expect("a member");
+                let mut results = node.call_all([&next], "forward", hops, SECOND * 5).await;
+                results.pop_first().expect("one result").1
+            }
+        });
+    }
+    call_around_the_ring(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_all_tells_an_overloaded_member_from_a_silent_one() {
+    let cluster = Cluster::start(3).await;
+    let (caller, mut calls) = (cluster.node("n0"), Calls::new());
+    cluster.nodes().for_each(|node| node.serve("stuck", |_| pending()));
+    start_calls(&mut calls, 128, caller, "n1", "stuck");
+    sleep(PROMPT).await;
+    let results = caller.call_all(&caller.members(), "stuck", "", SECOND).await;
+    let overloaded = results.values().map(|it| matches!(it, Err(CallError::Overloaded { .. })));
+    assert_eq!(overloaded.collect::<Vec<_>>(), [false, true, false], "{results:?}");
+}
+
+/// Runs itself again in a process with the limit. Both nodes share that process's files.
+#[cfg(unix)]
+#[tokio::test]
+async fn thousands_of_calls_over_sockets_fit_into_1024_open_files() {
+    const IS_LIMITED: &str = "HEADCOUNT_TEST_HAS_FILE_LIMIT";
+    if std::env::var_os(IS_LIMITED).is_none() {
+        let (program, test) = (std::env::current_exe().unwrap(), std::thread::current());
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", r#"ulimit -n 1024 && exec "$0" --exact "$1""#]).env(IS_LIMITED, "1");
+        let output = shell.arg(program).arg(test.name().unwrap()).output().expect("sh runs");
+        let text = String::from_utf8_lossy(&output.stdout);
+        return assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    }
+    // The long detection time gives calls 50 s, which a busy machine may need.
+    let builder =
+        |name| Node::builder("files").name(name).bind("127.0.0.1:0").detection_time(SECOND * 25);
+    let a = builder("a").start().await.unwrap();
+    let b = builder("b").seeds([a.address()]).start().await.unwrap();
+    let (mut stuck, mut calls) = (Calls::new(), Calls::new());
+    for node in [&a, &b] {
+        timeout(SECOND * 60, node.wait_for(2)).await.expect("they meet").unwrap();
+        node.serve("stuck", |_| pending());
+        serve_after(node, "echo", PROMPT);
+    }
+    for (caller, member) in [(&a, "b"), (&b, "a")] {
+        start_calls(&mut stuck, 1_000, caller, member, "stuck");
+        start_calls(&mut calls, 1_000, caller, member, "echo");
+    }
+    all_succeed(calls).await;
+    assert!(stuck.try_join_next().is_none(), "no stuck call has failed for lack of files");
 }

@@ -1,12 +1,15 @@
 //! The keys of one process at one revision.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rpds::RedBlackTreeMapSync;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::item::{Held, Item, Owner};
+use crate::limits::{Limits, is_reserved};
 use crate::rules::Rules;
 
 /// A key. Cheap to clone.
@@ -47,14 +50,21 @@ pub struct Entry {
 pub(crate) struct Content {
     revision: u64,
     floor: u64,
-    entries: BTreeMap<Key, Last>,
+    entries: Index,
     /// The entries by revision.
     order: BTreeSet<(u64, Key)>,
     /// Those of them that are deletions.
     deletions: BTreeSet<(u64, Key)>,
     bytes: usize,
+    /// The part of `bytes` that reserved keys take.
+    reserved_bytes: usize,
+    deletions_bytes: usize,
     sum: u64,
 }
+
+/// The last change of each key. The tree is persistent: a clone shares it, and a write copies only one path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Index(RedBlackTreeMapSync<Key, Last>);
 
 /// The last change of a key.
 #[derive(Clone, Debug)]
@@ -64,7 +74,34 @@ struct Last {
     hash: u64,
 }
 
+impl Index {
+    fn last(&self, key: &str) -> Option<&Last> {
+        self.0.get(key)
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Bytes> {
+        self.last(key)?.value.as_ref()
+    }
+
+    /// All keys with this prefix that have a value, in order.
+    pub(crate) fn prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a Key, &'a Bytes)> {
+        self.range(prefix).filter_map(|(key, last)| Some((key, last.value.as_ref()?)))
+    }
+
+    fn range<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a Last)> {
+        let entries = self.0.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        entries.take_while(move |(key, _)| key.starts_with(prefix))
+    }
+}
+
 impl Content {
+    pub(crate) fn index(&self) -> &Index {
+        &self.entries
+    }
+
     pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
@@ -84,37 +121,48 @@ impl Content {
         self.bytes
     }
 
+    /// Memory of the reserved keys that have a value.
+    pub(crate) fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<&Bytes> {
-        self.entries.get(key)?.value.as_ref()
+        self.entries.get(key)
     }
 
     /// The revision of the write that gave a key its value.
     pub(crate) fn revision_of(&self, key: &str) -> Option<u64> {
-        self.entries.get(key).filter(|last| last.value.is_some()).map(|last| last.revision)
+        self.entries.last(key).filter(|last| last.value.is_some()).map(|last| last.revision)
     }
 
-    /// All keys with this prefix that have a value, in order.
-    pub(crate) fn prefix<'a>(
-        &'a self,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a Key, &'a Bytes)> {
-        let from = (std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded);
-        let entries = self.entries.range::<str, _>(from);
-        let entries = entries.take_while(move |(key, _)| key.starts_with(prefix));
-        entries.filter_map(|(key, last)| Some((key, last.value.as_ref()?)))
+    /// The entries with this prefix, oldest change first.
+    pub(crate) fn with_prefix(&self, prefix: &str) -> Vec<Entry> {
+        let entry = |(key, last): (&Key, &Last)| Entry {
+            key: key.clone(),
+            revision: last.revision,
+            value: last.value.clone(),
+        };
+        let mut entries: Vec<Entry> = self.entries.range(prefix).map(entry).collect();
+        entries.sort_by_key(|entry| entry.revision);
+        entries
     }
 
     /// The entries that changed after `revision`, oldest change first.
     pub(crate) fn changed_after(&self, revision: u64) -> impl Iterator<Item = Entry> {
         let changed = self.order.range((revision + 1, Key::default())..);
         changed.filter_map(|(revision, key)| {
-            let value = self.entries.get(key)?.value.clone();
+            let value = self.entries.last(key)?.value.clone();
             Some(Entry { key: key.clone(), revision: *revision, value })
         })
     }
 
     /// The owner's next write. It has no effect if all values are equal.
-    pub(crate) fn write(&mut self, changes: Vec<(Key, Option<Bytes>)>, rules: Rules) {
+    pub(crate) fn write(
+        &mut self,
+        changes: Vec<(Key, Option<Bytes>)>,
+        limits: &Limits,
+        rules: Rules,
+    ) {
         let revision = self.revision + 1;
         for (key, value) in changes {
             if self.get(&key) != value.as_ref() {
@@ -122,12 +170,21 @@ impl Content {
                 self.revision = revision;
             }
         }
-        while self.deletions.len() > rules.deletions_kept
+        while self.has_too_many_deletions(limits, rules)
             && let Some((oldest, _)) = self.deletions.first()
         {
             self.floor = *oldest;
             self.forget_deletions();
         }
+    }
+
+    /// A peer that has missed a forgotten deletion needs the whole state. Deletions are therefore kept in proportion to
+    /// that state, so that such a transfer costs at most a few times as much as the deletions that caused it.
+    fn has_too_many_deletions(&self, limits: &Limits, rules: Rules) -> bool {
+        let whole_bytes = ENTRY_BYTES + self.bytes + self.deletions_bytes;
+        whole_bytes > limits.delta_bytes()
+            || (self.deletions.len() > rules.deletions_kept
+                && self.deletions_bytes > self.bytes / 2)
     }
 
     /// What a peer lacks that holds `held`. `None` if it lacks nothing.
@@ -165,7 +222,7 @@ impl Content {
         let mut known = delta.entries.iter().take_while(|entry| entry.revision <= self.revision);
         delta.from == 0
             || known.all(|entry| {
-                self.entries.get(&entry.key).is_some_and(|last| last.hash == entry.hash())
+                self.entries.last(&entry.key).is_some_and(|last| last.hash == entry.hash())
             })
     }
 
@@ -179,7 +236,7 @@ impl Content {
         let mut old: BTreeSet<&Key> = delta.entries.iter().map(|entry| &entry.key).collect();
         let forgotten = self.deletions.iter().take_while(|(revision, _)| *revision <= floor);
         old.extend(forgotten.map(|(_, key)| key));
-        let old = old.into_iter().filter_map(|key| Some(self.entries.get(key)?.hash));
+        let old = old.into_iter().filter_map(|key| Some(self.entries.last(key)?.hash));
         self.sum.wrapping_add(added).wrapping_sub(old.fold(0, u64::wrapping_add))
     }
 
@@ -194,30 +251,41 @@ impl Content {
     fn put(&mut self, entry: Entry) {
         let hash = entry.hash();
         let Entry { key, revision, value } = entry;
-        self.remove(&key);
-        match &value {
-            Some(value) => self.bytes += size(&key, Some(value)),
-            None => drop(self.deletions.insert((revision, key.clone()))),
+        self.subtract(&key);
+        let bytes = size(&key, value.as_ref());
+        if value.is_some() {
+            self.bytes += bytes;
+            self.reserved_bytes += if is_reserved(&key) { bytes } else { 0 };
+        } else {
+            self.deletions.insert((revision, key.clone()));
+            self.deletions_bytes += bytes;
         }
         self.order.insert((revision, key.clone()));
         self.sum = self.sum.wrapping_add(hash);
-        self.entries.insert(key, Last { revision, value, hash });
+        self.entries.0.insert_mut(key, Last { revision, value, hash });
     }
 
-    fn remove(&mut self, key: &str) {
-        let Some((key, last)) = self.entries.remove_entry(key) else { return };
-        self.bytes -= last.value.as_ref().map_or(0, |value| size(&key, Some(value)));
-        self.sum = self.sum.wrapping_sub(last.hash);
-        let at = (last.revision, key);
+    /// Takes the last change of a key out of everything but the index.
+    fn subtract(&mut self, key: &Key) {
+        let Some(last) = self.entries.last(key) else { return };
+        let (at, bytes) = ((last.revision, key.clone()), size(key, last.value.as_ref()));
+        if last.value.is_some() {
+            self.bytes -= bytes;
+            self.reserved_bytes -= if is_reserved(key) { bytes } else { 0 };
+        } else {
+            self.deletions.remove(&at);
+            self.deletions_bytes -= bytes;
+        }
         self.order.remove(&at);
-        self.deletions.remove(&at);
+        self.sum = self.sum.wrapping_sub(last.hash);
     }
 
     fn forget_deletions(&mut self) {
         while let Some((revision, key)) = self.deletions.first().cloned()
             && revision <= self.floor
         {
-            self.remove(&key);
+            self.subtract(&key);
+            self.entries.0.remove_mut(&key);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headcount_state::{Instance, MemberId, Time};
+use headcount_state::{Instance, MemberId, Name, Time};
 
 use crate::content::Content;
 use crate::item::{Held, Owner};
@@ -32,20 +32,21 @@ pub(crate) struct Forgotten {
 
 #[derive(Clone, Debug)]
 struct Kept {
+    name: Name,
     content: Arc<Content>,
     number: u64,
     since: Time,
 }
 
 impl Forgotten {
-    pub(crate) fn add(&mut self, owner: Owner, content: Arc<Content>) {
+    pub(crate) fn add(&mut self, owner: Owner, name: Name, content: Arc<Content>) {
         if content.revision() == 0 {
             return;
         }
         self.last += 1;
         self.bytes += content.bytes() + PROCESS_BYTES;
         self.order.insert(self.last, owner);
-        let kept = Kept { content, number: self.last, since: self.now };
+        let kept = Kept { name, content, number: self.last, since: self.now };
         self.processes.insert(owner, kept);
         self.drop_oldest();
     }
@@ -56,6 +57,13 @@ impl Forgotten {
         self.order.remove(&number);
         self.bytes -= content.bytes() + PROCESS_BYTES;
         Some(content)
+    }
+
+    /// The process that was added next after the one with this number: its number, its name and its keys.
+    pub(crate) fn added_after(&self, number: u64) -> Option<(u64, &Name, &Content)> {
+        let (number, owner) = self.order.range(number + 1..).next()?;
+        let kept = self.processes.get(owner)?;
+        Some((*number, &kept.name, &kept.content))
     }
 
     pub(crate) fn tick(&mut self, now: Time) {

@@ -5,7 +5,8 @@
 pub struct Limits {
     /// The longest value.
     pub value_bytes: usize,
-    /// The most that all keys of a member may take, with their values and 32 bytes each.
+    /// The most that all keys of a member may take, with their values and 32 bytes each. The keys of leader election
+    /// may take a quarter of it besides.
     pub member_bytes: usize,
     /// The most that all shared maps may take. The marks of deleted entries may take a quarter of it besides.
     pub shared_bytes: usize,
@@ -16,6 +17,22 @@ pub struct Limits {
 impl Limits {
     /// The longest key.
     pub const KEY_BYTES: usize = 255;
+
+    /// The most that all keys of a member may take, including the [reserved](is_reserved) ones.
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.member_bytes.saturating_add(self.member_bytes / 4)
+    }
+
+    /// The longest delta that a member accepts. Every release enforces this, so an owner must stay below it.
+    pub(crate) fn delta_bytes(&self) -> usize {
+        self.member_bytes.saturating_mul(2)
+    }
+}
+
+/// Whether a key belongs to leader election, which must work even if the application has used all of its room.
+pub(crate) fn is_reserved(key: &str) -> bool {
+    let prefixes = ["leader/", "candidate/", "resign/", "ledger/", "hook-warning/"];
+    prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
 impl Default for Limits {

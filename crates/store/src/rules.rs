@@ -15,7 +15,7 @@ pub struct Rules {
     pub sums_match: bool,
     /// Only the owner forgets deletions.
     pub owner_forgets: bool,
-    /// The owner remembers this many deletions.
+    /// The owner remembers this many deletions, and more if it has many keys.
     pub deletions_kept: usize,
     /// An owner that resumed from an old copy of itself goes on above the revisions that others hold.
     pub resumed_owner_climbs: bool,

@@ -7,7 +7,7 @@
 //! - Marks have room of their own. Beyond it each member drops those of the oldest deletions. All members hold the
 //!   latest ones, whatever the order in which they learnt of them.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::ops::RangeBounds;
 use std::time::Duration;
 
@@ -20,6 +20,9 @@ use crate::item::{Held, Item};
 
 /// The hash of a deleted entry. Of two writes at the same time, the one with the larger hash wins, so a deletion does.
 const DELETED: u32 = u32::MAX;
+
+/// The log of dropped entries has room for this many, or for as many as there are entries.
+const REMOVED_MIN: usize = 1_024;
 
 /// The name of a shared map, and how long its entries live. Maps with different lifetimes are different maps.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,6 +81,8 @@ pub(crate) struct Shared {
     changes: BTreeMap<u64, u64>,
     /// Rises when an entry or a mark is dropped.
     removals: u64,
+    /// The ids of the latest of these.
+    removed: VecDeque<u64>,
     /// What the living entries take.
     bytes: usize,
     /// The marks of deleted entries, oldest first, and what they take.
@@ -92,6 +97,8 @@ struct Record {
     entry: SharedEntry,
     /// Number of the last change, in [`Shared::changes`].
     changed: u64,
+    /// Whether this process wrote it.
+    is_own: bool,
 }
 
 impl Shared {
@@ -129,6 +136,22 @@ impl Shared {
 
     pub(crate) fn removals(&self) -> u64 {
         self.removals
+    }
+
+    /// The ids that were dropped since [`Shared::removals`] had this value. `None` if the log is too short for that.
+    pub(crate) fn removed_after(&self, removals: u64) -> Option<impl Iterator<Item = u64>> {
+        let count = usize::try_from(self.removals.checked_sub(removals)?).ok()?;
+        Some(self.removed.range(self.removed.len().checked_sub(count)?..).copied())
+    }
+
+    pub(crate) fn mark_as_own(&mut self, id: u64) {
+        self.entries.entry(id).and_modify(|record| record.is_own = true);
+    }
+
+    /// The ids of the entries whose latest write is of this process, oldest first.
+    pub(crate) fn own_ids(&self) -> Vec<u64> {
+        let ids = self.changes.values().copied();
+        ids.filter(|id| self.entries.get(id).is_some_and(|record| record.is_own)).collect()
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<&SharedEntry> {
@@ -173,7 +196,7 @@ impl Shared {
         }
         self.expiries.extend(entry.expires_ms().map(|at| (at, id)));
         self.keys.entry(entry.map.clone()).or_default().insert(entry.key.clone());
-        self.entries.insert(id, Record { entry: entry.clone(), changed });
+        self.entries.insert(id, Record { entry: entry.clone(), changed, is_own: false });
         before
     }
 
@@ -187,11 +210,14 @@ impl Shared {
             }
         }
         self.removals += 1;
+        self.removed.push_back(id);
+        let excess = self.removed.len().saturating_sub(self.entries.len().max(REMOVED_MIN));
+        self.removed.drain(..excess);
         Some(entry)
     }
 
     fn take(&mut self, id: u64) -> Option<SharedEntry> {
-        let Record { entry, changed } = self.entries.remove(&id)?;
+        let Record { entry, changed, .. } = self.entries.remove(&id)?;
         self.changes.remove(&changed);
         if entry.value.is_some() {
             self.bytes -= entry.len();

@@ -5,9 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use headcount_state::Name;
 
+use crate::content::Content;
 use crate::store::Store;
 use crate::topic::{PREFIX, parse};
-use crate::watch::{Change, Watch};
+
+/// A subscription remembers its position in this many processes of each name. An earlier process can return, for
+/// example after it was displaced.
+const PROCESSES_MAX: usize = 4;
 
 /// What a subscriber reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,55 +32,70 @@ pub enum Published {
     },
 }
 
-/// Follows a topic.
+/// Follows a topic. A message that has arrived stays readable when its publisher fails, leaves or restarts, for as long
+/// as the store keeps the keys of that process.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     topic: String,
-    watch: Watch,
-    /// The process of each member, and the number of its next message.
-    next: BTreeMap<Name, (u64, u64)>,
+    /// Number of the last change that was read: see [`Store::last_change`].
+    position: u64,
+    /// Number of the last process that was read among those that the member table no longer names.
+    forgotten: u64,
+    /// The latest processes of each member, each with the number of its next message.
+    next: BTreeMap<Name, Vec<(u64, u64)>>,
     ready: VecDeque<Published>,
 }
 
 impl Subscription {
     /// Subscribes to a topic, from the next message on.
     pub fn new(store: &Store, topic: &str) -> Subscription {
-        let (watch, next, ready) = (Watch::new(PREFIX), BTreeMap::new(), VecDeque::new());
-        let mut subscription = Subscription { topic: topic.to_owned(), watch, next, ready };
-        while subscription.read(store) {}
-        subscription.ready.clear();
+        let (topic, next, ready) = (topic.to_owned(), BTreeMap::new(), VecDeque::new());
+        let mut subscription = Subscription { topic, position: 0, forgotten: 0, next, ready };
+        while subscription.read_next_process(store) {
+            subscription.ready.clear();
+        }
         subscription
     }
 
     /// The next message, if there is one. Those of one member come in the order in which it published them.
     pub fn next(&mut self, store: &Store) -> Option<Published> {
-        while self.ready.is_empty() && self.read(store) {}
+        while self.ready.is_empty() && self.read_next_process(store) {}
         self.ready.pop_front()
     }
 
-    /// Reads one change. Returns false if there is none.
-    fn read(&mut self, store: &Store) -> bool {
-        let (member, value) = match self.watch.next(store) {
-            Some(Change::Set { member, value, .. }) => (member, value),
-            // A process may return with its messages, so their numbers stay known.
-            Some(Change::Deleted { .. } | Change::Reset { .. }) => return true,
-            None => return false,
-        };
-        let Some((process, number, topic, content)) = parse(&value) else { return true };
-        let (known, next) = self.next.entry(member.clone()).or_insert((process, 0));
-        if std::mem::replace(known, process) != process {
-            *next = 0;
-        }
-        if number < *next {
-            return true;
-        }
-        let count = number - std::mem::replace(next, number + 1);
-        if count > 0 {
-            self.ready.push_back(Published::Missed { member: member.clone(), count });
-        }
-        if topic == self.topic {
-            self.ready.push_back(Published::Message { member, content });
+    /// Reads one process that has changed, earlier processes before their successors. Returns false if there is none.
+    fn read_next_process(&mut self, store: &Store) -> bool {
+        if let Some((number, name, content)) = store.forgotten().added_after(self.forgotten) {
+            self.forgotten = number;
+            self.read(name, content);
+        } else if let Some((_, member)) = store.changed_after(self.position) {
+            self.position = member.changed;
+            self.read(&member.name, &member.content);
+        } else {
+            return false;
         }
         true
+    }
+
+    fn read(&mut self, member: &Name, content: &Content) {
+        let values = content.index().prefix(PREFIX);
+        let mut messages: Vec<_> = values.filter_map(|(_, value)| parse(value)).collect();
+        messages.sort_by_key(|(_, number, ..)| *number);
+        let Some((process, ..)) = messages.last().cloned() else { return };
+        let processes = self.next.entry(member.clone()).or_default();
+        let known = processes.iter().position(|(known, _)| *known == process);
+        let mut next = known.map_or(0, |index| processes.remove(index).1);
+        for (_, number, topic, content) in messages {
+            let Some(count) = number.checked_sub(next) else { continue };
+            next = number.saturating_add(1);
+            if count > 0 {
+                self.ready.push_back(Published::Missed { member: member.clone(), count });
+            }
+            if topic == self.topic {
+                self.ready.push_back(Published::Message { member: member.clone(), content });
+            }
+        }
+        processes.insert(0, (process, next));
+        processes.truncate(PROCESSES_MAX);
     }
 }

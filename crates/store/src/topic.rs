@@ -26,6 +26,8 @@ pub(crate) struct Sent {
     count: u64,
     /// When the messages were published that are still kept.
     at: VecDeque<Time>,
+    /// The revision that has the last message.
+    revision: u64,
 }
 
 impl Sent {
@@ -49,17 +51,35 @@ impl Sent {
         value.put_slice(topic.as_bytes());
         value.put_u8(0);
         value.put_slice(content);
-        Ok((format!("{PREFIX}{}", self.count % SLOTS), value.freeze()))
+        Ok((key(self.count), value.freeze()))
     }
 
     /// Counts the next message as written.
-    pub(crate) fn advance(&mut self, now: Time) {
+    pub(crate) fn advance(&mut self, now: Time, revision: u64) {
+        self.revision = revision;
         self.count += 1;
         if self.at.len() as u64 == SLOTS {
             self.at.pop_front();
         }
         self.at.push_back(now);
     }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The keys of the messages that may make room for a write, oldest first. The newest message stays unless the write
+    /// is a message itself, because its number tells subscribers how many they have missed.
+    pub(crate) fn expendable(&self, now: Time, is_message: bool) -> impl Iterator<Item = String> {
+        let numbers = self.count - self.at.len() as u64..self.count;
+        let old = numbers.zip(&self.at).take_while(move |(_, at)| now.since(**at) >= KEPT);
+        let numbers = old.map(|(number, _)| number);
+        numbers.filter(move |number| is_message || number + 1 < self.count).map(key)
+    }
+}
+
+fn key(number: u64) -> String {
+    format!("{PREFIX}{}", number % SLOTS)
 }
 
 /// The process, the number, the topic and the content of a message.

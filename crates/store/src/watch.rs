@@ -98,8 +98,12 @@ impl Watch {
         if !member.is_live {
             return;
         }
-        let entries = member.content.changed_after(after.unwrap_or(0));
-        let entries = entries.filter(|entry| entry.key.starts_with(&self.prefix));
+        let has_prefix = |entry: &Entry| entry.key.starts_with(&self.prefix);
+        let entries = match after {
+            Some(after) => member.content.changed_after(after).filter(has_prefix).collect(),
+            None => member.content.with_prefix(&self.prefix),
+        };
+        let entries = entries.into_iter();
         let (name, before) = (|| member.name.clone(), self.ready.len());
         self.ready.extend(entries.filter_map(|Entry { key, value, .. }| match value {
             Some(value) => Some(Change::Set { member: name(), key, value }),

@@ -42,14 +42,16 @@ impl Store {
     }
 
     /// The ids in a range of all items of which this member holds something, in order.
-    pub(super) fn ids(&self, range: &RangeInclusive<u64>) -> Vec<u64> {
+    pub(super) fn ids(&self, range: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
         let members = self.members.range(member_ids(range));
         let live = members.filter(|(_, it)| it.is_live && it.content.revision() > 0);
-        let entries = self.shared.range(range.clone()).map(|(id, _)| id);
-        let mut ids: Vec<u64> = live.map(|(id, _)| id.as_u64()).chain(entries).collect();
-        // Fast, because both parts are sorted.
-        ids.sort();
-        ids
+        let mut members = live.map(|(id, _)| id.as_u64()).peekable();
+        let mut entries = self.shared.range(range.clone()).map(|(id, _)| id).peekable();
+        // Lazy, because each part of a long transfer reads only the start of its range.
+        std::iter::from_fn(move || {
+            let next_entry = entries.peek().copied().unwrap_or(u64::MAX);
+            members.next_if(|id| *id <= next_entry).or_else(|| entries.next())
+        })
     }
 
     /// What this member holds of the dead and forgotten members with ids in a range. They may have returned at a peer.

@@ -10,7 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IteratorRandom;
 
-use crate::item::{Held, Item};
+use crate::item::{Held, Item, Owner};
 use crate::message::{Message, Output, Update};
 use crate::news::{Builder, News};
 use crate::store::pull::Pulls;
@@ -29,13 +29,7 @@ const REMINDER_AFTER: Duration = Duration::from_millis(150);
 const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The symbols of a comparison. They find about ten differences.
-const SYMBOLS: usize = 16;
-
-/// A member lacks only the latest changes this long after its start.
-const COMPLETE_AFTER: Duration = Duration::from_secs(10);
-
-/// A newcomer asks a member whether it has all keys, first after this time. Each pause is twice as long.
-const QUESTION_AFTER: Duration = Duration::from_millis(10);
+pub(super) const SYMBOLS: usize = 16;
 
 /// At most this many members are asked at once to confirm a revision.
 const CONFIRMATIONS: usize = 50;
@@ -43,36 +37,29 @@ const CONFIRMATIONS: usize = 50;
 /// What a member has to tell, and whom it may ask.
 #[derive(Clone, Debug)]
 pub(super) struct Exchange {
-    started: Time,
     pub(super) news: News,
     next_news: Time,
     /// The items whose news were told, and when to remind others of these.
     told: BTreeSet<u64>,
     next_reminder: Time,
     next_comparison: Time,
-    /// The next question of a newcomer.
-    next_question: Time,
     pub(super) peers: Peers,
     pub(super) random: Xoshiro256PlusPlus,
     pub(super) pulls: Pulls,
-    is_complete: bool,
     pub(super) outputs: VecDeque<Output>,
 }
 
 impl Exchange {
     pub(super) fn new(now: Time, own: MemberId, seed: u64) -> Exchange {
         Exchange {
-            started: now,
             news: News::default(),
             next_news: now,
             told: BTreeSet::new(),
             next_reminder: now,
             next_comparison: now,
-            next_question: now + QUESTION_AFTER,
             peers: Peers::new(own),
             random: Xoshiro256PlusPlus::seed_from_u64(seed),
             pulls: Pulls::default(),
-            is_complete: false,
             outputs: VecDeque::new(),
         }
     }
@@ -92,7 +79,7 @@ impl Exchange {
         targets.into_iter().for_each(|peer| self.tell(peer, message.clone()));
     }
 
-    fn tell(&mut self, peer: MemberId, message: Message) {
+    pub(super) fn tell(&mut self, peer: MemberId, message: Message) {
         if message != Message::default() {
             self.outputs.push_back(Output::Tell(peer, message));
         }
@@ -110,8 +97,7 @@ impl Store {
         let exchange = &self.exchange;
         let news = exchange.news.first().map(|_| exchange.next_news);
         let reminder = (!exchange.told.is_empty()).then_some(exchange.next_reminder);
-        let asks = !exchange.is_complete && !exchange.peers.is_empty();
-        let question = asks.then_some(exchange.next_question);
+        let question = self.catch_up.next_question().filter(|_| !exchange.peers.is_empty());
         let expiries = [self.expiries.next_due(), self.shared.next_expiry()];
         expiries.into_iter().chain([news, reminder, question]).flatten().min()
     }
@@ -136,21 +122,6 @@ impl Store {
             self.exchange.tell_some(&reminder.message);
         }
         self.ask_if_complete(now);
-    }
-
-    /// A newcomer compares itself with a random member, until one that has all keys confirms that nothing differs.
-    fn ask_if_complete(&mut self, now: Time) {
-        self.exchange.is_complete = self.is_complete(now);
-        if self.exchange.is_complete || now < self.exchange.next_question {
-            return;
-        }
-        let symbols = self.symbols(SYMBOLS);
-        let exchange = &mut self.exchange;
-        if let Some(peer) = exchange.peers.pick(&mut exchange.random, &[]) {
-            exchange.tell(peer, Message { symbols, confirm: true, ..Message::default() });
-            let asked = exchange.next_question.since(exchange.started);
-            exchange.next_question = now + asked;
-        }
     }
 
     /// The changes since the last call, or as many of them as fit into a datagram.
@@ -223,12 +194,9 @@ impl Store {
                 reply.push(update, own);
             }
         }
-        // Only a comparison shows whether the peer lacks anything.
-        let compares = message.confirm && !message.symbols.is_empty();
-        reply.message.is_complete = compares && self.is_complete(now);
+        self.catch_up.answer_question(message, &mut reply.message);
         self.exchange.tell(peer, reply.message);
-        let has_all = message.held.is_empty() && message.updates.is_empty() && !message.more;
-        self.exchange.is_complete |= message.is_complete && has_all;
+        self.hear_answer(now, peer, message);
         if message.more && message.held.is_empty() {
             self.pull_all(now, peer);
         } else if !wanted.is_empty() {
@@ -264,15 +232,10 @@ impl Store {
         }
     }
 
-    /// Whether this member has had all keys once since it joined: it compared itself with one that had them, or all
-    /// members started lately and ten seconds have passed.
-    pub fn is_complete(&self, now: Time) -> bool {
-        self.exchange.is_complete || now.since(self.exchange.started) >= COMPLETE_AFTER
-    }
-
-    /// This member begins a cluster, so there is nothing that it lacks.
-    pub fn set_complete(&mut self) {
-        self.exchange.is_complete = true;
+    /// Whether a process has confirmed this revision of this process's keys.
+    pub fn has_confirmed(&self, process: Owner, revision: u64) -> bool {
+        let member = self.members.get(&process.member).filter(|it| it.instance == process.instance);
+        member.map_or(0, |member| member.confirmed) >= revision
     }
 
     /// The live members that have not confirmed this revision of this process's keys.

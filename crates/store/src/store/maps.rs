@@ -53,6 +53,7 @@ impl Store {
         match self.merge(now, &entry) {
             Received::Refused => Err(Error::Ahead),
             Received::Applied => {
+                self.shared.mark_as_own(entry.id());
                 self.exchange.news.add(entry.id(), 0);
                 Ok(true)
             }

@@ -1,7 +1,9 @@
 //! The keys of all members, as one member holds them. Only the files of this folder change a [`Store`].
 
+mod catch_up;
 mod compare;
 mod exchange;
+mod hand_over;
 mod lag;
 mod maps;
 mod own;
@@ -23,7 +25,9 @@ use crate::rules::Rules;
 use crate::shared::Shared;
 use crate::snapshot::Keys;
 use crate::topic::Sent;
+use catch_up::CatchUp;
 use exchange::Exchange;
+pub use hand_over::HandOver;
 use lag::Differences;
 pub use lag::Lag;
 pub use own::{Batch, KeyRevision};
@@ -51,6 +55,7 @@ pub struct Store {
     /// The keys of this process that expire.
     expiries: DelayMap<Key, ()>,
     exchange: Exchange,
+    catch_up: CatchUp,
     differences: Differences,
     members: BTreeMap<MemberId, Member>,
     forgotten: Forgotten,
@@ -93,6 +98,7 @@ impl Store {
             rules: Rules::default(),
             expiries: DelayMap::default(),
             exchange: Exchange::new(now, own.member, seed),
+            catch_up: CatchUp::new(now),
             differences: Differences::default(),
             members: BTreeMap::new(),
             forgotten: Forgotten::default(),
@@ -166,7 +172,7 @@ impl Store {
     /// Keeps the keys of a process that the member table no longer names, in case it returns.
     fn keep(&mut self, id: MemberId, member: Member) {
         if !member.needs_whole {
-            self.forgotten.add(member.owner(id), member.content);
+            self.forgotten.add(member.owner(id), member.name, member.content);
         }
     }
 
@@ -222,7 +228,7 @@ impl Store {
     /// The keys of a process, live or not. Empty if its member is unknown, or is another process.
     pub fn keys_of(&self, owner: Owner) -> Keys {
         let member = self.members.get(&owner.member).filter(|it| it.instance == owner.instance);
-        member.map(|member| Keys(Arc::clone(&member.content))).unwrap_or_default()
+        member.map(|member| Keys::of(&member.content)).unwrap_or_default()
     }
 
     /// All keys of live members with this prefix, sorted by member id and key.
@@ -232,7 +238,7 @@ impl Store {
     ) -> impl Iterator<Item = (&'a Name, &'a Key, &'a Bytes)> {
         let live = self.members.values().filter(|member| member.is_live);
         live.flat_map(move |member| {
-            member.content.prefix(prefix).map(|(key, value)| (&member.name, key, value))
+            member.content.index().prefix(prefix).map(|(key, value)| (&member.name, key, value))
         })
     }
 
@@ -297,8 +303,7 @@ impl Store {
         if delta.from > before {
             return Received::Behind;
         }
-        // Deletions are not in the limit, so the owner may take somewhat more.
-        let max = 2 * self.limits.member_bytes;
+        let max = self.limits.delta_bytes();
         if delta.len() > max || (delta.from > 0 && member.content.bytes() > max) {
             return Received::Refused;
         }
@@ -326,7 +331,8 @@ impl Store {
     /// Writes keys of this member. Returns the revision that has them.
     fn write_own(&mut self, changes: Vec<(Key, Option<Bytes>)>) -> u64 {
         let (id, before, rules) = (self.own.member, self.own().revision(), self.rules);
-        self.change(id, |own| Arc::make_mut(&mut own.content).write(changes, rules));
+        let limits = self.limits;
+        self.change(id, |own| Arc::make_mut(&mut own.content).write(changes, &limits, rules));
         let after = self.own().revision();
         if after > before {
             self.exchange.news.add(id.as_u64(), before);
@@ -380,6 +386,10 @@ impl Store {
 
     pub(crate) fn removals(&self) -> u64 {
         self.removals
+    }
+
+    pub(crate) fn forgotten(&self) -> &Forgotten {
+        &self.forgotten
     }
 
     pub(crate) fn shared(&self) -> &Shared {

@@ -8,7 +8,7 @@ use headcount_state::{Instance, MemberId, Time, is_control};
 
 use crate::content::{Key, size};
 use crate::error::Error;
-use crate::limits::Limits;
+use crate::limits::{Limits, is_reserved};
 use crate::store::Store;
 
 /// Several changes that all members see at once.
@@ -82,7 +82,11 @@ impl Store {
     /// # Errors
     /// A key, a value or all keys together exceed the [`Limits`].
     pub fn write(&mut self, now: Time, batch: Batch) -> Result<u64, Error> {
-        self.check(&batch)?;
+        self.write_batch(now, batch, false)
+    }
+
+    fn write_batch(&mut self, now: Time, mut batch: Batch, is_message: bool) -> Result<u64, Error> {
+        self.make_room(now, &mut batch, is_message)?;
         let mut changes = Vec::with_capacity(batch.changes.len());
         for (key, (value, ttl)) in batch.changes {
             match ttl {
@@ -121,9 +125,16 @@ impl Store {
     pub fn publish(&mut self, now: Time, topic: &str, content: &[u8]) -> Result<(), Error> {
         self.check_entry(topic, None)?;
         let (key, value) = self.sent.next(now, self.own.instance, topic, content)?;
-        self.set(now, key, value)?;
-        self.sent.advance(now);
+        let mut batch = Batch::default();
+        batch.set(key, value);
+        let revision = self.write_batch(now, batch, true)?;
+        self.sent.advance(now, revision);
         Ok(())
+    }
+
+    /// The revision of this member's keys that has its last message. 0 if it has published none.
+    pub fn message_revision(&self) -> u64 {
+        self.sent.revision()
     }
 
     /// The revision of a live member's key. `None` if it has no value.
@@ -156,17 +167,35 @@ impl Store {
         if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
     }
 
-    fn check(&self, batch: &Batch) -> Result<(), Error> {
-        let mut bytes = self.own().bytes();
+    /// Checks a batch against the limits. If it does not fit, adds deletions of old messages to it until it does.
+    fn make_room(&self, now: Time, batch: &mut Batch, is_message: bool) -> Result<(), Error> {
+        let own = self.own();
+        let bytes_of = |key: &str, value: Option<&Bytes>| value.map_or(0, |_| size(key, value));
+        let (mut total, mut reserved) = (own.bytes(), own.reserved_bytes());
+        // A batch that only deletes must always be possible.
+        let (mut sets_any, mut sets_unreserved) = (false, false);
         for (key, (value, _)) in &batch.changes {
             self.check_entry(key, value.as_ref())?;
-            let old = self.own().get(key).map_or(0, |old| size(key, Some(old)));
-            let new = value.as_ref().map_or(0, |value| size(key, Some(value)));
-            bytes = (bytes + new).saturating_sub(old);
+            let (old, new) = (bytes_of(key, own.get(key)), bytes_of(key, value.as_ref()));
+            total = total + new - old;
+            sets_any |= value.is_some();
+            if is_reserved(key) {
+                reserved = reserved + new - old;
+            } else {
+                sets_unreserved |= value.is_some();
+            }
         }
-        let max = self.limits.member_bytes;
-        // A batch that only deletes must always be possible.
-        let grows = batch.changes.values().any(|(value, _)| value.is_some());
-        if grows && bytes > max { Err(Error::Total { bytes, max }) } else { Ok(()) }
+        let check = |applies: bool, bytes: usize, max: usize| {
+            if applies && bytes > max { Err(Error::Total { bytes, max }) } else { Ok(()) }
+        };
+        let mut old_messages = self.sent.expendable(now, is_message);
+        while let Err(error) = check(sets_unreserved, total - reserved, self.limits.member_bytes)
+            .and(check(sets_any, total, self.limits.total_bytes()))
+        {
+            let key = old_messages.find(|key| !batch.changes.contains_key(&**key)).ok_or(error)?;
+            total -= bytes_of(&key, own.get(&key));
+            batch.delete(key);
+        }
+        Ok(())
     }
 }

@@ -13,7 +13,7 @@ use crate::news::Builder;
 use crate::store::{Received, Store};
 
 /// A reply has about this many bytes at most. The caller asks again for the rest.
-const REPLY_BYTES: usize = 1 << 20;
+pub(super) const REPLY_BYTES: usize = 1 << 20;
 
 /// At most this many requests wait for a reply.
 const PULLS_MAX: usize = 2;
@@ -28,7 +28,7 @@ const PULL_INTERVAL: Duration = Duration::from_millis(100);
 const SHORT_LIST: usize = 400;
 
 /// A request lists at most this many items.
-const LONGEST_LIST: usize = 16_384;
+pub(super) const LONGEST_LIST: usize = 16_384;
 
 /// The symbols of a request. They find about 170 differences. If there are more, the next one has four times as many.
 const SYMBOLS: usize = 256;
@@ -52,8 +52,9 @@ enum Pull {
     Items { ids: BTreeSet<u64>, is_news: bool },
     /// Which items differ, with this many symbols.
     Differences(usize),
-    /// All items with ids in a range, which ends at `asked` for now.
-    Range { range: RangeInclusive<u64>, asked: u64 },
+    /// All items with ids in a range, which ends at `asked` for now. `is_proof`: this member has caught up
+    /// once it has received them all.
+    Range { range: RangeInclusive<u64>, asked: u64, is_proof: bool },
 }
 
 impl Pulls {
@@ -69,7 +70,7 @@ impl Pulls {
         })
     }
 
-    fn has_range(&self) -> bool {
+    pub(super) fn has_range(&self) -> bool {
         self.waiting.values().any(|pull| matches!(pull, Pull::Range { .. }))
     }
 }
@@ -116,13 +117,21 @@ impl Store {
             let mut first = 0;
             while let Some(source) = sources.pop() {
                 let last = if sources.is_empty() { u64::MAX } else { first + width };
-                self.pull_range(source, first..=last);
+                self.pull_range(source, first..=last, false);
                 first = last.wrapping_add(1);
             }
         } else if self.members.len() + self.shared.len() <= SHORT_LIST {
-            self.pull_range(peer, 0..=u64::MAX);
+            self.pull_range(peer, 0..=u64::MAX, false);
         } else {
             self.pull_differences(peer, SYMBOLS);
+        }
+    }
+
+    /// Asks one peer for everything that this member lacks, unless a transfer is in progress.
+    pub(super) fn pull_as_proof(&mut self, peer: MemberId) {
+        let pulls = &self.exchange.pulls;
+        if !pulls.has_range() && !pulls.waiting.contains_key(&peer) {
+            self.pull_range(peer, 0..=u64::MAX, true);
         }
     }
 
@@ -131,8 +140,8 @@ impl Store {
         self.ask(peer, Pull::Differences(count), Message { symbols, ..Message::default() });
     }
 
-    fn pull_range(&mut self, peer: MemberId, range: RangeInclusive<u64>) {
-        let mut ids = self.ids(&range);
+    fn pull_range(&mut self, peer: MemberId, range: RangeInclusive<u64>, is_proof: bool) {
+        let mut ids: Vec<u64> = self.ids(&range).take(LONGEST_LIST + 1).collect();
         let all = ids.len() <= LONGEST_LIST;
         ids.truncate(LONGEST_LIST);
         let asked = ids.last().copied().filter(|_| !all).unwrap_or(*range.end());
@@ -140,12 +149,18 @@ impl Store {
         let held = ids.into_iter().filter_map(|id| self.held_with_id(id));
         let held = held.chain(self.held_of_dead(&part)).collect();
         let message = Message { held, range: Some(part), ..Message::default() };
-        self.ask(peer, Pull::Range { range, asked }, message);
+        self.ask(peer, Pull::Range { range, asked, is_proof }, message);
     }
 
     fn ask(&mut self, peer: MemberId, pull: Pull, message: Message) {
         self.exchange.pulls.waiting.insert(peer, pull);
         self.exchange.outputs.push_back(Output::Ask(peer, message));
+    }
+
+    /// Answers a request, and takes in the entries that a leaving member [hands over](crate::HandOver) with it.
+    pub fn answer_at(&mut self, now: Time, request: &Message) -> Message {
+        request.updates.iter().for_each(|update| _ = self.take_in(now, update, request.is_news));
+        self.answer(request)
     }
 
     /// Answers a request.
@@ -160,12 +175,13 @@ impl Store {
         request.held.iter().for_each(|theirs| self.hear_of_own(None, theirs));
         if request.confirm {
             reply.push_held(self.own().held(self.own));
+            reply.message.held.extend(self.lacked_entries(&request.held));
         }
         let theirs: BTreeMap<Item, &Held> =
             request.held.iter().map(|held| (held.item, held)).collect();
-        let ids = match &request.range {
-            Some(range) => self.ids(range),
-            None => theirs.keys().map(|item| item.id()).collect(),
+        let ids: Box<dyn Iterator<Item = u64>> = match &request.range {
+            Some(range) => Box::new(self.ids(range)),
+            None => Box::new(theirs.keys().map(|item| item.id())),
         };
         for id in ids {
             let Some(own) = self.held_with_id(id) else { continue };
@@ -186,8 +202,12 @@ impl Store {
         let Some(pull) = self.exchange.pulls.waiting.remove(&peer) else { return };
         let Some(reply) = reply else { return };
         let is_news = matches!(pull, Pull::Items { is_news: true, .. });
-        let take_in = |update| self.take_in(now, update, is_news) == Received::Applied;
-        let applied = reply.updates.iter().map(take_in).fold(false, |any, applied| any | applied);
+        let (mut applied, mut has_all) = (false, true);
+        for update in &reply.updates {
+            let received = self.take_in(now, update, is_news);
+            applied |= received == Received::Applied;
+            has_all &= matches!(received, Received::Applied | Received::Old);
+        }
         match pull {
             Pull::Items { ids, is_news } => {
                 if reply.more && applied {
@@ -201,7 +221,7 @@ impl Store {
             }
             // Another peer may be sending the same.
             Pull::Differences(_) if reply.more && self.exchange.pulls.has_range() => {}
-            Pull::Differences(_) if reply.more => self.pull_range(peer, 0..=u64::MAX),
+            Pull::Differences(_) if reply.more => self.pull_range(peer, 0..=u64::MAX, false),
             Pull::Differences(_) => {
                 let lacked = reply.held.iter().filter_map(|theirs| {
                     self.own_side(theirs.item).filter(|own| own.lacks(theirs))
@@ -210,11 +230,14 @@ impl Store {
                 self.exchange.pulls.next = now;
                 self.pull_items(now, peer, lacked, false);
             }
-            Pull::Range { range, asked } => {
+            Pull::Range { range, asked, is_proof } => {
+                let is_proof = is_proof && has_all;
                 let last = reply.updates.iter().map(Update::id).max();
                 let done = if reply.more { last } else { Some(asked) };
                 if let Some(done) = done.filter(|done| done < range.end()) {
-                    self.pull_range(peer, done + 1..=*range.end());
+                    self.pull_range(peer, done + 1..=*range.end(), is_proof);
+                } else if is_proof && done.is_some() {
+                    self.set_complete();
                 }
             }
         }

@@ -1,4 +1,8 @@
 //! Tests of the shared state.
 
+mod cost;
+mod messages;
 mod model;
+mod pair;
+mod room;
 mod store;

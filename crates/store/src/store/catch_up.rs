@@ -1,0 +1,124 @@
+//! How a member that has joined learns that it has caught up with its peers.
+//!
+//! It sends a sketch to one random peer after another, as a *question*. It has caught up when a peer that has caught up
+//! itself finds no difference. While others keep writing there is always a difference, so the member then requests all
+//! that it lacks from such a peer, and has caught up when that transfer ends. If it finds no such peer, all members are
+//! new, and the same proof from any peer counts. The passing of time alone proves nothing.
+
+use std::time::Duration;
+
+use headcount_state::{MemberId, Time};
+
+use crate::message::Message;
+use crate::store::Store;
+use crate::store::exchange::SYMBOLS;
+
+/// All members count as new if none that has caught up has answered this long after the join.
+const ALL_NEW_AFTER: Duration = Duration::from_secs(10);
+
+/// The pause between two questions doubles from the first of these times to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Questions are cheap, so they get this long to succeed before a member requests a transfer as proof.
+const TRANSFER_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+pub(super) struct CatchUp {
+    started: Time,
+    /// When this member first had a peer.
+    joined: Option<Time>,
+    next_question: Time,
+    /// The last peer that said that it has caught up.
+    source: Option<MemberId>,
+    is_done: bool,
+}
+
+impl CatchUp {
+    pub(super) fn new(now: Time) -> CatchUp {
+        let next_question = now + PAUSE_MIN;
+        CatchUp { started: now, joined: None, next_question, source: None, is_done: false }
+    }
+
+    pub(super) fn next_question(&self) -> Option<Time> {
+        (!self.is_done).then_some(self.next_question)
+    }
+
+    /// If a message is a question, marks the reply to it as an answer.
+    pub(super) fn answer_question(&self, message: &Message, reply: &mut Message) {
+        if message.confirm && !message.symbols.is_empty() {
+            reply.is_complete = self.is_done;
+            // An empty reply would not be sent.
+            reply.confirm = *reply == Message::default();
+        }
+    }
+
+    fn since_join(&self, now: Time) -> Duration {
+        self.joined.map_or(Duration::ZERO, |joined| now.since(joined))
+    }
+}
+
+impl Store {
+    /// Whether this member has had all keys of its peers once since it joined.
+    pub fn has_caught_up(&self) -> bool {
+        self.catch_up.is_done
+    }
+
+    /// As [`Store::has_caught_up`], but also true for a member that has run for ten seconds and has never had a peer.
+    pub fn is_complete(&self, now: Time) -> bool {
+        let is_alone = self.catch_up.joined.is_none() && self.exchange.peers.is_empty();
+        self.has_caught_up() || is_alone && now.since(self.catch_up.started) >= ALL_NEW_AFTER
+    }
+
+    /// This member begins a cluster, so there is nothing that it lacks.
+    pub fn set_complete(&mut self) {
+        self.catch_up.is_done = true;
+    }
+
+    /// This member was alone and has joined a cluster, so it must catch up again.
+    pub fn set_incomplete(&mut self, now: Time) {
+        self.catch_up = CatchUp::new(now);
+    }
+
+    /// Sends the next question, if one is due.
+    pub(super) fn ask_if_complete(&mut self, now: Time) {
+        if self.catch_up.next_question().is_none_or(|due| now < due) {
+            return;
+        }
+        let exchange = &mut self.exchange;
+        let Some(peer) = exchange.peers.pick(&mut exchange.random, &[]) else { return };
+        let joined = *self.catch_up.joined.get_or_insert(now);
+        let waited = now.since(joined);
+        let (next, all_new_at) = (now + waited.clamp(PAUSE_MIN, PAUSE_MAX), joined + ALL_NEW_AFTER);
+        self.catch_up.next_question = if now < all_new_at { next.min(all_new_at) } else { next };
+        let symbols = self.symbols(SYMBOLS);
+        self.exchange.tell(peer, Message { symbols, confirm: true, ..Message::default() });
+        if self.are_all_new(now) && waited >= ALL_NEW_AFTER + TRANSFER_AFTER {
+            self.pull_as_proof(peer);
+        }
+    }
+
+    /// Takes in a datagram that may answer a question.
+    pub(super) fn hear_answer(&mut self, now: Time, peer: MemberId, message: &Message) {
+        if self.has_caught_up() {
+            return;
+        }
+        let is_empty = message.held.is_empty() && message.symbols.is_empty();
+        let lacks_nothing = is_empty && message.updates.is_empty() && !message.more;
+        if message.is_complete {
+            self.catch_up.source = Some(peer);
+            if lacks_nothing {
+                self.set_complete();
+            } else if self.catch_up.since_join(now) >= TRANSFER_AFTER {
+                self.pull_as_proof(peer);
+            }
+        } else if message.confirm && lacks_nothing && !self.exchange.pulls.has_range() {
+            self.catch_up.is_done = self.are_all_new(now);
+        }
+    }
+
+    fn are_all_new(&self, now: Time) -> bool {
+        let source = self.catch_up.source.and_then(|source| self.members.get(&source));
+        self.catch_up.since_join(now) >= ALL_NEW_AFTER && source.is_none_or(|it| !it.is_live)
+    }
+}

@@ -398,7 +398,9 @@ impl<T: Transport> Driver<T> {
         let instance = self.engine.table().own_attributes().version.life.instance;
         self.engine.set_store_hash(self.answers.store.exchange(instance));
         while let Some(input) = self.engine.poll_store() {
-            let _ = self.store_inputs.try_send(input);
+            if self.store_inputs.try_send(input).is_err() {
+                self.answers.store.count_dropped();
+            }
         }
         while let Some(event) = self.engine.poll_event() {
             match event {
@@ -543,7 +545,7 @@ pub(crate) fn report(
     protocol.bytes_received += seal.overhead_received;
     DriverReport {
         address: engine.table().own_attributes().address,
-        stats: NodeStats { protocol, sockets, seal, calls: Default::default() },
+        stats: NodeStats { protocol, sockets, seal, ..NodeStats::default() },
         standing: engine.standing(),
         local_health: engine.local_health(),
         isolated: engine.is_isolated(),

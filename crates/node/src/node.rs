@@ -230,8 +230,8 @@ impl Node {
 
     /// Counters of the protocol and the sockets.
     pub fn stats(&self) -> NodeStats {
-        let shared = &self.inner.shared;
-        NodeStats { calls: shared.overload.stats(), ..shared.report.load().stats }
+        let (shared, store_dropped) = (&self.inner.shared, self.inner.store.dropped());
+        NodeStats { calls: shared.overload.stats(), store_dropped, ..shared.report.load().stats }
     }
 
     /// How full each bounded part of the protocol is: queues, tables, pending work. Refreshed once a period.
@@ -311,12 +311,16 @@ impl Node {
     ) -> JoinReport {
         let seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
         let mut report = JoinReport::default();
+        let was_alone = self.members().live_len() <= 1;
         let joined = async {
             join(&self.inner.commands, seeds, &mut report).await;
             self.published().await;
         };
         // At the deadline the report shows which seeds are still pending.
         let _ = timeout(deadline, joined).await;
+        if was_alone && report.members() > 1 {
+            self.inner.store.catch_up();
+        }
         report
     }
 
@@ -493,8 +497,14 @@ impl Node {
     /// Leaves the cluster, so that peers see this member as left, not failed. Returns when enough
     /// peers have acknowledged, at the latest at the deadline. The node keeps answering until it is
     /// shut down.
+    ///
+    /// First it delivers the [messages](Store::publish) and the writes to [shared maps](Store::map) that peers lack, for
+    /// half the deadline at most.
     pub async fn leave(&self, deadline: Duration) -> Leave {
-        match timeout(deadline, self.execute(Command::Leave)).await {
+        let start = tokio::time::Instant::now();
+        self.inner.store.flush(deadline / 2).await;
+        match timeout(deadline.saturating_sub(start.elapsed()), self.execute(Command::Leave)).await
+        {
             Ok(Ok(acknowledged)) => Leave { acknowledged, complete: true },
             _ => Leave { acknowledged: self.inner.shared.departed_acks(), complete: false },
         }

@@ -16,6 +16,9 @@ pub struct NodeStats {
     pub sockets: SocketStats,
     /// Encryption counters.
     pub seal: SealStats,
+    /// Datagrams of the key-value store that were dropped because a queue between its task and the protocol task was
+    /// full. Later comparisons repair the loss.
+    pub store_dropped: u64,
     /// Counters of calls that found no room.
     pub calls: CallStats,
 }

@@ -43,13 +43,15 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
     ];
     family(encoder, "exchanges", help, "method", ConstCounter::new, exchanges)?;
     let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, pings for \
-                other members (ping-req), datagrams that waited for a stream, and what the transport received";
+                other members (ping-req), datagrams that waited for a stream, what the transport received, \
+                and datagrams of the key-value store";
     let dropped = [
         ("outbox", p.outbox_dropped),
         ("dissemination", p.dissemination_dropped),
         ("pings", p.relays_dropped),
         ("tunnel", p.tunnel_dropped),
         ("inbox", stats.sockets.inbox_dropped),
+        ("store", stats.store_dropped),
     ];
     family(encoder, "buffer_dropped", help, "buffer", ConstCounter::new, dropped)
 }

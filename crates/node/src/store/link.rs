@@ -1,4 +1,4 @@
-//! Sends the messages of the store through the driver. A message is dropped if the driver has much to do.
+//! Sends the messages of the store through the driver. A datagram is dropped if the driver has much to do.
 
 use std::sync::Arc;
 
@@ -18,20 +18,16 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Sends a datagram.
-    pub(super) fn tell(&self, peer: MemberId, message: &Message) {
-        self.command(Command::SendStoreNews(peer, encode_store_message(message).into()));
+    /// Sends a datagram. Returns false if the driver's queue is full.
+    pub(super) fn tell(&self, peer: MemberId, message: &Message) -> bool {
+        let command = Command::SendStoreNews(peer, encode_store_message(message).into());
+        let sent = self.commands.upgrade().map(|commands| commands.try_send(command));
+        !matches!(sent, Some(Err(mpsc::error::TrySendError::Full(_))))
     }
 
     /// Sends a request, and returns its reply.
     pub(super) async fn ask(&self, peer: &Name, message: Message) -> Option<Message> {
         let reply = self.requester.ask(peer.as_str(), Request::Store(message), Delivery::default());
         decode_store_message(&reply.await.ok()?).ok()
-    }
-
-    fn command(&self, command: Command) {
-        if let Some(commands) = self.commands.upgrade() {
-            let _ = commands.try_send(command);
-        }
     }
 }

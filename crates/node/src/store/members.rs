@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use headcount_state::Name;
-use headcount_store::{Key, Keys, Owner};
+use headcount_store::{Key, Keys};
 use headcount_swim::{Member, Members};
 
-use crate::store::{Changes, Store};
+use crate::store::{Changes, Store, process};
 
 /// A member with the keys of that very process.
 #[derive(Clone, Debug)]
@@ -64,8 +64,7 @@ impl Store {
 
 impl MemberState {
     fn of(member: &Member, store: &headcount_store::Store) -> MemberState {
-        let owner = Owner { member: member.id(), instance: member.life().instance };
-        MemberState { member: member.clone(), keys: store.keys_of(owner) }
+        MemberState { member: member.clone(), keys: store.keys_of(process(member)) }
     }
 
     fn is_same_process(&self, other: &MemberState) -> bool {

@@ -18,6 +18,7 @@
 //!
 //! Keys are not locks. Two members may both claim one thing, and each may read that no other does.
 
+mod flush;
 mod initial;
 mod link;
 mod map;
@@ -38,9 +39,10 @@ use headcount_state::{Instance, MemberId, Name};
 pub use headcount_store::{
     Batch, Change, EntryChange, Error, Key, KeyRevision, Keys, Limits, Published,
 };
-use headcount_store::{Message, Watch};
+use headcount_store::{Message, Owner, Watch};
+use headcount_swim::Member;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::clock::{Clock, unix_millis};
 use crate::error::NodeError;
@@ -77,16 +79,21 @@ struct Inner {
     hash: AtomicU32,
     /// The instance of this process, from the driver.
     instance: AtomicU64,
+    dropped: AtomicU64,
 }
 
 impl Store {
     pub(crate) fn new(
-        store: headcount_store::Store,
+        mut store: headcount_store::Store,
         instance: Instance,
         clock: Clock,
         shared: Arc<Shared>,
         link: Link,
     ) -> Store {
+        // The driver has not run yet, so only a node that begins a cluster is ready.
+        if shared.is_ready() {
+            store.set_complete();
+        }
         Store {
             inner: Arc::new(Inner {
                 store: Mutex::new(store),
@@ -97,6 +104,7 @@ impl Store {
                 changed: watch::Sender::new(false),
                 hash: AtomicU32::new(0),
                 instance: AtomicU64::new(instance.as_u64()),
+                dropped: AtomicU64::new(0),
             }),
         }
     }
@@ -196,17 +204,22 @@ impl Store {
     /// The Unix time in milliseconds, by the clocks of most members if this host's is wrong.
     fn unix_ms(&self) -> u64 {
         let report = self.inner.shared.report.load();
-        unix_millis().saturating_add_signed(report.clock_difference_ms)
+        // Zero unless a test has paused tokio's clock. Then all nodes share its virtual time, whenever they started.
+        let skipped =
+            Instant::now().into_std().saturating_duration_since(std::time::Instant::now());
+        let unix_ms = unix_millis().saturating_add(skipped.as_millis() as u64);
+        unix_ms.saturating_add_signed(report.clock_difference_ms)
     }
 
-    /// Waits until this node has the keys that its peers have. After a start that takes a round trip to a member that
-    /// has them. If all members started lately, it takes ten seconds. Cancel safe.
+    /// Waits until this node has received all keys and shared maps of its peers. After a join that usually takes a few
+    /// round trips, and it takes as long as the transfer does. If all members are new, it takes ten seconds from the
+    /// join. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
     pub async fn complete(&self) -> Result<(), NodeError> {
         while self.inner.shared.ready().await {
-            if self.lock().is_complete(self.inner.clock.now()) {
+            if self.lock().has_caught_up() {
                 return Ok(());
             }
             sleep(LOOK_INTERVAL).await;
@@ -218,16 +231,47 @@ impl Store {
     /// of those that have not confirmed it. Asks each member, so it is for writes that must survive this process.
     /// Cancel safe.
     pub async fn spread(&self, revision: u64, deadline: Duration) -> Vec<Name> {
-        let end = Instant::now() + deadline;
-        loop {
-            let missing: Vec<Name> = self.lock().unconfirmed(revision).cloned().collect();
-            let now = Instant::now();
-            if missing.is_empty() || now >= end || !self.inner.shared.is_running() {
-                return missing;
-            }
+        let _ = timeout(deadline, self.until_confirmed(revision, ASK_INTERVAL)).await;
+        self.unconfirmed(revision)
+    }
+
+    /// Asks the live members until all have confirmed a revision, or this node has stopped.
+    async fn until_confirmed(&self, revision: u64, interval: Duration) {
+        while self.inner.shared.is_running() && !self.unconfirmed(revision).is_empty() {
             self.change_and_send(|store| store.ask_to_confirm(revision));
-            sleep(ASK_INTERVAL.min(end - now)).await;
+            sleep(interval).await;
         }
+    }
+
+    fn unconfirmed(&self, revision: u64) -> Vec<Name> {
+        let (peers, store) = (self.live_peers(), self.lock());
+        let unconfirmed = peers.iter().filter(|peer| !store.has_confirmed(process(peer), revision));
+        unconfirmed.map(|peer| peer.name().clone()).collect()
+    }
+
+    /// The other live members, sorted by id. They come from the directory, because the store learns of a member later
+    /// than the application does.
+    fn live_peers(&self) -> Vec<Member> {
+        let own = self.lock().owner().member;
+        let others = self.inner.shared.directory.iter().filter(|it| it.is_live() && it.id() != own);
+        let mut peers: Vec<Member> = others.map(|member| member.clone()).collect();
+        peers.sort_by_key(Member::id);
+        peers
+    }
+
+    /// This node was alone, and has joined a cluster whose keys it lacks.
+    pub(crate) fn catch_up(&self) {
+        let now = self.inner.clock.now();
+        self.change_and_send(|store| store.set_incomplete(now));
+    }
+
+    /// How many of the store's messages were dropped because a queue to or from the driver was full.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.inner.dropped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_dropped(&self) {
+        self.inner.dropped.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Sends a request to a member, and returns its reply.
@@ -238,7 +282,8 @@ impl Store {
 
     /// What a member lacks that holds this.
     pub(crate) fn answer(&self, request: &Message) -> Message {
-        self.change_and_send(|store| store.answer(request))
+        let now = self.inner.clock.now();
+        self.change_and_send(|store| store.answer_at(now, request))
     }
 
     /// For the driver: takes the instance of this process, and returns the hash of all keys.
@@ -280,6 +325,11 @@ impl Store {
     fn close(&self) {
         self.inner.changed.send_replace(true);
     }
+}
+
+/// The process that a member is now.
+fn process(member: &Member) -> Owner {
+    Owner { member: member.id(), instance: member.life().instance }
 }
 
 /// Finds the next change that a reader has not seen.

@@ -21,9 +21,8 @@ impl Store {
     /// It opens a connection to each member, and does not cover shared maps. It is no lock: a member that this node
     /// believes dead is not asked, and may be writing. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
-        let own = self.lock().owner().member;
-        let others = self.inner.shared.directory.iter().filter(|it| it.is_live() && it.id() != own);
-        let mut missing: BTreeSet<Name> = others.map(|member| member.name().clone()).collect();
+        let mut missing: BTreeSet<Name> =
+            self.live_peers().iter().map(|it| it.name().clone()).collect();
         let (mut requests, turns) = (JoinSet::new(), Arc::new(Semaphore::new(REQUESTS_MAX)));
         for name in &missing {
             requests.spawn(self.clone().refresh_member(name.clone(), Arc::clone(&turns)));

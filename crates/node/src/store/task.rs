@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use headcount_state::{Instance, MemberId, rough_duration};
+use headcount_state::{Instance, MemberId, Status, rough_duration};
 use headcount_store::{Lag, Message, Output};
-use headcount_swim::{StoreInput, follow_members};
+use headcount_swim::{Member, StoreInput, follow_members};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -20,8 +20,11 @@ use crate::store::Store;
 /// The timer when nothing is due. A timer cannot wait for ever.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// While a member lags, the task checks this often whether it still does.
-const LAG_INTERVAL: Duration = Duration::from_secs(1);
+/// While a member lags or this node has not caught up, the task checks this often whether that is still so.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node that has been ready for this long and has no peers has nothing to catch up with.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
 
 /// With less room than this, the shared maps count as full.
 const MAPS_ROOM_MIN_BYTES: usize = 1 << 20;
@@ -38,17 +41,17 @@ pub(crate) struct StoreTask {
 impl StoreTask {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
-        if self.shared.is_ready() {
-            // This node begins a cluster.
-            self.store.change(headcount_store::Store::set_complete);
-        }
         let maps = self.shared.problems.reporter();
-        let (lagging, mut pause) = (self.shared.problems.reporter(), IDLE);
+        let (lagging, mut pause) = (self.shared.problems.reporter(), CHECK_INTERVAL);
+        let mut ready_since = None;
         loop {
             let (due, latest) = (self.store.lock().poll_timeout(), Instant::now() + pause);
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
             tokio::select! {
+                // The order never depends on chance, so that tests repeat themselves. Datagrams come late, because peers
+                // can send them without end.
+                biased;
                 event = self.events.next() => match event {
                     Some(event) => {
                         self.store.change(|store| follow_members(store, &event));
@@ -57,10 +60,10 @@ impl StoreTask {
                     }
                     None => break,
                 },
-                Some(input) = self.inputs.recv() => self.store.change(|store| input.pass_to(store, now())),
                 Some(Ok((peer, reply))) = self.requests.join_next() => {
                     self.store.change(|store| store.answered(now(), peer, reply.as_ref()));
                 }
+                Some(input) = self.inputs.recv() => self.store.change(|store| input.pass_to(store, now())),
                 () = self.store.inner.work.notified() => {}
                 () = sleep_until(due) => {}
             }
@@ -73,8 +76,23 @@ impl StoreTask {
             self.send();
             maps.set(self.full_maps());
             let lag = self.store.lock().lag(now);
-            pause = if lag.is_some() { LAG_INTERVAL } else { IDLE };
+            let has_caught_up = self.store.lock().has_caught_up();
+            if !has_caught_up && self.shared.is_ready() {
+                self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
+            }
+            pause = if lag.is_some() || !has_caught_up { CHECK_INTERVAL } else { IDLE };
             lagging.set(lag.map(keys_differ));
+        }
+    }
+
+    /// Failed members count as peers: this node may be cut off from them.
+    fn complete_if_alone(&self, ready_since: Instant) {
+        let own = self.store.lock().owner().member;
+        let is_peer = |member: &Member| member.id() != own && member.status() != Status::Left;
+        if ready_since.elapsed() >= ALONE_AFTER
+            && !self.shared.directory.iter().any(|it| is_peer(&it))
+        {
+            self.store.change(headcount_store::Store::set_complete);
         }
     }
 
@@ -101,7 +119,11 @@ impl StoreTask {
     fn send(&mut self) {
         while let Some(output) = self.store.change(headcount_store::Store::poll_output) {
             match output {
-                Output::Tell(peer, message) => self.store.inner.link.tell(peer, &message),
+                Output::Tell(peer, message) => {
+                    if !self.store.inner.link.tell(peer, &message) {
+                        self.store.count_dropped();
+                    }
+                }
                 Output::Ask(peer, message) => {
                     let store = self.store.clone();
                     self.requests.spawn(async move { (peer, store.ask(peer, message).await) });

@@ -17,7 +17,8 @@ impl Store {
     }
 
     /// Reads the messages of a topic from now on. Each member's messages come once, and in its order. A new node
-    /// should wait for [`Store::complete`] first: it cannot tell old messages from new ones.
+    /// should wait for [`Store::complete`] first: it cannot tell old messages from new ones. A message that has arrived
+    /// stays readable when its publisher fails, leaves or restarts.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
         let mut subscription = Subscription::new(&self.lock(), topic);
         self.follow(move |store| subscription.next(store))

@@ -2,6 +2,7 @@
 
 mod call_all;
 mod calls;
+mod delivery;
 mod member_keys;
 mod memory;
 mod networks;

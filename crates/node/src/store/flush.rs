@@ -1,0 +1,70 @@
+//! Delivers the last messages and writes to shared maps before this node leaves.
+
+use std::time::Duration;
+
+use headcount_store::HandOver;
+use headcount_swim::Member;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::store::{ASK_INTERVAL, Store};
+
+/// A flush takes this long at most, whatever the deadline of the leave.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How often members are asked to confirm the last message. It is short, because the leave waits for them.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Entries are handed over to this many peers, which pass them on to the others.
+const PEERS: usize = 8;
+
+impl Store {
+    /// Waits until all live members have this node's messages, and enough of them have its writes to shared maps.
+    /// Messages must reach each member now, because nobody passes on the keys of a member that has left.
+    pub(crate) async fn flush(&self, time: Duration) {
+        let (own, revision) = {
+            let store = self.lock();
+            (store.owner().member, store.message_revision())
+        };
+        // Peers ignore a node that has left already, or was evicted.
+        if self.inner.shared.directory.get(&own).is_some_and(|own| own.is_live()) {
+            let messages = self.until_confirmed(revision, CONFIRM_INTERVAL);
+            let both = async { tokio::join!(messages, self.hand_over_entries()) };
+            let _ = timeout(time.min(FLUSH_TIME_MAX), both).await;
+        }
+    }
+
+    async fn hand_over_entries(&self) {
+        let Some(hand_over) = HandOver::new(&self.lock()) else { return };
+        let own = self.lock().owner().member.as_u64();
+        let mut peers = self.live_peers();
+        // Members that leave together choose different peers.
+        peers.sort_by_key(|peer| (peer.is_unreachable(), peer.id().as_u64().wrapping_sub(own)));
+        let (mut transfers, mut done) = (JoinSet::new(), 0);
+        let mut peers = peers.into_iter();
+        loop {
+            for peer in peers.by_ref().take(PEERS - done - transfers.len()) {
+                transfers.spawn(self.clone().hand_over_to(peer, hand_over.clone()));
+            }
+            let Some(result) = transfers.join_next().await else { return };
+            done += usize::from(result.unwrap_or(false));
+        }
+    }
+
+    /// Returns whether the peer has all entries. False if it has died or left first.
+    async fn hand_over_to(self, peer: Member, mut hand_over: HandOver) -> bool {
+        let shared = &self.inner.shared;
+        let mut next = hand_over.next_request(&self.lock(), None);
+        while let Some(request) = next.clone() {
+            let member = shared.member(peer.name().as_str());
+            if !shared.is_running() || member.is_none_or(|member| !member.is_live()) {
+                return false;
+            }
+            match self.ask(peer.id(), request).await {
+                Some(reply) => next = hand_over.next_request(&self.lock(), Some(&reply)),
+                None => sleep(ASK_INTERVAL).await,
+            }
+        }
+        true
+    }
+}

@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use headcount::{Node, Problem};
+use headcount::{Node, NodeError, Problem, WeakNode};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
@@ -26,7 +27,8 @@ const UNLOCK_TIME: Duration = Duration::from_secs(5);
 
 /// A node's part in leader election: it is one of the voters, or a client that asks them.
 ///
-/// Agents, Python nodes and Rust nodes can be mixed in one cluster. Clones refer to the same voter or client.
+/// Agents, Python nodes and Rust nodes can be mixed in one cluster. Clones refer to the same voter or client. Like a
+/// [`Node`] handle, it keeps the node running.
 #[derive(Clone, Debug)]
 pub struct Elections {
     node: Node,
@@ -42,12 +44,13 @@ enum Role {
 
 /// Carries requests to the voters over the connections of the cluster.
 #[derive(Debug)]
-struct Streams(Node);
+struct Streams(WeakNode);
 
 impl Network for Streams {
     async fn call(&self, voter: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        let node = self.0.upgrade().ok_or(NodeError::Stopped).map_err(io::Error::other)?;
         // Voters tolerate duplicate requests, so the connection can be reused.
-        let answer = self.0.call_repeatable(voter, Elections::SERVICE, request).await;
+        let answer = node.call_repeatable(voter, Elections::SERVICE, request).await;
         answer.map(Vec::from).map_err(io::Error::other)
     }
 }
@@ -71,7 +74,7 @@ impl Elections {
     ) -> Result<Elections, StartError> {
         let (directory, deadline) = (directory.as_ref(), Instant::now() + UNLOCK_TIME);
         let voter = loop {
-            let network = Streams(node.clone());
+            let network = Streams(node.downgrade());
             match Voter::start(node.name(), voters.clone(), directory, network).await {
                 Err(StartError::File { source, .. })
                     if source.kind() == io::ErrorKind::ResourceBusy
@@ -87,13 +90,13 @@ impl Elections {
             let voter = answering.upgrade().map(Voter).ok_or("the voter has stopped");
             async move { Ok::<_, &str>(voter?.answer(&call.body).await.into()) }
         });
-        tokio::spawn(run(node.clone(), voter));
+        tokio::spawn(run(node, voter));
         Ok(Elections { node: node.clone(), role })
     }
 
     /// Lets a node that is not one of the voters compete for leadership.
     pub fn client(node: &Node, voters: Voters) -> Elections {
-        let client = Client::new(voters, Streams(node.clone()));
+        let client = Client::new(voters, Streams(node.downgrade()));
         Elections { node: node.clone(), role: Role::Client(Arc::new(client)) }
     }
 
@@ -126,14 +129,19 @@ impl Elections {
     }
 }
 
-/// Owns the voter and publishes its state, until the node stops.
-async fn run(node: Node, voter: Voter<Streams>) {
-    let reporter = node.problem_reporter();
-    while timeout(PUBLISH_INTERVAL, node.stopped()).await.is_err() {
-        // The voter logs its problem itself.
-        let problem = voter.problem().map(|problem| Problem::custom("voters", problem.to_string()));
-        reporter.set_without_log(problem);
-        publish(&node, voter.groups());
+/// Owns the voter and publishes its state, until the node stops. It does not keep the node running.
+fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
+    let (reporter, mut events, node) = (node.problem_reporter(), node.events(), node.downgrade());
+    async move {
+        let mut stopped = pin!(async { while events.next().await.is_some() {} });
+        while timeout(PUBLISH_INTERVAL, &mut stopped).await.is_err()
+            && let Some(node) = node.upgrade()
+        {
+            // The voter logs its problem itself.
+            let problem = voter.problem().map(|it| Problem::custom("voters", it.to_string()));
+            reporter.set_without_log(problem);
+            publish(&node, voter.groups());
+        }
     }
 }
 

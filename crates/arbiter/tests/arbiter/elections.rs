@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use headcount::testing::Cluster;
+use headcount::Node;
+use headcount::testing::{Cluster, Network};
 use headcount_arbiter::{Elections, StartError, Voters, published_groups};
 use headcount_lead::ledger::{Keeper, Order};
 use headcount_lead::{ArbiterError, ask_to_resign, followers, leader};
@@ -71,6 +72,21 @@ async fn a_voter_restarts_within_one_process() {
     assert_eq!(restarted[0].order("g", &Order::Look).await.unwrap().values["k"], "v");
     let old = elections[0].order("g", &Order::Look).await;
     assert!(matches!(old, Err(ArbiterError::Unreachable(_))), "{old:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_stops_with_the_last_handle_of_its_node() {
+    let (network, disk) = (Network::new(0), tempfile::tempdir().unwrap());
+    for _ in 0..2 {
+        let transport = network.bind(([127, 0, 0, 1], 7946).into());
+        let node = Node::builder("c").name("n0").start_on(transport).await.unwrap();
+        Elections::voter(&node, Voters::new(VOTERS).unwrap(), disk.path()).await.unwrap();
+        sleep(LEASE).await;
+        let weak = node.downgrade();
+        drop(node);
+        sleep(LEASE).await;
+        assert!(weak.upgrade().is_none());
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,26 +2,23 @@
 //!
 //! Each round has faults, then a calm phase in which a new leader must appear, then a check of its history for
 //! linearizability. The seed determines the faults and the requests. It does not determine openraft's election
-//! timeouts or the nodes' own choices, so a failure may need a few runs of its seed.
+//! timeouts, so a failure may need a few runs of its seed.
 //!
 //! `HEADCOUNT_STACK=100` runs that many seeds, and `HEADCOUNT_STACK_SEED=7` runs one.
 
 mod history;
-mod network;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
 use headcount::Node;
-use headcount::testing::Network;
+use headcount::testing::Cluster;
 use headcount_arbiter::{Elections, Voters};
 use headcount_lead::ledger::{Keeper, Order, Status};
 use headcount_lead::{ArbiterError, Token, ask_to_resign};
 use history::{History, Leadership, Operation};
-use network::{Faults, Faulty};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use stateright::semantics::register::{Register, RegisterOp, RegisterRet};
@@ -58,10 +55,6 @@ pub(crate) fn fill_store(node: &Node) {
             }
         }
     }
-}
-
-fn address(host: usize) -> SocketAddr {
-    ([127, 0, 0, 1 + host as u8], 7946).into()
 }
 
 struct Process {
@@ -110,8 +103,6 @@ async fn compete(elections: Elections, fitness: i64, round: Round) {
 
 struct World {
     random: RefCell<Xoshiro256PlusPlus>,
-    network: Network,
-    faults: watch::Sender<Faults>,
     disks: TempDir,
     running: RefCell<BTreeMap<usize, Process>>,
     last_written: Cell<u64>,
@@ -132,13 +123,9 @@ impl World {
         self.running.borrow().get(&host).map(|process| process.node.clone())
     }
 
-    async fn start(&self, host: usize, round: &Round) {
+    async fn start(&self, cluster: &mut Cluster, host: usize, round: &Round) {
         if self.node(host).is_none() {
-            let memory = self.network.bind(address(host));
-            let transport = Faulty { memory, faults: self.faults.subscribe() };
-            let seeds = (0..VOTERS).filter(|other| *other != host).map(address);
-            let builder = Node::builder("stack").name(HOSTS[host]).seeds(seeds);
-            let node = builder.start_on(transport).await.unwrap();
+            let node = cluster.add(HOSTS[host], |builder| builder).await;
             let voters = Voters::new(HOSTS[..VOTERS].iter().copied()).unwrap();
             let elections = match host < VOTERS {
                 true => Elections::voter(&node, voters, self.disks.path().join(HOSTS[host]))
@@ -253,7 +240,7 @@ impl World {
     }
 
     /// Causes a random fault, and returns its description.
-    async fn fault(&self, round: &Round) -> String {
+    async fn fault(&self, cluster: &mut Cluster, round: &Round) -> String {
         let host = self.draw(0..HOSTS.len());
         let name = HOSTS[host];
         match self.draw(0..8) {
@@ -266,7 +253,7 @@ impl World {
                 self.kill(host).await;
                 self.force_snapshot().await;
                 self.force_snapshot().await;
-                self.start(host, round).await;
+                self.start(cluster, host, round).await;
                 format!("restart {name} after two snapshots")
             }
             2 => {
@@ -277,25 +264,25 @@ impl World {
                 }
                 for step in 0..VOTERS {
                     self.wait_ms(0..300).await;
-                    self.start((host + step) % VOTERS, round).await;
+                    self.start(cluster, (host + step) % VOTERS, round).await;
                 }
                 "restart all voters after a snapshot".to_owned()
             }
             3 | 4 => {
-                let (sends, receives) =
-                    [(false, false), (true, false), (false, true)][self.draw(0..3)];
-                self.faults.send_modify(|faults| {
-                    faults.cut.clear();
-                    for other in (0..HOSTS.len()).map(address) {
-                        faults.cut.extend((!sends).then_some((address(host), other)));
-                        faults.cut.extend((!receives).then_some((other, address(host))));
+                let (from, to) = match self.draw(0..3) {
+                    0 => (vec![name], HOSTS.to_vec()),
+                    1 => (HOSTS.to_vec(), vec![name]),
+                    _ => {
+                        cluster.cut([name], HOSTS);
+                        return format!("isolate {name}");
                     }
-                });
-                format!("cut {name}, which sends: {sends}, receives: {receives}")
+                };
+                cluster.cut_one_way(&from, &to);
+                format!("cut from {from:?} to {to:?}")
             }
             5 => {
                 let delay = Duration::from_millis(self.draw(5..60) as u64);
-                self.faults.send_modify(|faults| faults.delay = delay);
+                cluster.delay(delay, HOSTS, HOSTS);
                 // The voters take this long to change their heartbeat, which restarts Raft.
                 self.wait_ms(0..20_000).await;
                 format!("delay {delay:?}")
@@ -313,18 +300,18 @@ impl World {
         }
     }
 
-    async fn faults(&self, round: &Round) -> String {
+    async fn faults(&self, cluster: &mut Cluster, round: &Round) -> String {
         let mut faults = Vec::new();
         for _ in 0..3 {
             self.wait_ms(200..1_500).await;
-            faults.push(self.fault(round).await);
+            faults.push(self.fault(cluster, round).await);
             self.wait_ms(200..2_000).await;
         }
-        self.faults.send_replace(Faults::default());
+        cluster.heal();
         // One host may stay down, and full stores stay full.
         let down = self.draw(0..HOSTS.len() * 2);
         for host in (0..HOSTS.len()).filter(|host| *host != down) {
-            self.start(host, round).await;
+            self.start(cluster, host, round).await;
         }
         self.wait_ms(2_000..3_000).await;
         self.is_busy.set(false);
@@ -334,10 +321,9 @@ impl World {
 
 /// Returns the number of operations that were checked.
 async fn run(seed: u64) -> usize {
+    let cluster = &mut Cluster::new(seed);
     let world = World {
         random: RefCell::new(Xoshiro256PlusPlus::seed_from_u64(seed)),
-        network: Network::new(seed),
-        faults: watch::Sender::default(),
         disks: tempfile::tempdir().unwrap(),
         running: RefCell::default(),
         last_written: Cell::new(0),
@@ -349,14 +335,14 @@ async fn run(seed: u64) -> usize {
         let round = Round { value: History::new(), leadership: History::new(), leaders };
         let context = format!("HEADCOUNT_STACK_SEED={seed}, round {number}");
         for host in 0..HOSTS.len() {
-            world.start(host, &round).await;
+            world.start(cluster, host, &round).await;
         }
         // The first value needs all voters.
         world.insist(&Order::Set("round".to_owned(), number.to_string()), &context).await;
 
         world.is_busy.set(true);
         let (faults, ..) = tokio::join!(
-            world.faults(&round),
+            world.faults(cluster, &round),
             world.reader(&round),
             world.writer(&round),
             world.writer(&round),

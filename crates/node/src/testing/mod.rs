@@ -152,7 +152,10 @@ impl Cluster {
 
     /// Stops a node until [`Cluster::thaw`], as a long garbage collection or `SIGSTOP` does.
     pub async fn freeze(&mut self, name: &str) {
-        self.host_mut(name).frozen = Some(freeze(self.node(name)).await);
+        // A frozen node reads no commands, so a second one could wait forever for room in its queue.
+        if self.host(name).frozen.is_none() {
+            self.host_mut(name).frozen = Some(freeze(self.node(name)).await);
+        }
     }
 
     /// Lets a frozen node go on.

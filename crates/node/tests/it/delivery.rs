@@ -205,6 +205,7 @@ async fn datagrams_that_do_not_fit_the_queue_of_the_driver_are_counted() {
         sleep(SECOND / 10).await;
     }
     assert!(node.stats().store_dropped > 0);
+    timeout(SECOND, cluster.freeze("n0")).await.expect("a frozen node needs no room in its queue");
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ mod ownership;
 mod problems;
 mod restarts;
 mod transports;
+mod whole_node;
 mod wills;
 
 /// Whether to repeat tests for longer, as CI does.

@@ -1,8 +1,10 @@
-"""A cache that all its processes share. Run it in several terminals, and type `KEY VALUE` or `KEY` in any.
+"""A sharded cache that survives the loss of a zone. Run it in several terminals, with at least two different zones.
 
-python sharded_cache.py [SEED]
+python sharded_cache.py ZONE [SEED]
 
-Each value is on two members, and is copied again when members come or go. So it outlives the death of one.
+Type `KEY VALUE` to write, `KEY` to read, or an empty line to count the keys of all members. Each value is kept in two
+zones, and is copied again when members come or go. Values have no versions, so a write that overlaps with such a change
+can be lost, which a cache can afford.
 """
 
 import contextlib
@@ -22,42 +24,58 @@ class Cache:
         node.serve("get", lambda call: self.values.get(call.body.decode()))
         node.serve("set", lambda call: self.values.update([json.loads(call.body)]))
         node.serve("add", lambda call: self.values.setdefault(*json.loads(call.body)))
+        node.serve("count", lambda call: str(len(self.values)))
+
+    def ask(self, members: list[headcount.Member], service: str, body: str = "") -> dict[str, str]:
+        """Return the answers of the members that give one in time."""
+        results = self.node.call_all(members, service, body, timeout=2)
+        return {name: result.decode() for name, result in results.items() if isinstance(result, bytes)}
 
     def get(self, key: str) -> str | None:
-        for member in self.node.ring().replicas(key, COPIES):
-            with contextlib.suppress(headcount.CallError):
-                if value := self.node.call(member, "get", key, repeatable=True):
+        for replica in self.node.assignment().replicas(key, COPIES):
+            with contextlib.suppress(headcount.CallError, TimeoutError):
+                if value := self.node.call(replica, "get", key, repeatable=True, timeout=2):
                     return value.decode()
         return None
 
-    def write(self, service: str, key: str, value: str) -> list[str]:
-        holders: list[str] = []
-        for member in self.node.ring().replicas(key, COPIES):
-            with contextlib.suppress(headcount.CallError):
-                self.node.call(member, service, json.dumps([key, value]))
-                holders.append(member.name)
-        return holders
+    def set(self, key: str, value: str) -> list[str]:
+        return list(self.ask(self.node.assignment().replicas(key, COPIES), "set", json.dumps([key, value])))
 
-    def rebalance(self) -> None:
+    def counts(self) -> dict[str, str]:
+        return self.ask(self.node.members.serving(), "count")
+
+    def hand_over(self, change: headcount.AssignmentChange) -> None:
+        for key, value in self.values.copy().items():
+            replicas, entry = change.new.replicas(key, COPIES), json.dumps([key, value])
+            if any(replica.name == self.node.name for replica in replicas):
+                self.ask(change.new_replicas(key, COPIES), "add", entry)
+            elif replicas and len(self.ask(replicas, "add", entry)) == len(replicas):
+                del self.values[key]
+
+    def follow_assignment(self) -> None:
         with contextlib.suppress(headcount.NotRunningError):
-            for members in self.node.watch():
-                for key, value in self.values.copy().items():
-                    holders = self.write("add", key, value)
-                    if holders and self.node.name not in holders:
-                        del self.values[key]
-                print(f"{len(members.serving())} serving, {len(self.values)} keys here")
+            for change in self.node.watch_assignment():
+                self.hand_over(change)
+                print(f"{len(change.new)} serving, {len(self.values)} keys here")
 
 
-def main(seed: str = "127.0.0.1:7946") -> None:
-    with headcount.blocking.Node(cluster="cache", seeds=[seed], serving="starting") as node:
+def main(zone: str, seed: str = "127.0.0.1:7946") -> None:
+    with headcount.blocking.Node(cluster="cache", zone=zone, seeds=[seed], serving="starting") as node:
         cache = Cache(node)
         node.set_serving("serving")
-        threading.Thread(target=cache.rebalance).start()
+        threading.Thread(target=cache.follow_assignment).start()
         for line in sys.stdin:
-            key, _, value = line.strip().partition(" ")
-            print(f"{key} is on {cache.write('set', key, value)}" if value else f"{key} = {cache.get(key)}")
+            match line.split(maxsplit=1):
+                case [key, value]:
+                    print(f"{key} is on {cache.set(key, value.strip())}")
+                case [key]:
+                    print(f"{key} = {cache.get(key)}")
+                case _:
+                    print(f"keys per member: {cache.counts()}")
 
 
 if __name__ == "__main__":
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
     with contextlib.suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

@@ -1,9 +1,11 @@
-//! Chooses the address of a node without `bind=`.
+//! Chooses the address of a node whose `bind=` is missing or a port range.
 //!
 //! The workers of a host have the same settings. The first takes the port of a seed that names this host, and the
 //! others take any free port.
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,32 +14,118 @@ use pyo3::PyResult;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use crate::error::of_node;
+use crate::error::{BindError, invalid, of_node};
 use crate::options::Options;
+use crate::seed_port::{SeedPorts, is_held_by_worker};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) async fn start(options: &Options) -> PyResult<Node> {
-    let builder = options.builder()?;
-    if let Some(address) = &options.bind {
-        return builder.bind(address).start().await.map_err(of_node);
+const ANY_PORT: RangeInclusive<u16> = 0..=0;
+
+pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
+    let (mut builder, seeds) = (options.builder()?, options.all_seeds()?);
+    let (ip, ports, seed_addresses) = match &options.bind {
+        None => default_choice(options, &seeds).await,
+        Some(bind) => match port_range(bind).await? {
+            Some((ip, ports)) => {
+                let local = on_this_host(&seeds).await.into_iter();
+                let local = local.filter(|it| {
+                    ports.contains(&it.port()) && (ip.is_unspecified() || ip == it.ip())
+                });
+                let local = local.map(|seed| SocketAddr::new(ip, seed.port())).collect();
+                (ip, ports, local)
+            }
+            None => {
+                let node = builder.bind(bind).start().await.map_err(|error| match error {
+                    error if is_in_use(&error) => with_advice(
+                        error,
+                        "if several workers share this setting, use a port range such as 0.0.0.0:7950-7959",
+                    ),
+                    error => of_node(error),
+                })?;
+                return Ok((node, SeedPorts::default()));
+            }
+        },
+    };
+    let mut of_workers = Vec::new();
+    for address in &seed_addresses {
+        // Asked first, because the worker may exit between this and the attempt to bind.
+        if is_held_by_worker(*address) {
+            of_workers.push(*address);
+        }
+        match builder.clone().bind(address).start().await {
+            Err(NodeError::Bind { .. }) => {}
+            started => {
+                let node = started.map_err(of_node)?;
+                let ports = SeedPorts::start(&node, &seed_addresses, Some(*address), &of_workers);
+                return Ok((node, ports));
+            }
+        }
     }
-    let seeds = options.all_seeds()?;
+    let are_literal = seeds.iter().all(|seed| seed.parse::<SocketAddr>().is_ok());
+    if !of_workers.is_empty() && are_literal && options.bootstrap_expect == 0 {
+        // If all seeds lead to this node after a takeover, it starts the cluster, as the first worker did.
+        builder = builder.bootstrap_expect(1);
+    }
+    let mut port = *ports.start();
+    loop {
+        match builder.clone().bind(SocketAddr::new(ip, port)).start().await {
+            Ok(node) => {
+                let ports = SeedPorts::start(&node, &seed_addresses, None, &of_workers);
+                return Ok((node, ports));
+            }
+            Err(error) if !is_in_use(&error) || ports == ANY_PORT => return Err(of_node(error)),
+            Err(_) if port < *ports.end() => port += 1,
+            Err(error) => {
+                let advice = format!(
+                    "all ports from {} to {port} are in use, and a reload needs two for each worker",
+                    ports.start()
+                );
+                return Err(with_advice(error, &advice));
+            }
+        }
+    }
+}
+
+/// The IP address, the ports, and the addresses to bind in order to be a seed.
+async fn default_choice(
+    options: &Options,
+    seeds: &[String],
+) -> (IpAddr, RangeInclusive<u16>, Vec<SocketAddr>) {
     let is_one_host = !options.allows_other_hosts()
         || options.advertise.is_none()
             && !seeds.is_empty()
             && seeds.iter().all(|it| is_loopback(it));
-    let mut ip = if is_one_host { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED }.into();
-    for seed in join_all(seeds.iter().map(|seed| on_this_host(seed))).await.into_iter().flatten() {
-        if is_one_host {
-            ip = seed.ip();
-        }
-        match builder.clone().bind(SocketAddr::new(ip, seed.port())).start().await {
-            Err(NodeError::Bind { .. }) => {}
-            started => return started.map_err(of_node),
-        }
+    let mut local = on_this_host(seeds).await;
+    if is_one_host {
+        return (local.last().map_or(Ipv4Addr::LOCALHOST.into(), SocketAddr::ip), ANY_PORT, local);
     }
-    builder.bind(SocketAddr::new(ip, 0)).start().await.map_err(of_node)
+    local.iter_mut().for_each(|seed| seed.set_ip(Ipv4Addr::UNSPECIFIED.into()));
+    (Ipv4Addr::UNSPECIFIED.into(), ANY_PORT, local)
+}
+
+/// Reads `host:first-last`. `None` for any other form.
+async fn port_range(bind: &str) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)>> {
+    let parts =
+        bind.rsplit_once(':').and_then(|(host, ports)| Some((host, ports.split_once('-')?)));
+    let Some((host, (first, last))) = parts else { return Ok(None) };
+    let wrong =
+        || invalid("bind", format!("{bind:?} is no port range; write it as 0.0.0.0:7950-7959"));
+    let (Ok(first @ 1..), Ok(last)) = (first.parse::<u16>(), last.parse()) else {
+        return Err(wrong());
+    };
+    let address = lookup_host(format!("{host}:0")).await.ok().and_then(|mut found| found.next());
+    let address = address.filter(|_| first <= last).ok_or_else(wrong)?;
+    Ok(Some((address.ip(), first..=last)))
+}
+
+fn is_in_use(error: &NodeError) -> bool {
+    matches!(error, NodeError::Bind { source, .. } if source.kind() == ErrorKind::AddrInUse)
+}
+
+fn with_advice(error: NodeError, advice: &str) -> pyo3::PyErr {
+    let NodeError::Bind { source, .. } = &error else { return of_node(error) };
+    BindError::new_err((source.raw_os_error(), format!("{error}; {advice}")))
 }
 
 /// By its text, because the name of a host may resolve to loopback on that host.
@@ -45,8 +133,11 @@ fn is_loopback(seed: &str) -> bool {
     seed.starts_with("localhost:") || seed.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback())
 }
 
-/// The address of a seed on this host, IPv4 first. The node itself reports seeds that do not resolve.
-async fn on_this_host(seed: &str) -> Option<SocketAddr> {
-    let addresses = timeout(LOOKUP_TIMEOUT, lookup_host(seed)).await.ok()?.ok()?;
-    addresses.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok()).min()
+/// The address of each seed on this host, IPv4 first. The node itself reports seeds that do not resolve.
+async fn on_this_host(seeds: &[String]) -> Vec<SocketAddr> {
+    let lookups = seeds.iter().map(|seed| async move {
+        let addresses = timeout(LOOKUP_TIMEOUT, lookup_host(seed)).await.ok()?.ok()?;
+        addresses.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok()).min()
+    });
+    join_all(lookups).await.into_iter().flatten().collect()
 }

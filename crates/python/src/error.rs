@@ -12,6 +12,7 @@ import_exception!(headcount.errors, HeadcountError);
 import_exception!(headcount.errors, LimitError);
 import_exception!(headcount.errors, NoAnswerError);
 import_exception!(headcount.errors, NotRunningError);
+import_exception!(headcount.errors, OverloadedError);
 import_exception!(headcount.errors, SeatLostError);
 import_exception!(headcount.errors, ServiceError);
 import_exception!(headcount.errors, UnknownMemberError);
@@ -33,6 +34,9 @@ pub(crate) fn of_node(error: NodeError) -> PyErr {
         }
         NodeError::NoAnswer { .. } => NoAnswerError::new_err(text),
         NodeError::Stopped => NotRunningError::new_err(text),
+        NodeError::Ban(_) => LimitError::new_err(
+            "64 names are banned or were forgotten within the last minute; try again in a minute",
+        ),
         NodeError::Randomness(_) => HeadcountError::new_err(text),
         _ => ConfigError::new_err(text),
     }
@@ -46,6 +50,7 @@ pub(crate) fn of_call(error: CallError) -> PyErr {
             UnknownServiceError::new_err(text)
         }
         CallError::Service { .. } => ServiceError::new_err(text),
+        CallError::Overloaded { .. } => OverloadedError::new_err(text),
         _ => NoAnswerError::new_err(text),
     }
 }

@@ -39,7 +39,7 @@ impl<T> ProcessBound<T> {
         self.value.as_ref().filter(|_| self.process == process::id()).ok_or_else(|| {
             ForkedError::new_err(format!(
                 "this node runs in process {}, and a fork does not copy it; start a node in each worker, \
-                 such as in gunicorn's post_fork or Celery's worker_process_init",
+                 such as in gunicorn's post_worker_init or Celery's worker_process_init",
                 self.process
             ))
         })
@@ -58,7 +58,7 @@ impl<T> Drop for ProcessBound<T> {
 /// registered every socket that it has opened.
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Pause {
-    /// The inodes of the sockets of all nodes.
+    /// The inodes of the sockets of all nodes. Empty on systems without `/proc`.
     #[pyo3(get)]
     sockets: Vec<u64>,
     _until_dropped: ProcessBound<mpsc::Sender<()>>,

@@ -7,6 +7,7 @@
 
 mod bell;
 mod bind;
+mod call;
 mod error;
 mod fork;
 mod heartbeat;
@@ -15,8 +16,10 @@ mod log;
 mod members;
 mod node;
 mod options;
+mod ownership;
 mod ring;
 mod runtime;
+mod seed_port;
 mod service;
 mod source;
 mod store;
@@ -32,11 +35,13 @@ mod _native {
     #[pymodule_export]
     use crate::{
         bell::Bell,
+        call::Scope,
         fork::Pause,
         heartbeat::{History, Monitor},
         lead::Seat,
         members::Members,
         node::{Node, start},
+        ownership::{Assignment, Change},
         ring::Ring,
         runtime::{pause, start_runtime},
         service::Reply,

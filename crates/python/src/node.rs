@@ -1,47 +1,59 @@
 //! A running node.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use headcount::NodeError;
+use headcount::member::Tags;
+use headcount_arbiter::Elections;
 use pyo3::prelude::*;
-use tokio::sync::Semaphore;
 
-use crate::error::{check_running, duration, of_call, of_node};
+use crate::call::{Request, Scope};
+use crate::error::{check_running, duration, invalid, of_node};
 use crate::fork::{ProcessBound, lock};
 use crate::heartbeat::{Reliability, reliabilities};
-use crate::lead::{self, LeaderRow, NodeArbiter};
+use crate::lead::{self, LeaderRow};
 use crate::members::{EventRow, Members, Row};
-use crate::options::{Options, serving};
+use crate::options::{Options, serving, with_ports};
+use crate::ownership::{Assignment, Change, with_tags};
 use crate::runtime::{handle, spawn};
+use crate::seed_port::SeedPorts;
 use crate::source::{Source, Value};
 use crate::store::Store;
 use crate::{bind, service};
 
-/// Further calls wait. A node refuses requests beyond twice this number, also those that renew a lease.
-const CALLS_MAX: usize = 64;
+/// How long the name of a forgotten member is banned, as by `headcount forget`: long enough for all members to notice.
+const FORGET_BAN: Duration = Duration::from_secs(60);
 
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Node {
     node: ProcessBound<headcount::Node>,
-    /// Taken when the node stops, so that a voter frees its directory.
-    arbiter: ProcessBound<Mutex<Option<Arc<NodeArbiter>>>>,
-    calls: Arc<Semaphore>,
+    elections: ProcessBound<Option<Elections>>,
+    /// Taken when the node stops.
+    seed_ports: ProcessBound<Mutex<SeedPorts>>,
 }
 
 #[pyfunction]
 pub(crate) fn start(#[pyo3(from_py_with = Options::read)] options: Options) -> PyResult<Source> {
-    spawn(async move { Node::new(bind::start(&options).await?, &options).await })
+    spawn(async move {
+        let (node, seed_ports) = bind::start(&options).await?;
+        Node::new(node, seed_ports, &options).await
+    })
 }
 
 impl Node {
-    pub(crate) async fn new(node: headcount::Node, options: &Options) -> PyResult<Node> {
-        match NodeArbiter::start(&node, options).await {
-            Ok(arbiter) => Ok(Node {
+    pub(crate) async fn new(
+        node: headcount::Node,
+        seed_ports: SeedPorts,
+        options: &Options,
+    ) -> PyResult<Node> {
+        match lead::elections(&node, options).await {
+            Ok(elections) => Ok(Node {
                 node: ProcessBound::new(node),
-                arbiter: ProcessBound::new(Mutex::new(arbiter.map(Arc::new))),
-                calls: Arc::new(Semaphore::new(CALLS_MAX)),
+                elections: ProcessBound::new(elections),
+                seed_ports: ProcessBound::new(Mutex::new(seed_ports)),
             }),
             Err(error) => {
                 node.shutdown().await;
@@ -76,6 +88,11 @@ impl Node {
 
     fn address(&self) -> PyResult<String> {
         Ok(self.node.get()?.address().to_string())
+    }
+
+    fn bound(&self) -> PyResult<(String, u16)> {
+        let bound = self.node.get()?.bound();
+        Ok((bound.ip().to_string(), bound.port()))
     }
 
     fn is_running(&self) -> bool {
@@ -131,6 +148,14 @@ impl Node {
         })))
     }
 
+    fn assignment(&self, tags: Tags) -> PyResult<Assignment> {
+        Ok(Assignment(self.node.get()?.assignment(with_tags(tags))))
+    }
+
+    fn watch_assignment(&self, tags: Tags) -> PyResult<Source> {
+        Ok(Source::stream(self.running()?.watch_assignment(with_tags(tags)).map(Change)))
+    }
+
     fn ready(&self) -> PyResult<Source> {
         self.run(|node| async move { node.ready().await })
     }
@@ -153,20 +178,48 @@ impl Node {
     }
 
     fn set_seeds(&self, seeds: Vec<String>) -> PyResult<Source> {
+        let seeds = with_ports(&seeds)?;
         self.run(|node| async move { node.set_seeds(seeds).await })
     }
 
-    fn call(&self, to: String, service: String, body: &[u8], repeatable: bool) -> PyResult<Source> {
-        let (node, body) = (self.running()?.clone(), body.to_vec());
-        let calls = Arc::clone(&self.calls);
-        spawn(async move {
-            let _permit = if to == node.name() { None } else { calls.acquire().await.ok() };
-            let answer = match repeatable {
-                true => node.try_call_repeatable(&to, &service, body).await,
-                false => node.try_call(&to, &service, body).await,
-            };
-            answer.map(Vec::from).map_err(of_call)
-        })
+    fn forget(&self, name: String) -> PyResult<Source> {
+        let node = self.running()?;
+        // Once the record of a failed member has expired, only the problems name it, and their list may be cut short.
+        let may_be_missing = || {
+            let mut problems = node.problems().into_iter();
+            problems.any(|it| it.about.as_ref() == Some(&name) || it.kind == "more_members")
+        };
+        match node.member(&name) {
+            Some(member) if member.is_live() => Err(invalid(
+                "member",
+                format!("{name} is live; stop it, or wait until it has failed"),
+            )),
+            None if !may_be_missing() => Err(of_node(NodeError::UnknownMember(name))),
+            _ => self.run(|node| async move { node.evict(&name, FORGET_BAN, "forgotten").await }),
+        }
+    }
+
+    fn call(
+        &self,
+        to: String,
+        service: String,
+        body: &[u8],
+        repeatable: bool,
+        scope: Option<&Scope>,
+    ) -> PyResult<Source> {
+        Request::new(service, body, scope).send(self.running()?.clone(), to, repeatable)
+    }
+
+    fn call_all(
+        &self,
+        to: BTreeSet<String>,
+        service: String,
+        body: &[u8],
+        timeout: f64,
+        scope: Option<&Scope>,
+    ) -> PyResult<Source> {
+        let deadline = duration("timeout", timeout)?;
+        Request::new(service, body, scope).send_to_all(self.running()?.clone(), to, deadline)
     }
 
     fn serve(&self, service: String) -> PyResult<Source> {
@@ -174,8 +227,8 @@ impl Node {
     }
 
     fn campaign(&self, group: &str, lease: f64, fitness: i64) -> PyResult<Source> {
-        let arbiter = lock(self.arbiter.get()?).clone();
-        lead::campaign(self.running()?.clone(), arbiter, group, lease, fitness)
+        let elections = self.elections.get()?.as_ref();
+        lead::campaign(self.running()?.clone(), elections, group, lease, fitness)
     }
 
     fn leader(&self, group: &str) -> PyResult<Option<LeaderRow>> {
@@ -190,16 +243,17 @@ impl Node {
     /// Leaves within a time, if one is given, and stops. This goes on if the caller is cancelled.
     fn stop(&self, leave_within: Option<f64>) -> PyResult<Source> {
         let deadline = leave_within.map(|seconds| duration("timeout", seconds)).transpose()?;
-        let (node, arbiter) = (self.node.get()?.clone(), lock(self.arbiter.get()?).take());
+        let (node, elections) = (self.node.get()?.clone(), self.elections.get()?.clone());
+        let seed_ports = std::mem::take(&mut *lock(self.seed_ports.get()?));
         let stopping = handle()?.spawn(async move {
-            if let Some(deadline) = deadline {
-                if let Some(arbiter) = &arbiter {
-                    arbiter.hand_over().await;
+            if let Some(deadline) = deadline.filter(|_| node.condition().running) {
+                if let Some(elections) = elections {
+                    elections.hand_over().await;
                 }
                 node.leave(deadline).await;
             }
-            drop(arbiter);
             node.shutdown().await;
+            seed_ports.close().await;
         });
         spawn(async { Ok(stopping.await.is_ok()) })
     }

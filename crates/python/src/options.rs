@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use headcount::keys::Ticket;
+use headcount::text::host_port;
 use headcount::{Builder, Serving};
 use pyo3::prelude::*;
 
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     pub(crate) voters: Vec<String>,
     pub(crate) arbiter: Option<PathBuf>,
     expected_size: Option<usize>,
-    bootstrap_expect: usize,
+    pub(crate) bootstrap_expect: usize,
     state_file: Option<PathBuf>,
     event_buffer: usize,
     store_bytes: Option<usize>,
@@ -60,7 +61,7 @@ impl Options {
         let time = |name, seconds: Option<f64>| seconds.map(|it| duration(name, it)).transpose();
         let mut it = headcount::Node::builder(cluster)
             .name(&self.name)
-            .seeds(&self.seeds)
+            .seeds(with_ports(&self.seeds)?)
             .tags(&self.tags)
             .zone(&self.zone)
             .will(self.will)
@@ -83,7 +84,7 @@ impl Options {
     /// The seeds, with those of the ticket.
     pub(crate) fn all_seeds(&self) -> PyResult<Vec<String>> {
         let of_ticket = self.ticket()?.into_iter().flat_map(|ticket| ticket.seeds);
-        Ok(self.seeds.iter().cloned().chain(of_ticket).collect())
+        Ok(with_ports(&self.seeds)?.into_iter().chain(of_ticket).collect())
     }
 
     /// Whether the node may talk to other hosts.
@@ -102,4 +103,11 @@ fn set<T>(builder: Builder, setter: fn(Builder, T) -> Builder, value: Option<T>)
 
 pub(crate) fn serving(state: &str) -> PyResult<Serving> {
     state.parse().map_err(|error| invalid("serving", error))
+}
+
+/// Checks the seeds, and adds the default port where there is none.
+pub(crate) fn with_ports(seeds: &[String]) -> PyResult<Vec<String>> {
+    let checked =
+        |seed| host_port(seed).map_err(|problem| invalid("seeds", format!("{seed:?} {problem}")));
+    seeds.iter().map(String::as_str).map(checked).collect()
 }

@@ -2,12 +2,13 @@
 
 use futures_util::{StreamExt, stream};
 use headcount::{Call, Node};
+use headcount_arbiter::Elections;
 use pyo3::prelude::*;
 use tokio::sync::mpsc;
 
+use crate::call::Scope;
 use crate::error::invalid;
 use crate::fork::ProcessBound;
-use crate::lead::ARBITER_SERVICE;
 use crate::source::Source;
 
 const ENDED: &str = "its handler has ended; call serve again in a running event loop";
@@ -20,7 +21,7 @@ pub(crate) struct Reply(ProcessBound<mpsc::Sender<Answer>>);
 
 /// The calls of a service, until it is replaced or the node stops.
 pub(crate) fn serve(node: Node, service: String) -> PyResult<Source> {
-    if service == ARBITER_SERVICE {
+    if service == Elections::SERVICE {
         return Err(invalid("service", format!("the voters use {service:?}; choose another name")));
     }
     let (calls, mut received) = mpsc::channel(64);
@@ -35,8 +36,9 @@ pub(crate) fn serve(node: Node, service: String) -> PyResult<Source> {
     let calls = stream::poll_fn(move |context| received.poll_recv(context))
         .filter(|(_, reply)| std::future::ready(!reply.is_closed()))
         .map(|(call, reply)| {
+            let scope = Scope(call.scope());
             let caller = call.caller.map(|name| name.to_string());
-            (Vec::from(call.body), caller, Reply(ProcessBound::new(reply)))
+            (Vec::from(call.body), caller, scope, Reply(ProcessBound::new(reply)))
         });
     Ok(Source::stream(calls.take_until(async move { node.stopped().await })))
 }

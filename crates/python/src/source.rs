@@ -39,7 +39,7 @@ pub(crate) struct Source {
 }
 
 /// A task that ends when this is dropped.
-pub(crate) struct Task<T>(pub(crate) JoinHandle<T>);
+struct Task<T>(JoinHandle<T>);
 
 impl<T> Drop for Task<T> {
     fn drop(&mut self) {

@@ -12,6 +12,7 @@ use crate::fork::ProcessBound;
 use crate::node::Node;
 use crate::options::Options;
 use crate::runtime::spawn;
+use crate::seed_port::SeedPorts;
 use crate::source::Source;
 
 #[pyclass(frozen, module = "headcount._native")]
@@ -45,7 +46,7 @@ impl Cluster {
                 return Err(invalid("name", format!("{name} is running; kill it first")));
             }
             let builder = builder.seeds(cluster.nodes().map(headcount::Node::address));
-            Node::new(cluster.add(name, |_| builder).await, &options).await
+            Node::new(cluster.add(name, |_| builder).await, SeedPorts::default(), &options).await
         })
     }
 

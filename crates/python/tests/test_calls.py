@@ -2,12 +2,14 @@
 
 import asyncio
 import gc
+import logging
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import headcount
+from support import until
 
 
 async def test_handlers_run_at_the_same_time(start):
@@ -50,6 +52,16 @@ async def test_each_failure_has_its_exception(start, caplog):
         await a.call("b", "number")
 
 
+async def test_a_service_goes_on_if_its_failure_cannot_be_logged(start, monkeypatch):
+    a = await start("a")
+    a.serve("number", lambda call: str(int(call.body)))
+    with monkeypatch.context() as patch:
+        patch.setattr(logging.getLogger("headcount"), "filters", [lambda record: 1 / 0])
+        with pytest.raises(headcount.ServiceError, match="ValueError"):
+            await a.call("a", "number", "x")
+    assert await a.call("a", "number", "07") == b"7"
+
+
 async def test_a_handler_is_cancelled_when_its_answer_cannot_be_sent(start):
     a, b = await start("a"), await start("b")
     steps = asyncio.Queue()
@@ -78,3 +90,67 @@ def test_blocking_handlers_run_on_threads_that_end_with_the_node(observer):
     observer.close()
     for thread in threads:
         thread.join()
+
+
+async def test_a_call_to_all_has_one_result_per_member(start):
+    a, b, c, _ = [await start(name) for name in "abcd"]
+    a.serve("name", lambda call: b"a" + call.body)
+    b.serve("name", lambda call: b"b" + call.body)
+    c.serve("name", lambda call: 1 / 0)
+    # The test would time out if this waited for its deadline.
+    results = await a.call_all([*a.members.serving(), "b", "e"], "name", "!", timeout=3600)
+    assert {name: it if isinstance(it, bytes) else type(it) for name, it in results.items()} == {
+        "a": b"a!",
+        "b": b"b!",
+        "c": headcount.ServiceError,
+        "d": headcount.UnknownServiceError,
+        "e": headcount.UnknownMemberError,
+    }
+    assert await a.call_all([], "name") == {}
+
+
+def test_a_call_to_all_ends_at_its_deadline(observer):
+    release = threading.Event()
+    observer.serve("wait", lambda call: str(release.wait()))
+    assert isinstance(observer.call_all("observer", "wait", timeout=0.05)["observer"], headcount.NoAnswerError)
+    release.set()
+    assert observer.call_all(observer.members, "wait", timeout=120) == {"observer": b"True"}
+
+
+async def test_stuck_calls_delay_no_other_service_and_further_ones_are_overloaded(start):
+    a, b = await start("a"), await start("b")
+    release, running = asyncio.Event(), []
+
+    async def stuck(call):
+        running.append(call)
+        await release.wait()
+
+    b.serve("stuck", stuck)
+    b.serve("echo", lambda call: call.body)
+    calls = asyncio.gather(*(a.call("b", "stuck") for _ in range(200)))
+    await until(lambda: len(running) >= 128 or calls.done())
+    assert await a.call("b", "echo", "hello") == b"hello"
+    error = (await a.call_all("b", "stuck", timeout=0.05))["b"]
+    assert isinstance(error, headcount.OverloadedError) and isinstance(error, headcount.NoAnswerError)
+    release.set()
+    assert await calls == [b""] * 200
+
+
+@pytest.mark.parametrize("to_all", [False, True])
+async def test_handlers_that_call_back_do_not_deadlock(start, to_all):
+    a, b = await start("a"), await start("b")
+
+    def forward(node, peer):
+        async def handler(call):
+            if not call.body:
+                return "done"
+            if to_all:
+                return (await node.call_all(peer, "forward", call.body[1:], timeout=60))[peer]
+            return await node.call(peer, "forward", call.body[1:])
+
+        node.serve("forward", handler)
+
+    forward(a, "b")
+    forward(b, "a")
+    calls = [node.call(peer, "forward", ".") for node, peer in [(a, "b"), (b, "a")] for _ in range(140)]
+    assert await asyncio.gather(*calls) == [b"done"] * 280

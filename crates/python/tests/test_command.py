@@ -1,5 +1,7 @@
 """`python -m headcount`."""
 
+from contextlib import ExitStack
+
 import headcount
 from support import free_address
 
@@ -14,10 +16,26 @@ def test_a_new_ticket_lists_the_members(python):
         ]
 
 
+def test_a_seed_of_a_ticket_needs_no_port():
+    tickets = [headcount.new_ticket(cluster="shop", seeds=seed) for seed in ["127.0.0.1", "127.0.0.1:7946"]]
+    assert len(tickets[0]) == len(tickets[1])
+
+
+def test_all_members_are_listed(python):
+    with ExitStack() as stack:
+        seed = stack.enter_context(headcount.blocking.Node(cluster="shop"))
+        for _ in range(4):
+            stack.enter_context(headcount.blocking.Node(cluster="shop", seeds=seed.address))
+        seed.wait_for(5)
+        for _ in range(3):
+            command = python("-m", "headcount", "--cluster", "shop", "--seed", seed.address, "--timeout", 120)
+            assert command.stdout.read().count(" alive ") == 5
+
+
 def test_failures_have_a_message_and_a_code(python):
     for arguments, code, text in [
         ("", 2, "set HEADCOUNT_TICKET"),
-        ("ticket --cluster shop --seed 127.0.0.1", 2, "host:port"),
+        ("ticket --cluster shop --seed 127.0.0.1:http", 2, "host:port"),
         (f"--cluster shop --seed {free_address()} --timeout 0.1", 1, "no member answers"),
     ]:
         command = python("-m", "headcount", *arguments.split())

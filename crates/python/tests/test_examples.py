@@ -1,5 +1,6 @@
 """The examples, run as their first lines say."""
 
+import ast
 import select
 import signal
 import socket
@@ -19,18 +20,30 @@ def test_three_terminals(python):
         terminal.expect(f"{names[0]} failed")
 
 
-def test_sharded_cache(python):
-    seed = free_address()
-    writer, reader, _ = caches = [python(EXAMPLES / "sharded_cache.py", seed) for _ in range(3)]
-    for cache in caches:
-        cache.expect("3 serving")
-    for number in range(10):
-        writer.say(f"key{number} value{number}")
-        writer.expect(f"key{number} is on")
-    writer.kill()
-    for number in range(10):
-        reader.say(f"key{number}")
-        assert f"value{number}" in reader.expect(f"key{number} =")
+def test_the_sharded_cache_survives_the_loss_of_one_zone_after_another(python):
+    seed, keys = free_address(), [f"key{number}" for number in range(40)]
+    caches = [(zone, python(EXAMPLES / "sharded_cache.py", zone, seed)) for zone in "aabbc"]
+    for _, cache in caches:
+        cache.expect("5 serving")
+    client = caches[-1][1]
+
+    def copies():
+        client.say()
+        counts = ast.literal_eval(client.expect("keys per member").partition(": ")[2].partition("}")[0] + "}")
+        return sum(map(int, counts.values()))
+
+    for key in keys:
+        client.say(f"{key} value of {key}")
+        client.expect(f"{key} is on")
+    for lost in "ab":
+        until_blocking(lambda: copies() == 2 * len(keys))
+        for zone, cache in caches:
+            if zone == lost:
+                cache.kill()
+                cache.wait()
+        for key in keys:
+            client.say(key)
+            assert f"value of {key}" in client.expect(f"{key} =")
 
 
 def test_one_job(python, tmp_path):

@@ -13,13 +13,13 @@ from support import free_address, http, until_blocking
 
 
 @asynccontextmanager
-async def application():
+async def application(path="/ready"):
     app = FastAPI()
     app.include_router(router)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as client:
 
         async def ready():
-            response = await client.get("/ready")
+            response = await client.get(path)
             return response.status_code, response.json()["state"]
 
         yield app, ready
@@ -38,6 +38,17 @@ async def test_readiness_follows_the_node(observer):
             await node.set_serving("not_serving")
             assert await ready() == (503, "not_serving")
     assert not node.is_running
+
+
+async def test_a_mounted_application_gets_the_node():
+    middle, inner = FastAPI(), FastAPI()
+    inner.include_router(router)
+    middle.mount("/v1", inner)
+    async with application("/api/v1/ready") as (app, ready):
+        app.mount("/api", middle)
+        async with serving(app, headcount.Node(cluster="test")):
+            await app.state.headcount.ready()
+            assert await ready() == (200, "serving")
 
 
 async def test_a_running_node_stays_its_owners(start):

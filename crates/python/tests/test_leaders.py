@@ -1,11 +1,16 @@
 """One leader at a time."""
 
 import asyncio
+import json
+import subprocess
+import time
+from contextlib import suppress
 
 import pytest
 
 import headcount
-from support import until, until_blocking
+from headcount.testing import BlockingCluster, Cluster
+from support import RELEASED, until, until_blocking
 
 
 @pytest.fixture
@@ -60,6 +65,68 @@ async def test_a_voter_restarts_in_its_process(voter):
         await voter.close()
         await voter.start()
     assert len(tokens) == 3
+
+
+async def test_a_cancelled_start_leaves_no_voter_running(tmp_path):
+    options = {"cluster": "test", "name": "a", "voters": "a", "arbiter": tmp_path}
+    starting = asyncio.create_task(headcount.Node(**options).start())
+    await asyncio.sleep(0)
+    time.sleep(0.5)  # The node starts meanwhile, and the task does not learn of it.
+    starting.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await starting
+    async with headcount.Node(**options) as successor:
+        assert successor.is_running
+
+
+async def test_another_candidate_leads_after_a_resignation(start, voter):
+    nodes, leaders = [voter, await start("a", voters="voter")], asyncio.Queue()
+
+    async def compete(node):
+        while True:
+            with suppress(headcount.SeatLostError):
+                async with node.lead("billing", lease=3):
+                    leaders.put_nowait(node.name)
+                    await asyncio.Future()
+
+    def knows_a_rival(node, leader):
+        return any(it.member != leader and it.value != b"resigned" for it in node.store.prefix("candidate/"))
+
+    async with asyncio.TaskGroup() as tasks:
+        candidates = [tasks.create_task(compete(node)) for node in nodes]
+        names = [await leaders.get()]
+        for _ in range(2):
+            # A leader can make way only for the candidates that it knows.
+            await until(lambda: all(knows_a_rival(node, names[-1]) for node in nodes))
+            await until(lambda: (leader := voter.leader("billing")) and leader.member == names[-1])
+            voter.ask_to_resign("billing")
+            names.append(await leaders.get())
+        for candidate in candidates:
+            candidate.cancel()
+    assert names[0] != names[1] != names[2]
+
+
+async def test_voters_publish_that_a_group_is_paused(tmp_path):
+    # Only an agent can pause a group. These logs have one, and `headcount leaders` reads the key.
+    subprocess.run(["tar", "xf", RELEASED.parent / "files/3fb17be/arbiters.tar.gz", "-C", tmp_path], check=True)
+    async with Cluster(1, voters=["r1", "r2", "r3"]) as cluster:
+        for name in ["r1", "r2", "r3"]:
+            cluster.add(name, arbiter=tmp_path / name / "arbiter")
+        store = cluster["n0"].store
+        await cluster.until(lambda: any(json.loads(it.value)["is_paused"] for it in store.prefix("ledger/db")))
+
+
+def test_a_leader_that_is_cut_off_stops_before_the_next_begins(tmp_path):
+    with BlockingCluster(voters="voter") as cluster:
+        voter, a = cluster.add("voter", arbiter=tmp_path), cluster.add("a")
+        cluster.agreement()
+        with a.lead("billing", lease=1) as old:
+            token = old.token()
+            cluster.cut("a")
+            with voter.lead("billing", lease=10, timeout=20) as new:
+                with pytest.raises(headcount.SeatLostError):
+                    old.token()
+                assert new.token() > token
 
 
 def test_a_blocking_leader_hears_that_it_must_resign(tmp_path):

@@ -9,6 +9,7 @@ import logging
 import os
 import pickle
 import pydoc
+import threading
 from pathlib import Path
 
 import pytest
@@ -35,9 +36,9 @@ async def test_workers_with_one_ticket_share_a_host(host):
         assert [member.name for member in (await b.wait_for(2)).others()] == [a.name]
 
 
-async def test_the_next_worker_takes_over_the_port_of_the_seed():
+async def test_the_next_worker_binds_the_free_port_of_the_seed():
     options = {"cluster": "demo", "seeds": free_address(), "detection_time": 1}
-    async with Node(**options) as a, Node(**options) as b:
+    async with Node(**options) as a, Node(bind="127.0.0.1:0", **options) as b:
         await asyncio.gather(a.wait_for(2), b.wait_for(2))
         await a.close()
         async with Node(**options) as c:
@@ -121,7 +122,10 @@ async def test_the_quorum_needs_most_voters(start):
         ({"cluster": None}, "pass ticket="),
         ({"ticket": "nonsense"}, "ticket"),
         ({"name": ""}, "name"),
-        ({"seeds": ["127.0.0.1"]}, "host:port"),
+        ({"seeds": ["127.0.0.1:http"]}, "host:port"),
+        ({"seeds": "http://127.0.0.1:1"}, "URL"),
+        ({"bind": "127.0.0.1:9-8"}, "port range"),
+        ({"bind": "127.0.0.1:0-8"}, "port range"),
         ({"bind": "0.0.0.0:0", "advertise": "127.0.0.1"}, "plain=True"),
         ({"serving": "busy"}, "draining"),
         ({"detection_time": float("nan")}, "detection_time"),
@@ -136,6 +140,69 @@ async def test_the_quorum_needs_most_voters(start):
 async def test_a_wrong_argument_is_named(options, remedy):
     with pytest.raises(headcount.ConfigError, match=remedy):
         await Node(**{"cluster": "demo"} | options).start()
+
+
+async def test_a_string_with_commas_is_a_list(observer):
+    seeds = f"{free_address()}, {observer.address}"
+    async with Node(cluster="test", bind="127.0.0.1:0", seeds=seeds, voters="a, b,c") as node:
+        assert node.quorum().of == 3
+        await node.wait_for(2)
+        await node.set_seeds(seeds)
+    async with Node(ticket=headcount.new_ticket(cluster="test", seeds=seeds), bind="127.0.0.1:0") as node:
+        await until(lambda: {it.about for it in node.problems()} >= set(seeds.split(", ")))
+
+
+@pytest.mark.parametrize("argument", ["seeds", "voters"])
+@pytest.mark.parametrize("value", [None, 3, b"a", [("a", 1)]])
+async def test_a_list_of_anything_but_strings_is_refused(argument, value):
+    with pytest.raises(headcount.ConfigError, match=f"{argument}: .*strings"):
+        await Node(cluster="demo", **{argument: value}).start()
+
+
+def test_a_tag_filter_that_can_never_match_is_refused(observer):
+    members = observer.members
+    for select in members.live, members.serving, members.others, observer.ring, observer.assignment:
+        with pytest.raises(headcount.ConfigError, match="shard='1'"):
+            select(shard=1)
+
+
+async def test_a_handler_that_cannot_answer_is_refused(start, observer):
+    for node, handler in (await start("a"), None), (observer, None), (observer, asyncio.sleep):
+        with pytest.raises(headcount.ConfigError, match="handler"):
+            node.serve("service", handler)
+
+
+async def test_closing_without_a_timeout_is_a_graceful_leave(start, observer):
+    a = await start("a")
+    await a.set_seeds([observer.address])
+    b = await start("b")
+    await until(lambda: all(len(it.members.live()) == 3 for it in [a, b, observer]))
+    await b.close(timeout=None)
+    observer.close(timeout=None)
+    await until(lambda: not a.members.others())
+    assert [a.members[name].status for name in ["b", "observer"]] == ["left", "left"]
+
+
+async def test_closing_during_the_start_stops_the_node():
+    node = Node(cluster="demo", bind=free_address())
+    for _ in range(20):
+        await asyncio.gather(node.start(), node.close())
+        assert not node.is_running
+
+
+def test_closing_during_a_blocking_start_stops_the_node():
+    node = headcount.blocking.Node(cluster="demo")
+    closer, launch = threading.Thread(target=node.close), node._launch
+
+    def interrupted(options):
+        closer.start()
+        node.close()  # As a signal handler would, on the thread that starts the node.
+        return launch(options)
+
+    node._launch = interrupted
+    node.start()
+    closer.join()
+    assert not node.is_running
 
 
 async def test_a_taken_port_is_an_os_error(observer):

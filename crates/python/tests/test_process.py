@@ -85,7 +85,7 @@ def test_a_hundred_forks_leave_the_parent_alone(script, observer):
                         try:
                             use()
                         except headcount.ForkedError as error:
-                            refused += "post_fork" in str(error)
+                            refused += "post_worker_init" in str(error)
                     if number % 10:
                         os._exit(refused)
                     headcount.blocking.Node(cluster="child").start().ready()
@@ -128,6 +128,43 @@ def test_a_child_has_the_sockets_of_the_application_and_none_of_a_node(script, t
     assert subject.stdout.readlines() == ["[] 127.0.0.1\n"] * 20
 
 
+def test_a_child_keeps_the_files_of_the_application_in_a_voters_directory(script, tmp_path):
+    subject = script(f"""
+        os.chdir({str(tmp_path)!r})
+        with headcount.blocking.Node(cluster="own", name="a", voters="a", arbiter="."):
+            os.mkdir("logs")
+            files = [open(name, "wb", 0) for name in ["orders", "logs/today", "arbiter.redb.copy"]]
+            backup = open("arbiter.redb", "rb", 0)
+            if os.fork() == 0:
+                unrelated = open("unrelated", "wb", 0)
+                print([file.write(b"order") for file in files], len(backup.read(4)))
+                os._exit(0)
+            os.wait()
+    """)
+    assert subject.stdout.read() == "[5, 5, 5] 4\n"
+    assert [(tmp_path / name).read_text() for name in ["orders", "unrelated"]] == ["order", ""]
+
+
+def test_without_proc_an_orphan_keeps_neither_port_nor_directory(script, tmp_path):
+    options = {"cluster": "own", "name": "a", "bind": free_address(), "voters": ["a"], "arbiter": str(tmp_path)}
+    subject = script(f"""
+        import socket, types
+        # The runtime cannot list its sockets, as on macOS.
+        pause = headcount._native.pause
+        headcount._native.pause = lambda: types.SimpleNamespace(sockets=[], held=pause())
+        own = socket.create_server(("127.0.0.1", 0))
+        socket.setdefaulttimeout(1)
+        headcount.blocking.Node(**{options}).start()
+        if os.fork() == 0:
+            print("forked", own.getsockname()[0], os.get_blocking(own.fileno()), socket.getdefaulttimeout())
+        time.sleep(600)
+    """)
+    assert subject.expect("forked") == "forked 127.0.0.1 True 1.0"
+    subject.kill()
+    subject.wait()
+    headcount.blocking.Node(**options).start().close()
+
+
 def death_of_a_parent(script, observer, seconds, **options):
     """Return how the observer sees a process that ran for some time, forked, and was killed."""
     stream = observer.events()
@@ -158,10 +195,13 @@ def test_an_orphan_keeps_neither_port_nor_directory_from_a_successor(script, obs
         assert successor.address == options["bind"]
 
 
-def test_gunicorn_with_preload_has_a_node_in_each_worker(python, observer, tmp_path):
+@pytest.mark.parametrize("options", ["--preload", "--worker-class gevent"])
+def test_gunicorn_has_a_node_in_each_worker(python, observer, tmp_path, options):
     (tmp_path / "shop.py").write_text(f"""
 import headcount
-node = headcount.blocking.Node(cluster="test", seeds=["{observer.address}"]).start(serving="not_serving")
+node = headcount.blocking.Node(cluster="test", seeds=["{observer.address}"])
+if {options == "--preload"}:
+    node.start(serving="not_serving")
 def post_worker_init(worker):
     node.start()
 def app(environ, start_response):
@@ -169,12 +209,40 @@ def app(environ, start_response):
     return [node.name.encode()]
 """)
     address = free_address()
-    command = f"-m gunicorn --preload --no-control-socket --workers 2 --bind {address} --config python:shop shop:app"
+    command = f"-m gunicorn {options} --no-control-socket --workers 2 --bind {address} --config python:shop shop:app"
     server = python(*command.split(), PYTHONPATH=str(tmp_path))
-    workers = [member.name for member in observer.wait_for(4).others() if member.is_serving]
-    assert len(workers) == 2
+    until_blocking(lambda: len(observer.members.serving()) == 3)
+    workers = [member.name for member in observer.members.others() if member.is_serving]
     assert http(f"http://{address}").text in workers
     server.terminate()
     assert server.wait() == 0
     until_blocking(lambda: not observer.members.others())
     assert [observer.members[name].status for name in workers] == ["left", "left"]
+    assert "Traceback" not in server.log()
+
+
+def test_eventlet_is_refused_with_a_reason(monkeypatch):
+    monkeypatch.delattr("select.poll")  # As eventlet.monkey_patch() does.
+    with pytest.raises(headcount.HeadcountError, match="eventlet"):
+        headcount.blocking.Node(cluster="demo").start()
+
+
+def test_the_log_goes_on_after_a_filter_has_raised(script):
+    subject = script("""
+        import logging
+        logging.basicConfig(level=logging.INFO, stream=sys.stdout)
+        errors = [ValueError("first"), TimeoutError("second"), EOFError("third")]
+        def broken(record):
+            if errors:
+                raise errors.pop()
+            return True
+        logging.getLogger("headcount").addFilter(broken)
+        with headcount.blocking.Node(**OPTIONS) as node:
+            node.wait_for(2)
+            while errors:
+                headcount.blocking.Node(cluster="other").start().close()
+            headcount.blocking.Node(cluster="other").start()
+            input()
+    """)
+    subject.expect("INFO:headcount:")
+    until_blocking(lambda: all(word in subject.log() for word in ["first", "second", "third"]))

@@ -10,15 +10,14 @@ import pkgutil
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import headcount
 from headcount import Seat, Stream, blocking, events, store
+from support import RELEASED
 
-# `check` runs a copy of the tests outside the checkout.
-RELEASED = Path(os.environ.get("HEADCOUNT_RELEASED") or Path(__file__).parents[3] / "tests/released/python")
 # Their constructors are private.
 MADE_BY_NODES = (Seat, Stream, blocking.Seat, events.Event, store.BlockingStore, store.SharedMap, store.Store)
+MADE_BY_NODES += (headcount.Assignment, headcount.AssignmentChange)
 PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|(get|set|del)item|bool|contains|len)__")
 
 

@@ -12,6 +12,7 @@ from . import _native, blocking, events, store
 from ._base import new_ticket
 from ._members import Member, Members, Serving, Status
 from ._node import Node, Seat
+from ._ownership import Assignment, AssignmentChange
 from ._records import Call, Health, Leader, Problem, Quorum, Reliability
 from ._ring import Move, Ring
 from ._wait import Stream
@@ -25,6 +26,7 @@ from .errors import (
     NoAnswerError,
     NoOwnerError,
     NotRunningError,
+    OverloadedError,
     SeatLostError,
     ServiceError,
     StaleFenceError,
@@ -35,6 +37,8 @@ from .errors import (
 __version__ = _native.VERSION
 
 __all__ = [
+    "Assignment",
+    "AssignmentChange",
     "BindError",
     "Call",
     "CallError",
@@ -51,6 +55,7 @@ __all__ = [
     "NoOwnerError",
     "Node",
     "NotRunningError",
+    "OverloadedError",
     "Problem",
     "Quorum",
     "Reliability",

@@ -39,7 +39,10 @@ def _members(arguments: argparse.Namespace, ticket: str | None) -> Members:
         tags={"headcount": "visitor"},
     ) as node:
         try:
-            members = node.wait_for(2, timeout=arguments.timeout)
+            node.wait_for(2, timeout=arguments.timeout)
+            # A seed names itself before it sends the other members.
+            node.ready(timeout=arguments.timeout)
+            members = node.members
         except TimeoutError:
             problems = [problem.text for problem in node.problems() if problem.kind.startswith("seed")]
             sys.exit("\n".join(["error: no member answers", *(problems or ["name a running one with --seed"])]))

@@ -2,22 +2,34 @@
 
 import os
 import threading
-from collections.abc import Callable, Generator, Iterable, Mapping
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 
 from . import _native, _process
-from ._arguments import to_list
-from ._members import Member, Members, Serving, member_of, members_of
+from ._arguments import Data, to_bytes, to_list, to_name, to_names
+from ._members import Member, Members, Serving, check_tags, member_of, members_of
+from ._ownership import Assignment, AssignmentChange
 from ._records import Health, Leader, Problem, Quorum, Reliability
 from ._ring import Ring
 from ._wait import Stream
-from .errors import HeadcountError, NotRunningError
+from .errors import CallError, ConfigError, HeadcountError, NotRunningError
 from .events import Event, _event_of
+
+_VOTER_FILE = "arbiter.redb"
+
+# `close` waits this long for a start that is under way, and checks at this interval.
+_START_TIMEOUT_S = 30.0
+_START_CHECK_INTERVAL_S = 0.005
+
+_scope: ContextVar[_native.Scope | None] = ContextVar("headcount call scope", default=None)
+"""Set while a handler runs, so that its calls use the capacity that is reserved for nested calls."""
 
 
 def new_ticket(*, cluster: str, seeds: Iterable[str] = ()) -> str:
-    """Make the ticket of a new cluster: its name, its seeds (`host:port`) and a fresh key. Keep it secret."""
-    return _native.new_ticket(cluster, to_list(seeds))
+    """Make the join token of a new cluster: its name, its seeds (`host[:port]`) and a fresh key. Keep it secret."""
+    return _native.new_ticket(cluster, to_list("seeds", seeds))
 
 
 class BaseNode:
@@ -50,12 +62,14 @@ class BaseNode:
         """Describe a node. Nothing runs until it is started, so this is safe at import time and before a fork.
 
         Args:
-            ticket: The cluster's name, seeds and key, from `python -m headcount ticket`.
+            ticket: The join token with the cluster's name, seeds and key, from `python -m headcount ticket`.
             cluster: The cluster's name, if there is no ticket.
             name: Unique in the cluster. Default: the host's name and the process id.
-            seeds: Members to join through, as `host:port`, besides those of the ticket. They are tried forever.
-            bind: The `ip:port` for UDP and TCP. Default: the port of a seed on this host if it is free, else any.
-                The default is on loopback without a key, or if all seeds are.
+            seeds: Members to join through, as `host[:port]`, besides those of the ticket. They are tried forever.
+                A list, or one string with commas.
+            bind: The `ip:port` for UDP and TCP, or `ip:first-last` for any free port of a range. Default: the port of
+                a seed on this host if it is free, else any. The default is on loopback without a key, or if all
+                seeds are.
             advertise: The `host` or `host:port` at which others reach this node, if it is behind NAT.
             tags: What all members see of this one, at most 256 bytes.
             zone: Its failure zone.
@@ -63,12 +77,14 @@ class BaseNode:
             key_file: Keys that replace those of the ticket. The file is read again when it changes.
             plain: Talk to other hosts without encryption.
             tcp_only: Use no UDP. The same on all members.
-            will: Keep about six silent connections, by whose end all know of a killed process within milliseconds.
-                Switch it off if a proxy carries all traffic between the members.
+            will: Fast crash detection, which reports a killed process within milliseconds and keeps about six idle
+                TCP connections open. Switch it off if a proxy carries all traffic between the members.
             detection_time: Seconds of silence after which a member fails: 1 to 60, default 5. The same on all.
-            missing_ttl: Seconds for which a failed member lowers the cluster's health. Default: a day.
-            voters: The members whose majority counts for `quorum` and `lead`. The same on all.
-            arbiter: A directory that stays. With it, a node that is named in `voters` grants seats.
+            missing_ttl: Seconds for which a failed member lowers the cluster's health. Default: a day. Use about 60
+                on all nodes if crashed workers are replaced under new names.
+            voters: The members whose majority counts for `quorum` and `lead`. The same on all. A list, or one
+                string with commas.
+            arbiter: A persistent directory for the Raft log. With it, a node named in `voters` helps to elect leaders.
             expected_size: The number of members whose majority counts for `quorum`, in place of voters.
             bootstrap_expect: The node is ready only when it sees this many members.
             state_file: Remembers peers across restarts. It needs a fixed `name`.
@@ -77,13 +93,16 @@ class BaseNode:
         """
         # The native side reads the arguments by their names.
         self._options: dict[str, object] = {key: value for key, value in locals().items() if key != "self"}
-        self._options.update(seeds=to_list(seeds), voters=to_list(voters), tags=dict(tags or {}))
-        self._directory = None if arbiter is None else os.path.realpath(arbiter)
+        self._options.update(seeds=to_list("seeds", seeds), voters=to_list("voters", voters), tags=dict(tags or {}))
+        self._arbiter = arbiter
         self._launch: Callable[[dict[str, object]], _native.Source[_native.Node]] = _native.start
         self._start_lock = threading.Lock()
+        self._starter: int | None = None
+        self._closes: list[float | None] = []
         self._started: _native.Node | None = None
         self._members: tuple[_native.Members, Members] | None = None
         self._ring: tuple[Members, dict[str, str], Ring] | None = None
+        self._assignment: tuple[Members, dict[str, str], Assignment] | None = None
 
     @property
     def name(self) -> str:
@@ -128,6 +147,22 @@ class BaseNode:
             known = self._ring = members, tags, Ring(members, **tags)
         return known[2]
 
+    def assignment(self, /, **tags: str) -> Assignment:
+        """Return the present `Assignment` of keys to the serving members with these tags.
+
+        It is cheap while the members and the tags stay the same.
+        """
+        check_tags(tags)
+        members, known = self.members, self._assignment
+        if known is None or known[0] is not members or known[1] != tags:
+            known = self._assignment = members, tags, Assignment(self._node.assignment(tags))
+        return known[2]
+
+    def watch_assignment(self, /, **tags: str) -> Stream[AssignmentChange]:
+        """Follow the `assignment`, to hand keys over. A slow reader gets several changes as one."""
+        check_tags(tags)
+        return Stream(self._node.watch_assignment(tags), AssignmentChange)
+
     def watch(self) -> Stream[Members]:
         """Follow the members: now, and after each change. A slow reader gets only the latest."""
         return Stream(self._node.watch(), self._convert)
@@ -153,12 +188,12 @@ class BaseNode:
         return Quorum(*self._node.quorum())
 
     def leader(self, group: str) -> Leader | None:
-        """Return the leader of a group, as far as gossip has told this node."""
+        """Return the leader of a group, as far as this node knows from gossip."""
         row = self._node.leader(group)
         return Leader(*row) if row else None
 
     def ask_to_resign(self, group: str) -> Leader | None:
-        """Ask the leader of a group to give its seat back. Returns who was asked."""
+        """Ask the leader of a group to give up the leadership. Returns who was asked."""
         row = self._node.ask_to_resign(group)
         return Leader(*row) if row else None
 
@@ -177,25 +212,51 @@ class BaseNode:
             known = self._members = snapshot, members_of(snapshot)
         return known[1]
 
+    def _call(self, member: Member | str, service: str, body: Data, repeatable: bool) -> _native.Source[bytes]:
+        return self._node.call(to_name(member), service, to_bytes(body), repeatable, _scope.get())
+
+    def _call_all(
+        self, members: Iterable[Member | str], service: str, body: Data, timeout: float
+    ) -> _native.Source[list[tuple[str, bytes | CallError]]]:
+        return self._node.call_all(set(to_names(members)), service, to_bytes(body), timeout, _scope.get())
+
+    def _requests(self, service: str, handler: object) -> "Stream[_native._Request]":
+        if not callable(handler):
+            raise ConfigError(f"handler: {handler!r} is not callable; pass a function that takes a Call")
+        return Stream(self._node.serve(service), lambda request: request)
+
     @contextmanager
     def _starting(self, serving: Serving | str | None) -> Generator[_native.Source[_native.Node], None, None]:
         if self.is_running or not self._start_lock.acquire(blocking=False):
             raise HeadcountError("this node has been started; close it first, or make another one")
         try:
+            self._closes, self._starter = [], threading.get_ident()
             _process.start_threads()
             options = self._options | ({} if serving is None else {"serving": serving})
             if options["name"] is None:
                 options["name"] = _process.new_name()
+            file = None if self._arbiter is None else os.path.abspath(os.path.join(self._arbiter, _VOTER_FILE))
             yield self._launch(options)
-            _process.running[self._node] = self._directory
+            _process.running[self._node] = file
+            for leave_within in self._closes:
+                self._node.stop(leave_within)
         finally:
+            self._starter = None
             self._start_lock.release()
+
+    def _pauses_until_started(self, leave_within: float | None) -> Iterator[float]:
+        """Make a start that is under way stop its node, and yield pauses until that start has ended."""
+        deadline = time.monotonic() + _START_TIMEOUT_S
+        if self._start_lock.locked():
+            self._closes.append(leave_within)
+        while self._start_lock.locked() and time.monotonic() < deadline:
+            yield _START_CHECK_INTERVAL_S
 
     @contextmanager
     def _stopping(self, leave_within: float | None) -> Generator[_native.Source[object], None, None]:
         node = self._node
         yield node.stop(leave_within)
-        # Not after a cancellation, so that the process waits for the goodbye when it exits.
+        # Not after a cancellation, so that the process waits for the graceful leave when it exits.
         _process.running.pop(node, None)
 
 
@@ -216,13 +277,24 @@ class BaseSeat:
         return f"<Seat of {self.group}>"
 
 
+def leave_time(leave: bool, timeout: float | None) -> float | None:
+    """Return the seconds for a graceful leave, or None to stop without one."""
+    if not leave:
+        return None
+    return _process.LEAVE_TIMEOUT_S if timeout is None else timeout
+
+
 @contextmanager
-def reporting_failure(service: str, reply: _native.Reply) -> Generator[None, None, None]:
-    """Tell the caller of a service and the log if its handler fails."""
+def handling(service: str, scope: _native.Scope, reply: _native.Reply) -> Generator[None, None, None]:
+    """Run a handler in the scope of its call. If it fails, tell the caller and the log."""
+    outer = _scope.set(scope)
     try:
         yield
     except BaseException as error:
         reply.fail(repr(error))
         if not isinstance(error, Exception):
             raise
-        _process.logger.exception("the handler of the service %s failed", service)
+        with _process.logging_safely():
+            _process.logger.exception("the handler of the service %s failed", service)
+    finally:
+        _scope.reset(outer)

@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Any, NoReturn
 
 from . import _native
+from .errors import ConfigError
 
 
 class Status(StrEnum):
@@ -56,7 +57,7 @@ class Member:
         generation: Grows when it restarts, or returns after it was declared failed.
         is_recovering: It is back after a failure, and gets no work yet.
         is_unreachable: It is live, but this node cannot reach it.
-        is_proven_dead: It has failed, and its will proves that its process has ended.
+        is_proven_dead: It has failed, and fast crash detection has proven that its process has ended.
     """
 
     name: str
@@ -109,6 +110,7 @@ class Members(Collection[Member]):
 
     def live(self, /, **tags: str) -> list[Member]:
         """Return the members that are alive or suspect."""
+        check_tags(tags)
         return [member for member in self if member.is_live and tags.items() <= member.tags.items()]
 
     def serving(self, /, **tags: str) -> list[Member]:
@@ -149,6 +151,13 @@ class Members(Collection[Member]):
             rows.append([cell if cell.isprintable() else repr(cell) for cell in cells])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def check_tags(tags: Mapping[str, object]) -> None:
+    """Refuse a filter that could never match."""
+    for key, value in tags.items():
+        if not isinstance(value, str):
+            raise ConfigError(f"{key}: the value of a tag is a string; write {key}={str(value)!r}")
 
 
 def member_of(row: "_native._Row") -> Member:

@@ -5,14 +5,14 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from contextlib import asynccontextmanager, closing
 from typing import Self, TypeAlias
 
-from . import _native
+from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name
-from ._base import BaseNode, BaseSeat, reporting_failure
+from ._base import BaseNode, BaseSeat, handling, leave_time
 from ._members import Member, Members, Serving
 from ._process import LEAVE_TIMEOUT_S
 from ._records import Call
 from ._wait import Stream, result
-from .errors import SeatLostError
+from .errors import CallError, SeatLostError
 from .store import Store
 
 Handler: TypeAlias = Callable[[Call], Awaitable[Data | None] | Data | None]
@@ -52,12 +52,15 @@ class Node(BaseNode):
         return self
 
     async def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
-        """Say goodbye within `timeout` seconds, and stop. Without `leave`, the others see a crash.
+        """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
-        It goes on if it is cancelled, and does nothing if the node is not running.
+        It goes on if it is cancelled. It also stops a node that is still starting, and does nothing to a stopped one.
         """
-        if self.is_running:
-            with self._stopping(timeout if leave else None) as stopped:
+        leave_within = leave_time(leave, timeout)
+        for pause in self._pauses_until_started(leave_within):
+            await asyncio.sleep(pause)
+        if self._started in _process.running:
+            with self._stopping(leave_within) as stopped:
                 await result(stopped)
 
     async def __aenter__(self) -> Self:
@@ -88,14 +91,35 @@ class Node(BaseNode):
 
     async def set_seeds(self, seeds: Iterable[str]) -> None:
         """Replace the seeds. Those of the ticket remain."""
-        await result(self._node.set_seeds(to_list(seeds)))
+        await result(self._node.set_seeds(to_list("seeds", seeds)))
+
+    async def forget(self, member: Member | str) -> None:
+        """Stop counting a failed member as missing, in the whole cluster. Its name is banned for one minute.
+
+        Raises:
+            ConfigError: The member is live.
+            UnknownMemberError: This node knows no member of this name.
+            LimitError: 64 names are banned already.
+        """
+        await result(self._node.forget(to_name(member)))
 
     async def call(self, member: Member | str, service: str, body: Data = b"", *, repeatable: bool = False) -> bytes:
         """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
 
         A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        Beyond the node's limits a call waits for capacity, and raises `OverloadedError` if it gets none in time.
         """
-        return await result(self._node.call(to_name(member), service, to_bytes(body), repeatable))
+        return await result(self._call(member, service, body, repeatable))
+
+    async def call_all(
+        self, members: Iterable[Member | str], service: str, body: Data = b"", *, timeout: float = 5.0
+    ) -> dict[str, bytes | CallError]:
+        """Call a service of several members at once, such as `node.members.serving(role="cache")`.
+
+        Returns each member's answer or `CallError` by name, as soon as all have answered. A member that has not
+        answered after `timeout` seconds gets a `NoAnswerError`. Each member gets the call at most once.
+        """
+        return dict(await result(self._call_all(members, service, body, timeout)))
 
     def serve(self, service: str, handler: Handler) -> None:
         """Answer the calls of a service in the running event loop, until the node stops or the name is served anew.
@@ -105,25 +129,25 @@ class Node(BaseNode):
         `ServiceError`.
         """
         loop = asyncio.get_running_loop()
-        calls = Stream(self._node.serve(service), lambda call: call)
+        calls = self._requests(service, handler)
         # The task lives while it waits, since the loop holds its bell.
         task = loop.create_task(_serve(service, handler, calls), name=f"headcount service {service}")
         task.add_done_callback(lambda _: calls.close())
 
     @asynccontextmanager
     async def lead(self, group: str, *, lease: float = 3.0, fitness: int = 0) -> AsyncGenerator[Seat, None]:
-        """Wait until this node leads a group, and give the seat back after the block. Needs `voters=`.
+        """Wait until this node leads a group, and give up the leadership after the block. Needs `voters=`.
 
             async with node.lead("billing") as seat:
                 await charge(fencing_token=seat.token())
 
         Args:
             group: At most one block runs for each group in the cluster.
-            lease: Seconds for which a dead leader keeps its seat, 0.2 to 600.
-            fitness: The candidate with the highest asks first when the seat becomes free.
+            lease: Seconds for which a dead leader keeps the leadership, 0.2 to 600.
+            fitness: The priority. The candidate with the highest asks first when the group has no leader.
 
         Raises:
-            SeatLostError: The block was cancelled, because the seat was lost or somebody asked for it.
+            SeatLostError: The block was cancelled, because the leadership was lost or the node was asked to resign.
         """
         seat = await result(self._node.campaign(group, lease, fitness))
         try:
@@ -159,9 +183,9 @@ async def _until(end: _native.Source[object]) -> AsyncGenerator[list[object], No
         watcher.cancel()
 
 
-async def _serve(service: str, handler: Handler, calls: Stream[tuple[bytes, str | None, _native.Reply]]) -> None:
-    async def answer(call: Call, reply: _native.Reply) -> None:
-        with reporting_failure(service, reply):
+async def _serve(service: str, handler: Handler, calls: "Stream[_native._Request]") -> None:
+    async def answer(call: Call, scope: _native.Scope, reply: _native.Reply) -> None:
+        with handling(service, scope, reply):
             body = handler(call)
             if not isinstance(body, Awaitable):
                 reply.send(b"" if body is None else to_bytes(body))
@@ -171,5 +195,5 @@ async def _serve(service: str, handler: Handler, calls: Stream[tuple[bytes, str 
                 reply.send(b"" if body is None else to_bytes(body))
 
     async with asyncio.TaskGroup() as tasks:
-        async for body, caller, reply in calls:
-            tasks.create_task(answer(Call(body, caller), reply))
+        async for body, caller, scope, reply in calls:
+            tasks.create_task(answer(Call(body, caller), scope, reply))

@@ -5,10 +5,12 @@ import logging
 import os
 import socket
 import threading
-from contextlib import suppress
+import traceback
+from collections.abc import Generator
+from contextlib import contextmanager, suppress
 from itertools import count
 
-from . import _native
+from . import _fork, _native
 from ._wait import result_blocking, take_blocking
 
 LEAVE_TIMEOUT_S = 3.0
@@ -16,12 +18,13 @@ LEAVE_TIMEOUT_S = 3.0
 logger = logging.getLogger("headcount")
 
 running: dict[_native.Node, str | None] = {}
-"""The nodes that have not been stopped, each with the directory of its voter."""
+"""The nodes that have not been stopped, each with the file of its voter."""
 
 _numbers = count(1)
 _log: "tuple[_native.Source[_native._LogRecord], threading.Thread] | None" = None
 _forking = threading.RLock()
 _pause: _native.Pause | None = None
+_bound: list[tuple[str, int]] = []
 
 
 def new_name() -> str:
@@ -39,15 +42,28 @@ def start_threads() -> None:
         _log = records, thread
 
 
+@contextmanager
+def logging_safely() -> Generator[None, None, None]:
+    """Print an exception from the application's log filters or handlers, as `logging` does for its own, and go on."""
+    try:
+        yield
+    except Exception:
+        if logging.raiseExceptions:
+            with suppress(OSError, ValueError):
+                traceback.print_exc()
+
+
 def _forward_log(records: "_native.Source[_native._LogRecord]", timeout: float | None = None) -> None:
     with suppress(EOFError, TimeoutError):
         while True:
             level, fields, dropped = take_blocking(records, timeout)
             if dropped:
-                logger.warning("%d log records were dropped while Python was busy", dropped)
+                with logging_safely():
+                    logger.warning("%d log records were dropped while Python was busy", dropped)
             message = fields.pop("message", "")
             untold = "".join(f" {name}={value}" for name, value in fields.items() if value not in message)
-            logger.log(level, "%s%s", message, untold, extra={"headcount": fields})
+            with logging_safely():
+                logger.log(level, "%s%s", message, untold, extra={"headcount": fields})
 
 
 @atexit.register
@@ -63,8 +79,9 @@ def _leave_at_exit() -> None:
 
 
 def _before_fork() -> None:
-    global _pause
+    global _bound, _pause
     _forking.acquire()
+    _bound = [node.bound() for node in list(running) if node.is_running()]
     _pause = _native.pause()
 
 
@@ -76,20 +93,11 @@ def _after_fork_in_parent() -> None:
 
 def _after_fork_in_child() -> None:
     global _forking, _log, _numbers, _pause
-    pause, directories = _pause, [directory + os.sep for directory in running.values() if directory]
+    pause, files = _pause, [file for file in running.values() if file]
     _forking, _log, _numbers, _pause = threading.RLock(), None, count(1), None
     running.clear()
-    if pause and pause.sockets:
-        _close_descriptors(*(f"socket:[{inode}]" for inode in pause.sockets), *directories)
-
-
-def _close_descriptors(*prefixes: str) -> None:
-    # Open copies would hide the parent's death from its peers, and keep its port and its voter's lock from a successor.
-    # Unlike `shutdown`, `close` leaves the parent's connections alone.
-    for descriptor in os.listdir("/proc/self/fd"):
-        with suppress(FileNotFoundError):
-            if os.readlink(f"/proc/self/fd/{descriptor}").startswith(prefixes):
-                os.close(int(descriptor))
+    if pause:
+        _fork.close_inherited(set(pause.sockets), _bound, files)
 
 
 os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)

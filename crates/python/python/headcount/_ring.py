@@ -5,7 +5,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from . import _native
 from ._arguments import to_bytes
-from ._members import Member
+from ._members import Member, check_tags
 from .errors import NoOwnerError, StaleFenceError
 
 K = TypeVar("K", bound=str | bytes)
@@ -24,12 +24,14 @@ class Ring:
 
     A ring is immutable. Equal members give equal owners in every process, and when one of N members comes or goes,
     one key in N moves (rendezvous hashing). While a change spreads, and in a partition, nodes disagree about owners.
+    So do nodes that cannot reach a member, since they leave it out. `Node.assignment` does not depend on that.
 
     Attributes:
         members: The members that own keys.
     """
 
     def __init__(self, members: Iterable[Member], /, **tags: str) -> None:
+        check_tags(tags)
         self.members = tuple(it for it in members if it.is_serving and tags.items() <= it.tags.items())
         self._tags = tags
         self._native = _native.Ring([member.name for member in self.members])

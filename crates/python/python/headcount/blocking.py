@@ -1,18 +1,21 @@
 """The node for programs without asyncio: Flask, Django, Celery, scripts."""
 
+import inspect
+import select
 import threading
+import time
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager, suppress
 from typing import Self
 
-from . import _native
+from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name
-from ._base import BaseNode, BaseSeat, reporting_failure
+from ._base import BaseNode, BaseSeat, handling, leave_time
 from ._members import Member, Members, Serving
 from ._process import LEAVE_TIMEOUT_S
 from ._records import Call
-from ._wait import Stream, result_blocking, take_blocking
-from .errors import ConfigError, ForkedError
+from ._wait import result_blocking, take_blocking
+from .errors import CallError, ConfigError, ForkedError, HeadcountError
 from .store import BlockingStore
 
 __all__ = ["Node", "Seat"]
@@ -26,7 +29,7 @@ class Seat(BaseSeat):
         self._ended = native.ended()
 
     def must_stop(self, timeout: float | None = 0) -> bool:
-        """Return whether the seat is lost or somebody asks for it. Waits up to `timeout` seconds for that."""
+        """Return whether the leadership is lost or must be given up. Waits up to `timeout` seconds for that."""
         try:
             with suppress(EOFError):
                 take_blocking(self._ended, timeout)
@@ -43,7 +46,7 @@ class Node(BaseNode):
                 print(members.serving())
 
     Any thread may use a node. Waiting releases the GIL, Ctrl-C interrupts it, and a `timeout` in seconds ends it with
-    `TimeoutError`. A node that is never closed says goodbye when the interpreter exits.
+    `TimeoutError`. A node that is never closed leaves gracefully when the interpreter exits.
     """
 
     @property
@@ -60,14 +63,24 @@ class Node(BaseNode):
             ConfigError: An argument of the constructor is invalid.
             BindError: The address is taken, or is not this host's.
         """
+        if not hasattr(select, "poll"):
+            raise HeadcountError("eventlet is not supported, since it removes select.poll; use gevent or threads")
         with self._starting(serving) as started:
             self._started = result_blocking(started)
         return self
 
     def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
-        """Say goodbye within `timeout` seconds, and stop if running. Without `leave`, the others see a crash."""
-        if self.is_running:
-            with self._stopping(timeout if leave else None) as stopped:
+        """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
+
+        It also stops a node that is still starting, and does nothing to a stopped one.
+        """
+        leave_within = leave_time(leave, timeout)
+        for pause in self._pauses_until_started(leave_within):
+            if self._starter == threading.get_ident():
+                return  # A signal handler has interrupted `start`, which cannot go on before this returns.
+            time.sleep(pause)
+        if self._started in _process.running:
+            with self._stopping(leave_within) as stopped:
                 result_blocking(stopped)
 
     def __enter__(self) -> Self:
@@ -98,7 +111,17 @@ class Node(BaseNode):
 
     def set_seeds(self, seeds: Iterable[str]) -> None:
         """Replace the seeds. Those of the ticket remain."""
-        result_blocking(self._node.set_seeds(to_list(seeds)))
+        result_blocking(self._node.set_seeds(to_list("seeds", seeds)))
+
+    def forget(self, member: Member | str) -> None:
+        """Stop counting a failed member as missing, in the whole cluster. Its name is banned for one minute.
+
+        Raises:
+            ConfigError: The member is live.
+            UnknownMemberError: This node knows no member of this name.
+            LimitError: 64 names are banned already.
+        """
+        result_blocking(self._node.forget(to_name(member)))
 
     def call(
         self,
@@ -112,21 +135,35 @@ class Node(BaseNode):
         """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
 
         A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        Beyond the node's limits a call waits for capacity, and raises `OverloadedError` if it gets none in time.
         """
-        return result_blocking(self._node.call(to_name(member), service, to_bytes(body), repeatable), timeout)
+        return result_blocking(self._call(member, service, body, repeatable), timeout)
+
+    def call_all(
+        self, members: Iterable[Member | str], service: str, body: Data = b"", *, timeout: float = 5.0
+    ) -> dict[str, bytes | CallError]:
+        """Call a service of several members at once, such as `node.members.serving(role="cache")`.
+
+        Returns each member's answer or `CallError` by name, as soon as all have answered. A member that has not
+        answered after `timeout` seconds gets a `NoAnswerError`. Each member gets the call at most once.
+        """
+        return dict(result_blocking(self._call_all(members, service, body, timeout)))
 
     def serve(self, service: str, handler: Callable[[Call], Data | None], *, threads: int = 4) -> None:
         """Answer the calls of a service on daemon threads, until the node stops or the name is served anew.
 
         The answer must come within twice the detection time. An exception reaches the caller as `ServiceError`.
+        A handler keeps its thread while it waits for a call, so it should call a different service than its own.
         """
         if threads < 1:
             raise ConfigError(f"threads: {threads} cannot answer; use at least 1")
-        calls = Stream(self._node.serve(service), lambda call: call)
+        if inspect.iscoroutinefunction(handler):
+            raise ConfigError("handler: threads cannot run a coroutine function; use a plain one, or headcount.Node")
+        calls = self._requests(service, handler)
 
         def answer() -> None:
-            for request, caller, reply in calls:
-                with reporting_failure(service, reply):
+            for request, caller, scope, reply in calls:
+                with handling(service, scope, reply):
                     body = handler(Call(request, caller))
                     reply.send(b"" if body is None else to_bytes(body))
 
@@ -137,7 +174,7 @@ class Node(BaseNode):
     def lead(
         self, group: str, *, lease: float = 3.0, fitness: int = 0, timeout: float | None = None
     ) -> Generator[Seat, None, None]:
-        """Wait until this node leads a group, and give the seat back after the block. Needs `voters=`.
+        """Wait until this node leads a group, and give up the leadership after the block. Needs `voters=`.
 
         Nothing can interrupt a thread, so the block must ask whether it still leads:
 
@@ -147,9 +184,9 @@ class Node(BaseNode):
 
         Args:
             group: Each group has at most one leader in the cluster.
-            lease: Seconds for which a dead leader keeps its seat, 0.2 to 600.
-            fitness: The candidate with the highest asks first when the seat becomes free.
-            timeout: Seconds to wait for the seat.
+            lease: Seconds for which a dead leader keeps the leadership, 0.2 to 600.
+            fitness: The priority. The candidate with the highest asks first when the group has no leader.
+            timeout: Seconds to wait for the leadership.
         """
         seat = result_blocking(self._node.campaign(group, lease, fitness), timeout)
         try:

@@ -45,12 +45,16 @@ class NoAnswerError(CallError, ConnectionError):
     """The member is silent or closed the connection. The call may have had an effect."""
 
 
+class OverloadedError(NoAnswerError):
+    """This node or the member had no capacity for the call within its time limit. The handler did not run."""
+
+
 class SeatLostError(HeadcountError):
     """This node must stop what only the leader may do."""
 
 
 class NoOwnerError(HeadcountError, LookupError):
-    """The ring has no members."""
+    """The ring or the assignment has no members."""
 
 
 class StaleFenceError(HeadcountError):

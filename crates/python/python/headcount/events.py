@@ -102,7 +102,7 @@ class Restarted(MemberEvent):
 
 
 class Left(MemberEvent):
-    """A member said goodbye, or was evicted."""
+    """A member left gracefully, or was evicted."""
 
 
 _CLASSES = {cls.__name__.lower(): cls for cls in MemberEvent.__subclasses__()}

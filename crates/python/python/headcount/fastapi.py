@@ -28,6 +28,8 @@ __all__ = ["CurrentNode", "get_node", "lifespan", "router", "serving"]
 # A server listens only after the lifespan has started, and ASGI has no event for that.
 _LISTEN_DELAY_S = 0.2
 
+_NODE_ATTRIBUTE = "_headcount_node"
+
 
 def lifespan(node: Node, *, drain: float = 2.0) -> Callable[[FastAPI], AbstractAsyncContextManager[None]]:
     """Return a lifespan that consists of `serving`."""
@@ -40,13 +42,15 @@ async def serving(app: FastAPI, node: Node, *, drain: float = 2.0) -> AsyncGener
 
     It starts and closes the node, unless that runs already. On SIGTERM the node shows as draining for `drain` seconds
     before uvicorn learns of the signal, so that peers and balancers stop sending while the port is still open.
-    Ctrl-C does not wait.
+    Ctrl-C does not wait, and neither do servers other than uvicorn.
     """
     async with AsyncExitStack() as stack:
         if not node.is_running:
             await node.start(serving=Serving.STARTING)
             stack.push_async_callback(node.close)
         app.state.headcount = node
+        # A request to a mounted application names only that application, but it keeps the outermost router.
+        setattr(app.router, _NODE_ATTRIBUTE, node)
         stack.push_async_callback(_announce, node, Serving.DRAINING)
         stop_server = signal.getsignal(signal.SIGTERM)
         if callable(stop_server) and threading.current_thread() is threading.main_thread():
@@ -77,8 +81,9 @@ async def _announce(node: Node, state: Serving) -> None:
 
 
 async def get_node(connection: HTTPConnection) -> Node:
-    """The dependency behind `CurrentNode`, for requests and WebSockets."""
+    """The dependency behind `CurrentNode`, for requests and WebSockets, also in mounted applications."""
     node: Node | None = getattr(connection.app.state, "headcount", None)
+    node = node or getattr(connection.scope.get("router"), _NODE_ATTRIBUTE, None)
     if node is None:
         raise NotRunningError(
             "this application has no node; pass lifespan=headcount.fastapi.lifespan(node) to FastAPI, "

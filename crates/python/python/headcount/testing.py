@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from typing import Any, Generic, Self, TypeVar
 
 from . import _native, _process, blocking
-from ._arguments import to_list
+from ._arguments import to_names
 from ._node import Node
 from ._wait import result_blocking
 from .errors import UnknownMemberError
@@ -49,14 +49,14 @@ class _BaseCluster(Generic[_N]):
         return node
 
     def kill(self, name: str) -> None:
-        """Stop a node without a goodbye, as if its process had died."""
+        """Stop a node without a graceful leave, as if its process had died."""
         with self[name]._stopping(None) as stopped:
             result_blocking(stopped)
 
     def cut(self, one: Iterable[str], other: Iterable[str] | None = None) -> None:
         """Cut the network between two groups of names. The second is all the others by default."""
-        inside = [self[name].name for name in to_list(one)]
-        outside = self._nodes.keys() - inside if other is None else to_list(other)
+        inside = [self[name].name for name in to_names(one)]
+        outside = self._nodes.keys() - inside if other is None else to_names(other)
         result_blocking(self._native.cut(inside, [self[name].name for name in outside]))
 
     def heal(self) -> None:

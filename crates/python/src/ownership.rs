@@ -1,0 +1,44 @@
+//! Key ownership. Replicas are returned by name, so that Python converts each member only once.
+
+use headcount::Member;
+use headcount::member::Tags;
+use headcount::ownership;
+use pyo3::prelude::*;
+
+use crate::members::Row;
+
+pub(crate) fn with_tags(tags: Tags) -> impl Fn(&Member) -> bool + Send + Sync + 'static {
+    move |member| tags.iter().all(|(key, value)| member.tags().get(key) == Some(value))
+}
+
+#[pyclass(frozen, module = "headcount._native")]
+pub(crate) struct Assignment(pub(crate) ownership::Assignment);
+
+#[pymethods]
+impl Assignment {
+    fn rows(&self) -> Vec<Row> {
+        self.0.members().map(Row::of).collect()
+    }
+
+    fn replicas(&self, key: &[u8], count: usize) -> Vec<&str> {
+        names(self.0.replicas(key, count))
+    }
+}
+
+#[pyclass(frozen, module = "headcount._native")]
+pub(crate) struct Change(pub(crate) ownership::Change);
+
+#[pymethods]
+impl Change {
+    fn assignments(&self) -> (Assignment, Assignment) {
+        (Assignment(self.0.old.clone()), Assignment(self.0.new.clone()))
+    }
+
+    fn new_replicas(&self, key: &[u8], count: usize) -> Vec<&str> {
+        names(self.0.new_replicas(key, count))
+    }
+}
+
+fn names(members: Vec<&Member>) -> Vec<&str> {
+    members.into_iter().map(|member| member.name().as_str()).collect()
+}

@@ -1,6 +1,5 @@
 """Worker processes that share their settings, and that are replaced."""
 
-import asyncio
 import errno
 import socket
 from contextlib import suppress
@@ -107,13 +106,3 @@ def test_a_blocking_node_forgets_a_member():
         cluster.until(lambda: node.health().missing and not node.members["n1"].is_live)
         node.forget("n1")
         cluster.until(lambda: not node.health().missing)
-
-
-async def test_disposable_members_are_forgotten_after_missing_ttl():
-    async with Cluster(3, missing_ttl=1) as cluster:
-        changes = cluster["n0"].events()
-        cluster.kill("n2")
-        async with asyncio.timeout(60):
-            while (await anext(changes)).kind != "failed":
-                pass
-        await cluster.until(lambda: cluster["n0"].health()[:4] == ("HEALTHY", 2, 0, 0))

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use headcount_failover::{Hook, Rules};
 use headcount_lead::Fitness;
 use headcount_lead::ledger::Rule;
 
-use super::action::{Hook, Rules};
 use crate::input;
 
 /// What to run. Each command gets the group in HEADCOUNT_GROUP.

@@ -5,33 +5,18 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use headcount_failover::Duty;
 use headcount_lead::Token;
 
-/// Whether commands may change the service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
-    /// Not before its group has a first leader: it may be the primary that is to be taken over.
-    New,
-    Active,
-    /// Not during the pause. The leader has its term and its token.
-    Paused(Option<(u64, Token)>),
-}
-
-impl Duty {
-    pub(super) fn is_paused(self) -> bool {
-        matches!(self, Duty::Paused(_))
-    }
-
-    fn parse(text: &str) -> Option<Duty> {
-        match text.split_whitespace().collect::<Vec<_>>()[..] {
-            [] => Some(Duty::New),
-            ["active"] => Some(Duty::Active),
-            ["paused"] => Some(Duty::Paused(None)),
-            ["paused", term, token] => {
-                Some(Duty::Paused(Some((term.parse().ok()?, Token(token.parse().ok()?)))))
-            }
-            _ => None,
+fn parse(text: &str) -> Option<Duty> {
+    match text.split_whitespace().collect::<Vec<_>>()[..] {
+        [] => Some(Duty::New),
+        ["active"] => Some(Duty::Active),
+        ["paused"] => Some(Duty::Paused(None)),
+        ["paused", term, token] => {
+            Some(Duty::Paused(Some((term.parse().ok()?, Token(token.parse().ok()?)))))
         }
+        _ => None,
     }
 }
 
@@ -60,7 +45,7 @@ impl DutyFile {
                 "`headcount lead` has not written this; give --state a file of its own",
             )
         };
-        let saved = Duty::parse(&text).ok_or_else(foreign)?;
+        let saved = parse(&text).ok_or_else(foreign)?;
         Ok(DutyFile { path: path.to_owned(), is_default, saved })
     }
 

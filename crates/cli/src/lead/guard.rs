@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use headcount_failover::{Action, Duty, Hook, Leader, Record, Service};
 use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, ArbiterError, time_since_boot};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
@@ -15,15 +16,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::action::{Action, Hook, Leader};
 use super::command::Commands;
-use super::duty::{Duty, DutyFile};
+use super::duty::DutyFile;
 use super::hook::Running;
 use super::lock::{Lock, Paths, read};
-use super::record::Record;
 use super::saver::Saver;
 use super::seats::Seats;
-use super::service::Service;
 use super::{Args, RESUME, say};
 use crate::agent::api::groups::ReportRequest;
 use crate::failure::Failure;

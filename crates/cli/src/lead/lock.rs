@@ -5,11 +5,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use headcount_failover::{Record, Written};
 use headcount_state::Time;
 use rustix::fs::{FlockOperation, OFlags, flock};
 use xxhash_rust::xxh3::xxh3_128;
-
-use super::record::{Record, Written};
 
 /// Where all users may create files that are gone after a restart of the host. Units and containers often have a `/tmp`
 /// of their own.

@@ -3,29 +3,23 @@
 //! It is two processes. The *guard* runs the commands and holds the seat. `headcount lead` itself starts another guard
 //! if that dies or stands still. If `headcount lead` dies, the guard demotes the service and ends.
 
-mod action;
 mod command;
 mod duty;
 mod guard;
 mod hook;
 pub(crate) mod leaders;
 mod lock;
-#[cfg(test)]
-mod model;
 pub(crate) mod orders;
-mod record;
-mod retry;
 mod saver;
 mod seats;
-mod service;
 mod warnings;
-mod watch;
 
 use std::io;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, SystemTime};
 
+use headcount_failover::{Step, Watch};
 use headcount_lead::time_since_boot;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, Command};
@@ -42,7 +36,6 @@ use command::Commands;
 pub(crate) use guard::guard;
 pub(crate) use hook::run_command;
 use lock::{Lock, Paths};
-use watch::{Step, Watch};
 
 /// How often the guard is watched.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);

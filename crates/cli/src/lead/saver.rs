@@ -5,10 +5,9 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use headcount_failover::Duty;
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use super::duty::Duty;
 
 /// A write that has failed is repeated after this time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headcount_failover::Leader;
 use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, ArbiterError, Candidate, Claim, Fitness, Token};
 use hyper::Method;
@@ -9,7 +10,6 @@ use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::action::Leader;
 use super::orders::ask_keeper;
 use crate::agent::api::groups::ReportRequest;
 use crate::agent::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};

@@ -28,14 +28,14 @@ struct Libraries {
 }
 
 impl Libraries {
-    /// Reads all libraries. The modules of the program serve this workspace alone.
+    /// Reads all libraries. The program and its state machine serve this workspace alone.
     fn read() -> Libraries {
         let mut libraries = Libraries::default();
         let root = folder().join("../..");
         let crates = fs::read_dir(root.join("crates")).expect("a folder").flatten();
         for library in crates.map(|entry| entry.path()).chain([root.join("simulations")]) {
             let name = library.file_name().and_then(|name| name.to_str()).expect("text");
-            if name != "cli" {
+            if !["cli", "failover"].contains(&name) {
                 libraries.folder(name, &library.join("src"));
             }
         }

@@ -1,30 +1,18 @@
 //! Three hosts with faults of every kind, in virtual time. The rules are the real ones: services, watches and the desk
 //! of a voter. Processes, commands and agents are modelled.
 
-mod replicas;
-
 use std::time::Duration;
 
+use headcount_failover::{Action, Hook, Leader, Reason, Record, Service, Step, Watch, Written};
 use headcount_lead::{Answer, ArbiterError, Claim, Decision, Desk, GrantedSeat, Token};
 use headcount_state::Time;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
-use super::action::{Action, Hook, Leader, Reason, Rules};
-use super::record::{Record, Written};
-use super::service::Service;
-use super::watch::{Step, Watch};
+use crate::{LEASE, MEMBERS, STEP, TIMEOUT, ms, rules};
 
-const STEP: Duration = ms(5);
-const LEASE: Duration = ms(1000);
-const TIMEOUT: Duration = ms(1000);
 const FAULTS_END: Time = Time::from_millis(10_000);
 const SEEDS: u64 = 300;
-const MEMBERS: [&str; 3] = ["a", "b", "c"];
-
-const fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
-}
 
 /// What a service is.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -449,19 +437,6 @@ impl World {
         };
         guard.claim = None;
         Some(Ok(answer))
-    }
-}
-
-fn rules(fences: bool) -> Rules {
-    Rules {
-        group: "g".to_owned(),
-        lease: LEASE,
-        command_timeout: TIMEOUT,
-        follow_timeout: TIMEOUT,
-        follows: true,
-        min_fitness: None,
-        replication: None,
-        fences,
     }
 }
 

@@ -1,16 +1,14 @@
 //! A database with synchronous replication, in virtual time. Hosts restart, stand still and lose the arbiter, and an
 //! operator pauses the group. The services and the clerk are the real ones.
 
+use headcount_failover::{Action, Duty, Hook, Rules, Service};
 use headcount_lead::ledger::{Account, Advice, Clerk, Order, Report, Rule, Step};
 use headcount_lead::{Answer, ArbiterError, Claim, GrantedSeat, Token};
 use headcount_state::Time;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
-use super::{LEASE, MEMBERS, STEP, ms, rules};
-use crate::lead::action::{Action, Hook, Rules};
-use crate::lead::duty::Duty;
-use crate::lead::service::Service;
+use crate::{LEASE, MEMBERS, STEP, ms, rules};
 
 const SEEDS: u64 = 60;
 

@@ -21,10 +21,10 @@ use headcount_lead::ledger::Position;
 use headcount_lead::{Answer, ArbiterError, Campaign, Claim, Fitness, Token};
 use headcount_state::Time;
 
-use super::action::{Action, Hook, Leader, Reason, Rules};
-use super::duty::Duty;
-use super::record::Record;
-use super::retry::Retry;
+use crate::action::{Action, Hook, Leader, Reason, Rules};
+use crate::duty::Duty;
+use crate::record::Record;
+use crate::retry::Retry;
 use reports::Reports;
 
 /// How often the leader's service is checked, in parts of a lease. A candidate that is not healthy is checked as often.
@@ -107,55 +107,91 @@ struct Gauge {
     retry: Retry,
 }
 
-pub(super) struct Service {
+/// The state of one host's service in one group.
+///
+/// The safety rules, which the fields below refine:
+///
+/// 1. `--on-promote` runs only in `Role::Leader`, and that role ends at the deadline of `campaign`.
+/// 2. The seat is released only after `demotion.is_done`. Otherwise the lease expires, and `--fence` runs before that.
+/// 3. A token is used for one leadership only, because each new candidacy has a new term.
+/// 4. A position counts for an election only if it was measured for that vacancy, after the demotion.
+pub struct Service {
+    /// Never changes.
     rules: Rules,
+    /// No hook changes the service unless this is `Active`. While it is `Paused`, `role` is frozen and `seat` is `None`.
     duty: Duty,
-    /// At the start, the arbiter has until then to say that the group is paused.
+    /// At the start, no hook changes the service until this time, or until the voters have said whether the group is
+    /// paused. Always `None` if an earlier process has left a seat, whose demotion cannot wait.
     listens_until: Option<Time>,
+    /// The exchange with the voters. At most one report is unanswered.
     reports: Reports,
+    /// The runs of `--position`. Unused without `rules.replication`.
     gauge: Gauge,
+    /// What the service should be. `demotion` and `seat` tell what it may still be.
     role: Role,
+
+    /// The lease. Replaced whenever the term of `claim` changes, so that an expired lease cannot be renewed.
     campaign: Campaign,
+    /// The lease request. Its term changes after each leadership, and is kept across a pause or a new watchdog.
     claim: Claim,
+    /// A lease request is unanswered. There is at most one.
     has_asked: bool,
-    running: Option<Running>,
-    demotion: Demotion,
-    /// The last seat, until the service is demoted.
+    /// The last lease, from its grant until the service is demoted. It may outlast `role`. The next watchdog reads it
+    /// to continue the leadership or the demotion; `is_promoted` in it is cleared as soon as a demotion begins.
     seat: Option<Record>,
+    /// A release is unanswered. The exit waits for it until this time, when the lease expires anyway.
     releasing: Option<Time>,
-    failed_checks: u32,
-    failed_since_follow: u32,
-    is_fit: bool,
-    /// After its demotion, it leaves the seat to others for a while.
+    /// After the present or last leadership, the service does not compete for [`LEASES_OFF`] leases.
     rests: bool,
     /// It has resigned in an asynchronous group, and no member has led since. Only this host may have the last writes.
     hands_over: bool,
+
+    /// The only hook that runs. It stays here after [`Action::End`], until its result arrives.
+    running: Option<Running>,
+    /// `is_done` only while the service is known not to be a primary. Reset by a grant, by the end of a pause, and by a
+    /// candidate's `--position` that prints `primary`.
+    demotion: Demotion,
+
+    /// Failed checks in a row. At [`CHECKS_FAILED`] a leader steps down and a candidate does not compete. Each candidacy
+    /// starts there, so it begins with a successful check.
+    failed_checks: u32,
+    /// When `--check` runs next.
     check_at: Time,
-    /// For the next claim.
+    /// The fitness for the next lease request of a candidate, which consumes it.
     fitness: Option<Fitness>,
+    /// `--fitness` does not run before this time.
     fitness_at: Time,
+    /// The last `--fitness` printed an acceptable number. True before its first run.
+    is_fit: bool,
+
+    /// The other member that leads. With `rules.replication` it comes from the voters alone, otherwise from gossip.
     leader: Option<Leader>,
+    /// When gossip last named a leader. Unused with `rules.replication`.
     leader_seen: Time,
-    /// The token of the leader that the agent has named last.
+    /// With `rules.replication`, the last token in gossip. A change causes a report and decides nothing.
     rumour: Option<Token>,
+    /// The highest token that the service has followed or held. Only a leader with a higher token is followed, so 0
+    /// makes `--on-follow` run again.
     followed: Token,
+    /// When a failed `--on-follow` is repeated.
     follow: Retry,
+    /// Failed checks in a row since `--on-follow` last succeeded.
+    failed_since_follow: u32,
+
+    /// Why the program must exit. Never cleared. Once it is set, no candidacy begins.
     stops: Option<String>,
+    /// When each lasting problem was last logged.
     told: BTreeMap<&'static str, Time>,
+    /// Actions that are decided, in order. `poll` decides nothing new until all have been taken.
     next: VecDeque<Action>,
+    /// The earliest deadline that the last `poll` has seen, at most [`LOOK_INTERVAL`] after it.
     wake: Time,
 }
 
 impl Service {
     /// A service that may still be what an earlier process has made of it. `term` is random. `seat` is the last one of
     /// this host, if its service was not demoted. If the service `resumes`, it goes on to lead with that.
-    pub(super) fn new(
-        now: Time,
-        rules: Rules,
-        term: u64,
-        seat: Option<Record>,
-        resumes: bool,
-    ) -> Service {
+    pub fn new(now: Time, rules: Rules, term: u64, seat: Option<Record>, resumes: bool) -> Service {
         let candidate = headcount_lead::Candidate { name: String::new(), term };
         let mut claim = Claim { group: rules.group.clone(), candidate, lease: rules.lease };
         let mut campaign = Campaign::new(claim.clone());
@@ -208,7 +244,7 @@ impl Service {
     }
 
     /// Goes on with the duty that an earlier process has left on the disk.
-    pub(super) fn with_duty(mut self, now: Time, duty: Duty) -> Service {
+    pub fn with_duty(mut self, now: Time, duty: Duty) -> Service {
         match duty {
             Duty::Paused(Some((term, token))) => {
                 self.claim.candidate.term = term;
@@ -223,12 +259,12 @@ impl Service {
     }
 
     /// Write this to the disk before a report, and before a hook that [needs it](Hook::needs_saved_duty).
-    pub(super) fn duty(&self) -> Duty {
+    pub fn duty(&self) -> Duty {
         self.duty
     }
 
     /// What to do now. Call it again until it returns `None`, then at [`Service::wake_at`] and after each event.
-    pub(super) fn poll(&mut self, now: Time) -> Option<Action> {
+    pub fn poll(&mut self, now: Time) -> Option<Action> {
         if self.next.is_empty() {
             self.wake = now + LOOK_INTERVAL;
             if self.stops.is_some() || self.listens_until.is_some_and(|at| self.is_due(now, at)) {
@@ -251,40 +287,40 @@ impl Service {
         self.next.pop_front()
     }
 
-    pub(super) fn wake_at(&self) -> Time {
+    pub fn wake_at(&self) -> Time {
         self.wake
     }
 
     /// The seat that this service may still use, for the process that comes after this one.
-    pub(super) fn seat(&self) -> Option<Record> {
+    pub fn seat(&self) -> Option<Record> {
         self.seat
     }
 
     /// Whether no first demotion is due, so that the agent may be asked.
-    pub(super) fn has_begun(&self) -> bool {
+    pub fn has_begun(&self) -> bool {
         self.demotion.was_tried
             || self.duty != Duty::Active
             || matches!(self.role, Role::Leader { .. })
     }
 
-    pub(super) fn is_demoted(&self) -> bool {
+    pub fn is_demoted(&self) -> bool {
         self.demotion.is_done && self.duty == Duty::Active
     }
 
     /// Whether only a demotion is left to do, and no seat depends on it.
-    pub(super) fn only_tries_to_demote(&self) -> bool {
+    pub fn only_tries_to_demote(&self) -> bool {
         let is_candidate = matches!(self.role, Role::Candidate { .. });
         let is_idle = self.running.is_none() && !self.demotion.is_done;
         self.stops.is_some() && is_candidate && is_idle
     }
 
     /// Ends leadership, and then the program.
-    pub(super) fn stop(&mut self, why: &str) {
+    pub fn stop(&mut self, why: &str) {
         self.stops.get_or_insert_with(|| why.to_owned());
     }
 
     /// The agent names the leader. `None`: nobody, or this member.
-    pub(super) fn sees(&mut self, now: Time, leader: Option<Leader>) {
+    pub fn sees(&mut self, now: Time, leader: Option<Leader>) {
         if self.rules.replication.is_some() {
             // Only the arbiter is believed, but gossip tells when to ask it.
             let token = leader.map(|leader| leader.token);
@@ -299,7 +335,7 @@ impl Service {
     }
 
     /// The answer to the last claim.
-    pub(super) fn answered(&mut self, now: Time, answer: Result<Answer, ArbiterError>) {
+    pub fn answered(&mut self, now: Time, answer: Result<Answer, ArbiterError>) {
         self.has_asked = false;
         match &answer {
             Ok(_) => _ = self.told.remove("agent"),
@@ -314,7 +350,7 @@ impl Service {
         self.campaign.answered(now, answer);
     }
 
-    pub(super) fn released(&mut self) {
+    pub fn released(&mut self) {
         self.releasing = None;
     }
 

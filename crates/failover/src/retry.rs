@@ -10,17 +10,17 @@ const LONGEST: Duration = Duration::from_secs(5);
 
 /// Pauses that grow with each failure.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Retry {
+pub(crate) struct Retry {
     at: Time,
     pause: Duration,
 }
 
 impl Retry {
-    pub(super) fn at(self) -> Time {
+    pub(crate) fn at(self) -> Time {
         self.at
     }
 
-    pub(super) fn failed(&mut self, now: Time) {
+    pub(crate) fn failed(&mut self, now: Time) {
         self.pause = (self.pause * 2).clamp(FIRST, LONGEST);
         self.at = now + self.pause;
     }

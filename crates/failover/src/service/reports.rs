@@ -7,9 +7,9 @@ use headcount_lead::{ArbiterError, Campaign, Token};
 use headcount_state::Time;
 
 use super::{CHECKS_FAILED, DEMOTION, Demotion, Gauge, Role, Service};
-use crate::lead::action::{Action, Hook, Leader};
-use crate::lead::duty::Duty;
-use crate::lead::retry::Retry;
+use crate::action::{Action, Hook, Leader};
+use crate::duty::Duty;
+use crate::retry::Retry;
 
 /// A report that a failover may depend on is repeated after this part of a lease.
 const RETRY: u32 = 20;
@@ -93,7 +93,7 @@ impl Service {
     }
 
     /// The answer to the last report.
-    pub(in crate::lead) fn advised(&mut self, now: Time, advice: Result<Advice, ArbiterError>) {
+    pub fn advised(&mut self, now: Time, advice: Result<Advice, ArbiterError>) {
         let Some(asked) = self.reports.asked.take() else { return };
         self.listens_until = None;
         let has_positions = self.rules.replication.is_some();

@@ -7,30 +7,30 @@ use headcount_lead::{Claim, Fitness, Token};
 
 /// What the user has chosen.
 #[derive(Clone, Debug)]
-pub(super) struct Rules {
-    pub(super) group: String,
-    pub(super) lease: Duration,
-    pub(super) command_timeout: Duration,
-    pub(super) follow_timeout: Duration,
+pub struct Rules {
+    pub group: String,
+    pub lease: Duration,
+    pub command_timeout: Duration,
+    pub follow_timeout: Duration,
     /// There is an `--on-follow`.
-    pub(super) follows: bool,
+    pub follows: bool,
     /// There is a `--fence`.
-    pub(super) fences: bool,
-    pub(super) min_fitness: Option<Fitness>,
+    pub fences: bool,
+    pub min_fitness: Option<Fitness>,
     /// There is a `--position`.
-    pub(super) replication: Option<Rule>,
+    pub replication: Option<Rule>,
 }
 
 /// Another member that leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Leader {
-    pub(super) member: String,
-    pub(super) token: Token,
+pub struct Leader {
+    pub member: String,
+    pub token: Token,
 }
 
 /// A command of the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Hook {
+pub enum Hook {
     /// With the token if the service leads.
     Check(Option<Token>),
     Fitness,
@@ -47,11 +47,11 @@ pub(super) enum Hook {
 impl Hook {
     /// Whether the hook must wait until the duty is on the disk: after a restart, the service that it changes must not
     /// be left alone. A demotion never waits.
-    pub(super) fn needs_saved_duty(&self) -> bool {
+    pub fn needs_saved_duty(&self) -> bool {
         matches!(self, Hook::Promote(..) | Hook::Follow(_) | Hook::Position(Some(_)))
     }
 
-    pub(super) fn option(&self) -> &'static str {
+    pub fn option(&self) -> &'static str {
         match self {
             Hook::Check(_) => "--check",
             Hook::Fitness => "--fitness",
@@ -66,7 +66,7 @@ impl Hook {
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub enum Action {
     /// Call `Service::ended` with the result.
     Run(Hook),
     /// Kill the running command and its process group. Its result follows.
@@ -87,7 +87,7 @@ pub(super) enum Action {
 
 /// Why a service is demoted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Reason {
+pub enum Reason {
     /// Nobody knows what it is.
     #[default]
     Start,
@@ -98,7 +98,7 @@ pub(super) enum Reason {
 }
 
 impl Reason {
-    pub(super) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Reason::Start => "start",
             Reason::Resign => "resign",

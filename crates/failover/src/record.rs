@@ -8,22 +8,22 @@ use headcount_state::Time;
 
 /// The seat of a service that is not demoted. All times are since boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) term: u64,
-    pub(super) token: Token,
+pub struct Record {
+    pub term: u64,
+    pub token: Token,
     /// The service leads until then.
-    pub(super) until: Time,
+    pub until: Time,
     /// Another can lead from then on.
-    pub(super) free_at: Time,
+    pub free_at: Time,
     /// `--on-promote` has succeeded, and nothing has ended the leadership.
-    pub(super) is_promoted: bool,
+    pub is_promoted: bool,
 }
 
 /// A record, and when it was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Written {
-    pub(super) at: Time,
-    pub(super) record: Record,
+pub struct Written {
+    pub at: Time,
+    pub record: Record,
 }
 
 impl fmt::Display for Written {

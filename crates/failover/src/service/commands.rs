@@ -7,9 +7,9 @@ use headcount_lead::{Fitness, Token};
 use headcount_state::Time;
 
 use super::{CHECKS, CHECKS_FAILED, FENCE, Fencing, Measured, Role, Running, Service};
-use crate::lead::action::{Action, Hook, Reason};
-use crate::lead::duty::Duty;
-use crate::lead::retry::Retry;
+use crate::action::{Action, Hook, Reason};
+use crate::duty::Duty;
+use crate::retry::Retry;
 
 /// `--position` runs this often, or once in each lease if that is shorter.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
@@ -155,7 +155,7 @@ impl Service {
     }
 
     /// What the running command printed, or why it failed.
-    pub(in crate::lead) fn ended(&mut self, now: Time, result: Result<String, String>) {
+    pub fn ended(&mut self, now: Time, result: Result<String, String>) {
         let Some(Running { hook, end, .. }) = self.running.take() else { return };
         let result = match end {
             None => result,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use super::record::Written;
+use crate::record::Written;
 
 /// The guard writes this often while its service may lead. So a longer silence has a reason.
 const SILENCE: Duration = Duration::from_millis(100);
@@ -14,7 +14,7 @@ const PATIENCE: u32 = 10;
 
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     Wait,
     /// The guard stands still, and somebody must demote the service. Another guard does, once this one is dead.
     Kill,
@@ -23,7 +23,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug)]
-pub(super) struct Watch {
+pub struct Watch {
     lease: Duration,
     command_timeout: Duration,
     /// When the present guard was started.
@@ -32,21 +32,21 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn new(lease: Duration, command_timeout: Duration) -> Watch {
+    pub fn new(lease: Duration, command_timeout: Duration) -> Watch {
         Watch { lease, command_timeout, started: Time::ZERO, stop_by: None }
     }
 
-    pub(super) fn started(&mut self, now: Time) {
+    pub fn started(&mut self, now: Time) {
         self.started = now;
     }
 
     /// The program ends when the service is demoted, but within this time in any case.
-    pub(super) fn stop(&mut self, now: Time) {
+    pub fn stop(&mut self, now: Time) {
         self.stop_by.get_or_insert(now + self.command_timeout + self.lease);
     }
 
     /// `written` is what the guard last wrote about its seat.
-    pub(super) fn look(&self, now: Time, written: Option<Written>) -> Step {
+    pub fn look(&self, now: Time, written: Option<Written>) -> Step {
         if self.stop_by.is_some_and(|by| by <= now) {
             return Step::Leave;
         }

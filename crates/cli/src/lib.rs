@@ -5,38 +5,20 @@
 #![allow(missing_docs, reason = "an interface for one program of this workspace")]
 
 mod agent;
-mod bans;
+mod api;
 mod client;
-mod confirm;
-mod connect;
-mod diff;
-mod events;
-mod explain;
+mod commands;
 pub mod failure;
-mod format;
-mod health;
-pub mod html;
 pub mod input;
-mod keys;
 mod lead;
 mod local;
 mod log_queue;
-mod members;
-mod operate;
 pub mod output;
-mod package;
-mod quorum;
 pub mod report;
-mod rtt;
+mod show;
+mod signals;
 pub mod sim;
-mod state;
-mod stream;
-mod summary;
-pub mod table;
-mod terminal;
-mod verdict;
 mod version;
-mod view;
 
 use std::io;
 use std::pin::Pin;
@@ -44,8 +26,13 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::commands::{
+    bans, diff, events, explain, health, keys, leaders, members, operate, orders, package, quorum,
+    rtt, state, view,
+};
 use crate::failure::Failure;
-use crate::terminal::Terminal;
+use crate::show::terminal::Terminal;
+pub use crate::show::{html, table};
 pub use crate::version::set_commit;
 
 /// Cluster membership over gossip: which members are alive, and do all nodes agree?
@@ -94,15 +81,15 @@ enum Command {
     #[command(hide = true)]
     LeadHook { command: String },
     /// Lists the leaders of all groups
-    Leaders(lead::leaders::Args),
+    Leaders(leaders::Args),
     /// Makes the leader of a group hand over to another candidate
-    Resign(lead::orders::ResignArgs),
+    Resign(orders::ResignArgs),
     /// Puts a group into maintenance mode, in which it does not fail over
-    Pause(lead::orders::Group),
+    Pause(orders::Group),
     /// Ends the maintenance mode of a group
-    Resume(lead::orders::ResumeArgs),
+    Resume(orders::ResumeArgs),
     /// Prints or sets a value that the voters keep for a group
-    Value(lead::orders::ValueArgs),
+    Value(orders::ValueArgs),
     /// Prints how reliable the members were: failures, MTBF, MTTR, availability
     Report(report::Args),
     /// Prints whether a running agent has quorum: recent contact with a majority
@@ -170,17 +157,20 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Sim(command) => sim::run(command),
         Command::Local(args) => block_on(local::run(args)),
         Command::Agent(args) => block_on(agent::run(args)),
+        Command::Lead(args) if args.accept_loss => {
+            block_on(orders::accept_loss(&args.agent, &args.commands.group))
+        }
         Command::Lead(args) => block_on(lead::run(args)),
         Command::LeadGuard(args) => block_on(lead::guard(args)),
         Command::LeadHook { command } => match lead::run_command(&command) {
             Ok(code) => std::process::exit(code.into()),
             Err(error) => Err(Failure::input("sh", error)),
         },
-        Command::Leaders(args) => block_on(lead::leaders::run(args)),
-        Command::Resign(args) => block_on(lead::orders::resign(args)),
-        Command::Pause(args) => block_on(lead::orders::pause(args)),
-        Command::Resume(args) => block_on(lead::orders::resume(args)),
-        Command::Value(args) => block_on(lead::orders::value(args)),
+        Command::Leaders(args) => block_on(leaders::run(args)),
+        Command::Resign(args) => block_on(orders::resign(args)),
+        Command::Pause(args) => block_on(orders::pause(args)),
+        Command::Resume(args) => block_on(orders::resume(args)),
+        Command::Value(args) => block_on(orders::value(args)),
         Command::Members(args) => block_on(members::run(args)),
         Command::View(args) => block_on(view::run(args)),
         Command::Health(args) => block_on(health::health(args)),

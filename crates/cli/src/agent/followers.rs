@@ -6,9 +6,9 @@ use std::time::Duration;
 use headcount::{Node, ProblemReporter};
 use tokio::time::timeout;
 
-use crate::agent::api::leaders::LeaderView;
 use crate::agent::groups::{self, PAUSED};
 use crate::agent::warnings;
+use crate::api::leaders::LeaderView;
 
 /// Candidates stand again soon after a change of the leader. So a group counts only if it has none twice in a row.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);

@@ -4,50 +4,15 @@ use std::collections::BTreeMap;
 
 use headcount::{Node, Problem};
 use headcount_lead::ledger::{Member, Obstacle, Status};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use crate::format::list;
+use crate::api::groups::{CandidateView, GroupView};
+use crate::show::format::list;
 
 /// The prefix of the voters' keys.
 const PREFIX: &str = "ledger/";
 
 /// The kind of the problem of a paused group.
 pub(crate) const PAUSED: &str = "group_paused";
-
-/// A group whose members tell their positions, or that is paused.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct GroupView {
-    /// Name of the group.
-    pub(crate) group: String,
-    /// The member that holds its seat.
-    pub(crate) leader: Option<String>,
-    /// Nothing fails over until `headcount resume`.
-    pub(crate) paused: bool,
-    /// The hosts that have not told their position since the seat is vacant.
-    pub(crate) waits_for: Vec<String>,
-    /// Why the group needs an operator, and what to do.
-    pub(crate) warning: Option<String>,
-    /// The candidates that the voters have heard, sorted by name.
-    pub(crate) members: Vec<CandidateView>,
-}
-
-/// A member that runs `headcount lead`.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct CandidateView {
-    /// Name of the member.
-    pub(crate) member: String,
-    /// It could take the seat.
-    pub(crate) stands: bool,
-    /// The timeline of its last position.
-    pub(crate) timeline: Option<u64>,
-    /// The offset of its last position.
-    pub(crate) offset: Option<u64>,
-    /// It lacks at least this much of what the leader has.
-    pub(crate) lag_bytes: Option<u64>,
-    /// The oldest write that it lacks is at least this old.
-    pub(crate) lag_seconds: Option<f64>,
-}
 
 /// Tells all members what this voter knows, if that has changed.
 pub(crate) fn publish(node: &Node, groups: BTreeMap<String, Status>) {
@@ -81,8 +46,6 @@ pub(crate) fn problems(node: &Node) -> impl Iterator<Item = (String, Problem)> {
 }
 
 impl GroupView {
-    pub(crate) const COLUMNS: [&str; 5] = ["group", "member", "role", "position", "lag"];
-
     /// All of them, sorted by name.
     pub(crate) fn all(node: &Node) -> Vec<GroupView> {
         statuses(node).map(GroupView::new).collect()
@@ -106,26 +69,6 @@ impl GroupView {
             }
         });
         GroupView { group, leader, paused, waits_for, warning, members: members.collect() }
-    }
-
-    /// A row of [`GroupView::COLUMNS`] for each member.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Vec<String>> {
-        self.members.iter().map(|it| {
-            let role = match it.stands {
-                _ if self.leader.as_ref() == Some(&it.member) => "leader",
-                _ if self.paused => "paused",
-                true => "can lead",
-                false => "cannot lead",
-            };
-            let position =
-                it.timeline.zip(it.offset).map(|(timeline, offset)| format!("{timeline}:{offset}"));
-            let lag = it
-                .lag_bytes
-                .zip(it.lag_seconds)
-                .map(|(bytes, seconds)| format!("{bytes} B, {seconds:.1} s"));
-            let [position, lag] = [position, lag].map(|it| it.unwrap_or_else(|| "-".to_owned()));
-            vec![self.group.clone(), it.member.clone(), role.to_owned(), position, lag]
-        })
     }
 }
 

@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::agent::api::{self, App};
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::connections::{Connections, SharedActivity, track_requests};
+use crate::agent::handlers::{self, App};
 use crate::agent::listen::listen;
 use crate::agent::metrics::Metrics;
 use crate::agent::sessions::Sessions;
@@ -93,7 +93,7 @@ impl Endpoint {
         let stop = watch::Sender::new(false);
         let app = Arc::new(App::new(node.clone(), sessions, contest, stop.clone()));
         let probes = probes::routes(node.clone(), metrics, app.leases.clone());
-        let control_routes = api::routes(&app).merge(page::routes(app)).merge(probes.clone());
+        let control_routes = handlers::routes(&app).merge(page::routes(app)).merge(probes.clone());
         let mut servers = Vec::new();
         if let Some(listener) = control {
             let router = control_routes.clone().layer(middleware::from_fn(hosts::only_addresses));

@@ -14,10 +14,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
-use crate::agent::groups::{CandidateView, GroupView};
 #[cfg(target_os = "linux")]
 use crate::agent::process::ProcessCollector;
 use crate::agent::sessions::Sessions;
+use crate::api::groups::{CandidateView, GroupView};
 use crate::version;
 
 const OPENMETRICS: &str = "application/openmetrics-text";

@@ -1,10 +1,10 @@
 //! `headcount agent`: one node as a process, with an HTTP API.
 
-pub(crate) mod api;
 pub(crate) mod arbiter;
 mod connections;
 mod followers;
-pub(crate) mod groups;
+mod groups;
+mod handlers;
 mod hosts;
 pub(crate) mod http;
 mod leases;
@@ -18,29 +18,22 @@ mod probes;
 mod process;
 mod reload;
 mod sessions;
-mod signals;
-pub(crate) mod socket;
-pub(crate) mod warnings;
-
-use std::time::Duration;
+mod socket;
+mod warnings;
 
 use headcount::{Node, NodeError, Problem};
 
+use crate::api::{LEAVE_DEADLINE, TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
 use crate::output;
+use crate::signals::{self, Signals};
 use arbiter::AgentArbiter;
 use http::{Endpoint, Listeners};
 use log::Log;
-pub(crate) use options::{
-    Args, DEFAULT_CLUSTER, DEFAULT_HTTP, DEFAULT_SESSIONS, HttpAddress, TICKET_VARIABLE,
-};
+pub(crate) use options::{Args, DEFAULT_SESSIONS, HttpAddress};
 use options::{Configuration, Options};
 pub(crate) use sessions::Sessions;
-pub(crate) use signals::Signals;
 use socket::Socket;
-
-/// How long a leaving node waits for acknowledgements. Applies to the nodes of sessions too.
-pub(crate) const LEAVE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Runs the agent until a signal or a leave request.
 ///
@@ -63,7 +56,7 @@ async fn serve(
     let mut hangups = signals::hangups()?;
     let http = options.http()?;
     let mut listeners = Listeners::bind(http, options.observe())?;
-    listeners.socket = Socket::open(options.socket(), http, &socket::default_paths()).await?;
+    listeners.socket = Socket::open(options.socket(), http, &default_paths()).await?;
     let (template, sessions_max) = (options.session_template(), options.sessions());
     let Some(node) = start(&options, &configuration, &mut signals).await? else { return Ok(()) };
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());

@@ -11,9 +11,9 @@ use headcount::Node;
 use headcount::health::Standing;
 use headcount_lead::{leader, time_since_boot};
 
-use crate::agent::groups::GroupView;
 use crate::agent::leases::Leases;
 use crate::agent::metrics::Metrics;
+use crate::api::groups::GroupView;
 
 pub(crate) fn routes(node: Node, metrics: Arc<Metrics>, leases: Leases) -> Router {
     // HAProxy asks with OPTIONS unless it is told otherwise.

@@ -9,17 +9,9 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::agent::options::{DEFAULT_HTTP, HttpAddress};
+use crate::agent::options::HttpAddress;
+use crate::api::DEFAULT_HTTP;
 use crate::failure::Failure;
-
-/// Default paths of the socket. An agent takes the first one that it can create, and the program
-/// tries all of them.
-pub(crate) fn default_paths() -> Vec<PathBuf> {
-    let user = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    let user = user.filter(|directory| directory.is_absolute());
-    let directories = [Some(PathBuf::from("/run")), user].into_iter().flatten();
-    directories.map(|directory| directory.join("headcount/agent.sock")).collect()
-}
 
 /// A listening socket and its file.
 pub(crate) struct Socket {

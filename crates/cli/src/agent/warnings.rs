@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use headcount::{Node, Problem};
 
-/// Further warnings in one run of a hook are ignored.
-pub(crate) const WARNINGS_PER_HOOK: usize = 3;
-
-/// A longer warning is cut.
-pub(crate) const WARNING_BYTES: usize = 300;
+use crate::api::groups::{WARNINGS_PER_HOOK, printable};
 
 /// `--check` and `--position` can warn.
 const HOOKS: usize = 2;
@@ -17,13 +13,6 @@ const PREFIX: &str = "hook-warning/";
 
 /// Warnings outlast the last report by this time and one lease. Reports come every second.
 const LIFETIME: Duration = Duration::from_secs(5);
-
-/// One line of at most [`WARNING_BYTES`], without terminal escapes.
-pub(crate) fn printable(text: &str) -> String {
-    let text = text.replace(char::is_control, " ");
-    let text = text.trim();
-    text[..text.floor_char_boundary(WARNING_BYTES)].to_owned()
-}
 
 /// Replaces the warnings of this member in a group.
 pub(crate) fn publish(node: &Node, group: &str, warnings: &[String], lease: Duration) {

@@ -13,7 +13,7 @@ use crate::input;
 pub(crate) struct Commands {
     /// The group to lead
     #[arg(long)]
-    pub(super) group: String,
+    pub(crate) group: String,
 
     /// Command that succeeds if the service can lead. While it leads, HEADCOUNT_TOKEN has its token
     #[arg(long, value_name = "COMMAND")]

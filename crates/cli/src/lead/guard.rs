@@ -23,7 +23,7 @@ use super::lock::{Lock, Paths, read};
 use super::saver::Saver;
 use super::seats::Seats;
 use super::{Args, RESUME, say};
-use crate::agent::api::groups::ReportRequest;
+use crate::api::groups::ReportRequest;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 

@@ -7,9 +7,7 @@ mod command;
 mod duty;
 mod guard;
 mod hook;
-pub(crate) mod leaders;
 mod lock;
-pub(crate) mod orders;
 mod saver;
 mod seats;
 mod warnings;
@@ -25,12 +23,12 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{sleep, timeout};
 
-use crate::agent::Signals;
-use crate::agent::api::groups::check_rule;
-use crate::agent::api::leaders::check_lease;
+use crate::api::groups::check_rule;
+use crate::api::leaders::check_lease;
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
+use crate::signals::Signals;
 use crate::{input, output};
 use command::Commands;
 pub(crate) use guard::guard;
@@ -54,14 +52,14 @@ const PANIC: i32 = 101;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    pub(crate) agent: Agent,
 
     /// Length of the leader's lease: failover after a crash takes up to this long. The same for all candidates
     #[arg(long, default_value = "3s", value_name = "DURATION", value_parser = input::duration)]
     lease: Duration,
 
     #[command(flatten)]
-    commands: Commands,
+    pub(crate) commands: Commands,
 
     /// File that remembers a pause across restarts of this host. Default: one in /var/tmp
     #[arg(long, value_name = "FILE")]
@@ -70,7 +68,7 @@ pub(crate) struct Args {
     /// Lets the most up-to-date running host lead a group that is waiting for other hosts, and exits. Writes that only
     /// the other hosts have are lost
     #[arg(long, conflicts_with_all = ["position", "on_promote", "on_demote"])]
-    accept_loss: bool,
+    pub(crate) accept_loss: bool,
 }
 
 /// Competes for a seat until a signal comes.
@@ -78,10 +76,7 @@ pub(crate) struct Args {
 /// # Errors
 /// No agent answers, or another `headcount lead` has the service.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, lease, commands, accept_loss, .. } = args;
-    if accept_loss {
-        return orders::accept_loss(&agent, &commands.group).await;
-    }
+    let Args { agent, lease, commands, .. } = args;
     log_queue::start(Format::Text)?;
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
     let rules = commands.rules(lease);

@@ -10,9 +10,8 @@ use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::orders::ask_keeper;
-use crate::agent::api::groups::ReportRequest;
-use crate::agent::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
+use crate::api::groups::ReportRequest;
+use crate::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
 use crate::client::{Agent, escape};
 use crate::failure::Failure;
 
@@ -102,7 +101,7 @@ impl Seats {
 
     pub(super) async fn report(&self, request: &ReportRequest) -> Result<Advice, ArbiterError> {
         let deadline = request.report.lease / 2;
-        let advice = ask_keeper(&self.agent, &self.group, "report", request, deadline).await;
+        let advice = self.agent.ask_keeper(&self.group, "report", request, deadline).await;
         advice.map_err(|failure| error(&failure))
     }
 

@@ -1,6 +1,6 @@
 //! Finds the warnings in the standard error of a hook.
 
-use crate::agent::warnings::{WARNING_BYTES, WARNINGS_PER_HOOK, printable};
+use crate::api::groups::{WARNING_BYTES, WARNINGS_PER_HOOK, printable};
 
 /// A line that begins with this is a warning.
 pub(super) const PREFIX: &str = "headcount-warning:";

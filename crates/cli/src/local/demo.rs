@@ -6,7 +6,7 @@ use std::time::Duration;
 use headcount::member::Life;
 use tokio::time::{Instant, sleep};
 
-use crate::agent::LEAVE_DEADLINE;
+use crate::api::LEAVE_DEADLINE;
 use crate::failure::Failure;
 use crate::local::Args;
 use crate::local::cluster::Cluster;

@@ -17,8 +17,9 @@ use headcount::config::Detector;
 
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::http::{Endpoint, Listeners};
-use crate::agent::{DEFAULT_SESSIONS, HttpAddress, Sessions, Signals};
+use crate::agent::{DEFAULT_SESSIONS, HttpAddress, Sessions};
 use crate::failure::Failure;
+use crate::signals::Signals;
 use crate::{input, output};
 use cluster::Cluster;
 use demo::{Demo, Pace};

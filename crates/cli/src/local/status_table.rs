@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headcount::{Members, Status};
 
 use crate::local::cluster::Cluster;
-use crate::table::aligned;
+use crate::show::table::aligned;
 use headcount::view::show_id;
 
 /// Clusters up to this size get one column per member. Larger ones are grouped by view.

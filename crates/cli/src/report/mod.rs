@@ -12,8 +12,8 @@ use hyper::Method;
 use crate::client::{Agent, DEADLINE};
 use crate::failure::Failure;
 use crate::output;
-use crate::summary::doubt;
-use crate::terminal::Terminal;
+use crate::show::summary::doubt;
+use crate::show::terminal::Terminal;
 
 /// The flags of `headcount report`.
 #[derive(clap::Args)]

@@ -1,8 +1,8 @@
 //! A report as an HTML page.
 
 use super::text;
-use crate::format::moment;
-use crate::html::{self, escape, table};
+use crate::show::format::moment;
+use crate::show::html::{self, escape, table};
 use headcount::view::{MemberReport, ReportView};
 
 /// Definitions of the terms, for readers without the documentation.

@@ -3,9 +3,9 @@
 
 use headcount::view::{Figures, MemberReport, ReportView};
 
-use crate::format::{age, moment, plural, span};
-use crate::table::fit;
-use crate::terminal::Terminal;
+use crate::show::format::{age, moment, plural, span};
+use crate::show::table::fit;
+use crate::show::terminal::Terminal;
 
 /// An availability of less observed time would depend on single seconds.
 const AVAILABILITY_AFTER_S: f64 = 3_600.0;

@@ -9,11 +9,11 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::table;
 use crate::sim::batch;
 use crate::sim::progress::Progress;
 use crate::sim::source::{Changes, jobs, processors, seeds, with_settings};
 use crate::sim::statistics::{Summary, short};
-use crate::table;
 
 /// The flags of `headcount sim compare`.
 #[derive(clap::Args)]

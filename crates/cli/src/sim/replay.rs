@@ -7,9 +7,8 @@ use headcount_sim::{Entry, Selection, Simulation};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::input;
-use crate::output;
 use crate::sim::source::{Source, unusable};
+use crate::{input, output};
 
 /// Virtual time between two batches of output.
 const STEP: Duration = Duration::from_millis(500);

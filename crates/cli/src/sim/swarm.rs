@@ -12,11 +12,11 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::table;
 use crate::sim::batch::{self, Job};
 use crate::sim::progress::Progress;
 use crate::sim::shrink::{BROKEN, failed_checks, write};
 use crate::sim::source::{Changes, jobs, processors, read, seeds, unusable};
-use crate::table;
 
 /// The flags of `headcount sim swarm`.
 #[derive(clap::Args)]

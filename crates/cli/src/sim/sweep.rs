@@ -11,11 +11,11 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::table;
 use crate::sim::batch::{self, Job};
 use crate::sim::hashes::Comparison;
 use crate::sim::progress::Progress;
 use crate::sim::source::{Changes, jobs, processors, seeds, seeds_of};
-use crate::table;
 
 /// The flags of `headcount sim sweep`.
 #[derive(clap::Args)]

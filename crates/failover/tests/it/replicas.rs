@@ -124,7 +124,7 @@ impl World {
     /// A primary writes a row. The first replica that has it acknowledges it.
     fn write(&mut self, at: usize) {
         let mut rows = std::mem::take(&mut self.hosts[at].rows);
-        let row = (rows.last().unwrap().0, self.now);
+        let row = (rows.last().expect("the first row").0, self.now);
         rows.push(row);
         for host in self.hosts.iter_mut().filter(|host| host.source == Some(at)) {
             let fits = rows.get(host.rows.len() - 1) == host.rows.last();
@@ -271,12 +271,12 @@ impl World {
             }
             Hook::Promote(_, timeline) => {
                 (host.is_primary, host.source) = (true, None);
-                host.rows.push((timeline.unwrap(), self.now));
+                host.rows.push((timeline.expect("positions decide"), self.now));
             }
             Hook::Demote(..) => (host.is_primary, self.demotions) = (false, self.demotions + 1),
             Hook::Follow(leader) => {
                 let from = self.primaries().into_iter().find(|it| MEMBERS[*it] == leader.member)?;
-                let [host, leader] = self.hosts.get_disjoint_mut([at, from]).unwrap();
+                let [host, leader] = self.hosts.get_disjoint_mut([at, from]).expect("two hosts");
                 while leader.rows.get(host.rows.len() - 1) != host.rows.last() {
                     host.rows.pop();
                 }

@@ -9,7 +9,8 @@ use clap::{ArgAction, Args as _, Command, FromArgMatches as _};
 use headcount::text;
 
 use crate::agent::log;
-use crate::agent::options::{Args, TICKET_VARIABLE};
+use crate::agent::options::Args;
+use crate::api::TICKET_VARIABLE;
 use crate::failure::Failure;
 
 const PREFIX: &str = "HEADCOUNT_";

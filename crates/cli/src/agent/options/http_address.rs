@@ -1,13 +1,9 @@
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 
 use headcount::text;
 
 use crate::input;
-
-/// Default address of the HTTP API.
-pub(crate) const DEFAULT_HTTP: SocketAddr =
-    SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7947));
 
 /// Where the HTTP API listens on loopback.
 #[derive(Clone, Copy, Debug, PartialEq)]

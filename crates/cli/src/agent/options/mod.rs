@@ -15,12 +15,12 @@ use headcount::config::{Detector, Exchange};
 use tracing_subscriber::filter::Targets;
 
 use crate::agent::log;
+use crate::api::DEFAULT_HTTP;
 use crate::failure::Failure;
 use crate::input;
 use crate::log_queue::Format;
-pub(crate) use http_address::{DEFAULT_HTTP, HttpAddress};
-pub(crate) use node::DEFAULT_CLUSTER;
-pub(crate) use sources::{Args, Configuration, TICKET_VARIABLE};
+pub(crate) use http_address::HttpAddress;
+pub(crate) use sources::{Args, Configuration};
 
 /// Default maximum number of live sessions.
 pub(crate) const DEFAULT_SESSIONS: u16 = 256;

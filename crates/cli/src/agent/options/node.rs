@@ -5,8 +5,7 @@ use headcount::keys::Ticket;
 use headcount::{Builder, Node};
 
 use crate::agent::options::Options;
-
-pub(crate) const DEFAULT_CLUSTER: &str = "headcount";
+use crate::api::DEFAULT_CLUSTER;
 
 impl Options {
     /// Template for the nodes of sessions: the agent's options without those that identify the

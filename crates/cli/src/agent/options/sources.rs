@@ -8,9 +8,6 @@ use toml::Table;
 use crate::agent::options::{Options, environment, file};
 use crate::failure::Failure;
 
-/// Environment variable with a ticket.
-pub(crate) const TICKET_VARIABLE: &str = "HEADCOUNT_TICKET";
-
 /// A ticket is much shorter than this.
 const TICKET_BYTES_MAX: u64 = 16 * 1024;
 

@@ -10,8 +10,8 @@ use axum::http::header::{
 use axum::routing::get;
 use axum::{Json, Router};
 
-use crate::agent::api::App;
-use crate::agent::groups::GroupView;
+use crate::agent::handlers::App;
+use crate::api::groups::GroupView;
 use view::PageView;
 
 /// The page loads nothing from other hosts, runs no script of another origin, and cannot be framed.

@@ -3,10 +3,10 @@
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
-use crate::agent::groups::GroupView;
-use crate::members::state::{SUSPECT_ADVICE, State, accusers, happened, reason};
-use crate::summary::agreement;
-use crate::verdict::{Counts, Verdict, is_sure};
+use crate::api::groups::GroupView;
+use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason};
+use crate::show::summary::agreement;
+use crate::show::verdict::{Counts, Verdict, is_sure};
 
 /// A larger bound on the share of members that differ says nothing.
 const BOUND_MAX: f64 = 0.25;

@@ -22,8 +22,8 @@ use tokio::sync::{Mutex, MutexGuard, Notify};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::agent::LEAVE_DEADLINE;
-use crate::agent::api::error::Refusal;
+use crate::agent::handlers::error::Refusal;
+use crate::api::LEAVE_DEADLINE;
 pub(crate) use routes::routes;
 
 /// How long an expired session stays listed.

@@ -13,9 +13,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::{SessionInfo, Sessions, Settings, TAG};
-use crate::agent::api::change::LeaveAnswer;
-use crate::agent::api::document::Routes;
-use crate::agent::api::error::{Refusal, object};
+use crate::agent::handlers::document::Routes;
+use crate::agent::handlers::error::{Refusal, object};
+use crate::api::change::LeaveAnswer;
 use crate::input;
 
 /// Default time after which a session expires without a renewal.

@@ -1,6 +1,6 @@
 //! Charts as SVG.
 
-use crate::html::escape;
+use crate::show::html::escape;
 use crate::sim::plot::curves::Curve;
 
 pub(super) const WIDTH: f64 = 760.0;

@@ -1,6 +1,6 @@
 //! The HTML page with all plots.
 
-use crate::html::{self, escape, table};
+use crate::show::html::{self, escape, table};
 use crate::sim::plot::chart::{Chart, Shape};
 use crate::sim::plot::curves::{self, Curve};
 use crate::sim::plot::{Plot, timeline};

@@ -2,7 +2,7 @@
 
 use headcount_sim::{Step, Timeline};
 
-use crate::html::escape;
+use crate::show::html::escape;
 use crate::sim::plot::chart::{Axis, LEFT, RIGHT, WIDTH, open, x_axis};
 use crate::sim::statistics::short;
 

@@ -1,0 +1,193 @@
+//! What clients may change: this agent's member, the cluster's parameters, and who may be a member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use headcount::Serving;
+use headcount::join::SeedReport;
+
+use super::App;
+use super::error::{JsonBody, Refusal};
+use crate::api::LEAVE_DEADLINE;
+use crate::api::change::{
+    BanView, Evict, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
+    ServingView, TagChanges, Unban,
+};
+use crate::input;
+
+/// How long `POST /v1/join` waits for the seeds.
+const JOIN_DEADLINE: Duration = Duration::from_secs(5);
+
+type Tags = BTreeMap<String, String>;
+
+/// The detector settings of the cluster
+#[utoipa::path(get, path = "/v1/parameters", responses((status = 200, body = ParametersView)))]
+pub(super) async fn parameters(State(app): State<Arc<App>>) -> Json<ParametersView> {
+    Json(app.node.parameters().into())
+}
+
+/// Changes the detector settings of the whole cluster
+#[utoipa::path(
+    put,
+    path = "/v1/parameters",
+    request_body = NewParameters,
+    responses((status = 200, body = ParametersView))
+)]
+pub(super) async fn set_parameters(
+    State(app): State<Arc<App>>,
+    JsonBody(new): JsonBody<NewParameters>,
+) -> Result<Json<ParametersView>, Refusal> {
+    let now = app.node.parameters();
+    let detector = match new.detector {
+        Some(name) => parse("detector", &name, input::detector)?,
+        None => now.detector,
+    };
+    let detection_time = match new.detection_time {
+        Some(time) => parse("detection_time", &time, input::duration)?,
+        None => now.detection_time,
+    };
+    Ok(Json(app.node.set_parameters(detector, detection_time).await?.into()))
+}
+
+/// Whether this member takes work
+#[utoipa::path(get, path = "/v1/serving", responses((status = 200, body = ServingView)))]
+pub(super) async fn serving(State(app): State<Arc<App>>) -> Result<Json<ServingView>, Refusal> {
+    let own = app.node.own().ok_or_else(no_member)?;
+    Ok(Json(ServingView { serving: own.serving().as_str().to_owned() }))
+}
+
+/// Sets whether this member takes work, for example before and after maintenance
+#[utoipa::path(
+    put,
+    path = "/v1/serving",
+    request_body = ServingView,
+    responses((status = 200, body = ServingView))
+)]
+pub(super) async fn set_serving(
+    State(app): State<Arc<App>>,
+    JsonBody(new): JsonBody<ServingView>,
+) -> Result<Json<ServingView>, Refusal> {
+    let serving: Serving = new.serving.parse().map_err(Refusal::invalid)?;
+    app.node.set_serving(serving).await?;
+    Ok(Json(ServingView { serving: serving.as_str().to_owned() }))
+}
+
+/// The tags of this member
+#[utoipa::path(get, path = "/v1/tags", responses((status = 200, body = inline(Tags))))]
+pub(super) async fn tags(State(app): State<Arc<App>>) -> Result<Json<Tags>, Refusal> {
+    Ok(Json(app.node.own().ok_or_else(no_member)?.tags().clone()))
+}
+
+/// Replaces all tags of this member
+#[utoipa::path(put, path = "/v1/tags", request_body = inline(Tags), responses((status = 200, body = inline(Tags))))]
+pub(super) async fn set_tags(
+    State(app): State<Arc<App>>,
+    JsonBody(tags): JsonBody<Tags>,
+) -> Result<Json<Tags>, Refusal> {
+    app.node.set_tags(tags.clone()).await?;
+    Ok(Json(tags))
+}
+
+/// Sets some tags of this member, and removes those that are null
+#[utoipa::path(
+    patch,
+    path = "/v1/tags",
+    request_body = inline(TagChanges),
+    responses((status = 200, body = inline(TagChanges)))
+)]
+pub(super) async fn change_tags(
+    State(app): State<Arc<App>>,
+    JsonBody(changes): JsonBody<TagChanges>,
+) -> Result<Json<TagChanges>, Refusal> {
+    app.node.change_tags(changes.clone()).await?;
+    Ok(Json(changes))
+}
+
+/// Joins a cluster through other seeds
+#[utoipa::path(
+    post,
+    path = "/v1/join",
+    request_body = JoinRequest,
+    responses((status = 200, body = JoinAnswer))
+)]
+pub(super) async fn join(
+    State(app): State<Arc<App>>,
+    JsonBody(request): JsonBody<JoinRequest>,
+) -> Result<Json<JoinAnswer>, Refusal> {
+    let seeds = request.seeds.iter().map(|seed| parse("seeds", seed, input::host_port));
+    let seeds: Vec<String> = seeds.collect::<Result<_, _>>()?;
+    if seeds.is_empty() {
+        return Err(Refusal::invalid("seeds: the list is empty; name a member as host:port"));
+    }
+    let report = app.node.join(&seeds, JOIN_DEADLINE).await;
+    let seeds = report.seeds.iter().map(SeedReport::to_string).collect();
+    Ok(Json(JoinAnswer { joined: report.joined(), members: report.members(), seeds }))
+}
+
+/// Makes this agent's sessions and the agent itself leave the cluster, and ends its process
+#[utoipa::path(post, path = "/v1/leave", responses((status = 200, body = LeaveAnswer)))]
+pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Json<LeaveAnswer>, Refusal> {
+    // A separate task, so that the leave finishes even if the client disconnects.
+    let leaving = tokio::spawn(async move {
+        tracing::info!(reason = "HTTP request", "leaving");
+        app.sessions.leave().await;
+        let left = app.node.leave(LEAVE_DEADLINE).await;
+        tracing::info!(acknowledged = left.acknowledged, "left");
+        app.stop.send_replace(true);
+        left.acknowledged
+    });
+    let acknowledged = leaving.await.map_err(Refusal::unavailable)?;
+    Ok(Json(LeaveAnswer { acknowledged }))
+}
+
+/// Removes a member from the cluster and keeps its name out for a while
+#[utoipa::path(post, path = "/v1/evict", request_body = Evict, responses((status = 200, body = Evict)))]
+pub(super) async fn evict(
+    State(app): State<Arc<App>>,
+    JsonBody(request): JsonBody<Evict>,
+) -> Result<Json<Evict>, Refusal> {
+    let duration = parse("for", &request.duration, input::duration)?;
+    app.node.evict(&request.name, duration, request.reason.clone()).await?;
+    Ok(Json(request))
+}
+
+/// Lets an evicted member return
+#[utoipa::path(post, path = "/v1/unban", request_body = Unban, responses((status = 200, body = Unban)))]
+pub(super) async fn unban(
+    State(app): State<Arc<App>>,
+    JsonBody(request): JsonBody<Unban>,
+) -> Result<Json<Unban>, Refusal> {
+    if app.node.unban(&request.name).await? {
+        return Ok(Json(request));
+    }
+    Err(Refusal::not_found(
+        "unknown_ban",
+        format!("there is no ban of {}; GET /v1/bans lists all", request.name),
+    ))
+}
+
+/// The members that are kept out
+#[utoipa::path(get, path = "/v1/bans", responses((status = 200, body = Vec<BanView>)))]
+pub(super) async fn bans(State(app): State<Arc<App>>) -> Json<Vec<BanView>> {
+    let view = |ban: headcount::member::Ban| BanView {
+        name: ban.name.to_string(),
+        until_ms: ban.until_ms,
+        reason: ban.reason,
+    };
+    Json(app.node.bans().into_iter().map(view).collect())
+}
+
+pub(super) fn parse<T>(
+    field: &str,
+    text: &str,
+    parser: impl Fn(&str) -> Result<T, String>,
+) -> Result<T, Refusal> {
+    parser(text).map_err(|problem| Refusal::invalid(format!("{field}: {text:?} {problem}")))
+}
+
+fn no_member() -> Refusal {
+    Refusal::unavailable("this node is not a member; GET /readyz gives the reason")
+}

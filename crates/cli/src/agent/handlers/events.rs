@@ -1,0 +1,118 @@
+//! `GET /v1/events`: what happens, as server-sent events.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use axum::response::sse;
+use headcount::view::MemberView;
+use headcount::{Event, Events, Node};
+use headcount_lead::{Leader, LeaderChanges};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::App;
+use super::error::Refusal;
+use super::feed::{CHANGES_KEPT, Changes, Source, unix_ms};
+use crate::api::leaders::LeaderView;
+
+/// Events about requests of this agent alone.
+const NOT_SENT: [&str; 4] = ["snapshot", "seed", "census", "departed"];
+
+/// An event of the node, as a document.
+pub(super) struct Change {
+    name: &'static str,
+    json: Arc<str>,
+}
+
+/// What happens in the cluster, as server-sent events. The first is a snapshot of the view
+#[utoipa::path(
+    get,
+    path = "/v1/events",
+    params(("Last-Event-ID" = Option<String>, Header, description = "Continues after this event")),
+    responses((status = 200, body = String, content_type = "text/event-stream"))
+)]
+pub(super) async fn events(
+    State(app): State<Arc<App>>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    app.events.follow(&app, &headers, Arc::clone(&app))
+}
+
+impl Source for Arc<App> {
+    type Change = Change;
+
+    fn record(&self, changes: watch::Sender<Changes<Change>>) {
+        tokio::spawn(record(self.node.clone(), self.node.events(), changes));
+    }
+
+    fn snapshot(&self, event: sse::Event, missed: u64) -> sse::Event {
+        let (at_ms, view) = (unix_ms(), self.view());
+        let document = json!({"event": "snapshot", "at_ms": at_ms, "missed": missed, "view": view});
+        event.event("snapshot").data(document.to_string())
+    }
+
+    fn change(&self, event: sse::Event, Change { name, json }: &Change) -> Option<sse::Event> {
+        Some(event.event(name).data(&**json))
+    }
+}
+
+/// Records changes until the node stops. Each becomes a document once, whatever the number of readers.
+async fn record(node: Node, mut events: Events, changes: watch::Sender<Changes<Change>>) {
+    let mut leaders = LeaderChanges::new(&node);
+    loop {
+        let event = tokio::select! {
+            event = events.next() => event,
+            Some((group, leader)) = leaders.next() => {
+                let change = leader_change(&group, leader);
+                changes.send_modify(|changes| changes.push(change));
+                continue;
+            }
+        };
+        let Some(event) = event else { return };
+        let mut batch = vec![event];
+        batch.extend(std::iter::from_fn(|| events.try_next()).take(CHANGES_KEPT - 1));
+        let mut members = MemberView::of_events(&node, &batch).into_iter();
+        let at_ms = unix_ms();
+        let documents: Vec<_> = batch
+            .iter()
+            .map(|event| (event, event.member().and_then(|_| members.next())))
+            .filter(|(event, _)| !NOT_SENT.contains(&event.name()))
+            .map(|(event, member)| (event, document(event, member, at_ms)))
+            .collect();
+        changes.send_modify(|changes| {
+            for (event, json) in documents {
+                match event {
+                    Event::Gap { missed, .. } => changes.skip(*missed),
+                    _ => changes.push(Change { name: event.name(), json }),
+                }
+            }
+        });
+    }
+}
+
+fn leader_change(group: &str, leader: Option<Leader>) -> Change {
+    let text = match &leader {
+        Some(Leader { member, token, .. }) => format!("{member} leads {group} with token {token}"),
+        None => format!("nobody leads {group}"),
+    };
+    let (name, leader) = ("leader", leader.map(LeaderView::from));
+    let document = json!({
+        "event": name, "at_ms": unix_ms(), "text": text, "group": group, "leader": leader, "member": null,
+    });
+    Change { name, json: document.to_string().into() }
+}
+
+fn document(event: &Event, member: Option<MemberView>, at_ms: u64) -> Arc<str> {
+    let mut document = json!(event);
+    document["at_ms"] = at_ms.into();
+    document["text"] = event.to_string().into();
+    document["member"] = json!(member);
+    if let Event::Suspected(member) | Event::Failed(member) = event
+        && let Some(evidence) = member.evidence()
+    {
+        document["reason"] = evidence.reason.as_str().into();
+    }
+    document.to_string().into()
+}

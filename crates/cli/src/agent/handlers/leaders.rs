@@ -1,0 +1,160 @@
+//! The leaders of groups, and claims of processes on this host.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use headcount::Node;
+use headcount_lead::ledger::{Keeper, Order};
+use headcount_lead::{
+    Answer, ArbiterError, Candidate, Claim, Leader, Token, ask_to_resign, followers,
+    time_since_boot,
+};
+use utoipa_axum::routes;
+
+use super::App;
+use super::document::Routes;
+use super::error::{JsonBody, Refusal};
+use crate::api::groups::GroupView;
+use crate::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken, check_lease};
+
+/// What to do if the arbiter gives no answer.
+const CHECK_VOTERS: &str = "check that most voters run and reach each other, and ask again";
+
+impl LeaderView {
+    fn new(node: &Node, leader: Leader) -> LeaderView {
+        let mut followers = match GroupView::of(node, &leader.group) {
+            // These candidates ask for the seat only when it is their turn.
+            Some(GroupView { members, paused, .. }) => {
+                members.into_iter().filter(|it| it.stands || paused).map(|it| it.member).collect()
+            }
+            None => followers(node, &leader.group),
+        };
+        followers.retain(|follower| *follower != leader.member);
+        LeaderView { followers: Some(followers), ..leader.into() }
+    }
+
+    /// The leaders of all groups.
+    pub(crate) fn all(node: &Node) -> Vec<LeaderView> {
+        headcount_lead::leaders(node).into_iter().map(|it| LeaderView::new(node, it)).collect()
+    }
+}
+
+pub(super) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
+        .routes(|| routes!(leaders))
+        .routes(|| routes!(claim))
+        .routes(|| routes!(release))
+        .routes(|| routes!(resign))
+}
+
+/// The leaders of all groups
+#[utoipa::path(get, path = "/v1/leaders", responses((status = 200, body = Vec<LeaderView>)))]
+async fn leaders(State(app): State<Arc<App>>) -> Json<Vec<LeaderView>> {
+    Json(LeaderView::all(&app.node))
+}
+
+/// Asks for the seat of a group, or to keep it. While another member leads, the answer takes up to twice the lease
+#[utoipa::path(
+    post,
+    path = "/v1/leaders/{group}/claim",
+    params(("group" = String, Path, description = "The group, percent-encoded")),
+    request_body = ClaimRequest,
+    responses((status = 200, body = ClaimAnswer))
+)]
+async fn claim(
+    State(app): State<Arc<App>>,
+    Path(group): Path<String>,
+    JsonBody(request): JsonBody<ClaimRequest>,
+) -> Result<Json<ClaimAnswer>, Refusal> {
+    let ClaimRequest { term, lease_ms, fitness } = request;
+    let lease = Duration::from_millis(lease_ms);
+    check_lease(lease).map_err(|problem| Refusal::invalid(format!("lease_ms {problem}")))?;
+    let candidate = Candidate { name: app.node.name().to_owned(), term };
+    let claim = Claim { group, candidate, lease };
+    let asked = time_since_boot();
+    let answer = app.contest.compete(&claim, fitness).await.map_err(refusal)?;
+    if let Answer::Granted(token) = answer {
+        app.leases.granted(asked, &claim, token);
+    }
+    Ok(Json(match answer {
+        Answer::Granted(Token(token)) => ClaimAnswer::Granted { token },
+        Answer::Resign => ClaimAnswer::Resign,
+        Answer::Taken { holder, token, .. } => {
+            ClaimAnswer::Taken { member: holder.name, token: token.0 }
+        }
+    }))
+}
+
+/// Gives the seat of a group back, so that another member takes it at once
+#[utoipa::path(
+    post,
+    path = "/v1/leaders/{group}/release",
+    params(("group" = String, Path, description = "The group, percent-encoded")),
+    request_body = SeatToken,
+    responses((status = 200, body = SeatToken, description = "Given back, or another member has it"))
+)]
+async fn release(
+    State(app): State<Arc<App>>,
+    Path(group): Path<String>,
+    JsonBody(seat): JsonBody<SeatToken>,
+) -> Result<Json<SeatToken>, Refusal> {
+    app.leases.released(&group, Token(seat.token));
+    app.contest.release(&group, Token(seat.token)).await.map_err(refusal)?;
+    Ok(Json(seat))
+}
+
+/// Asks the leader of a group to give its seat to another candidate
+#[utoipa::path(
+    post,
+    path = "/v1/leaders/{group}/resign",
+    params(("group" = String, Path, description = "The group, percent-encoded")),
+    responses((status = 200, body = LeaderView, description = "The leader that was asked"))
+)]
+async fn resign(
+    State(app): State<Arc<App>>,
+    Path(group): Path<String>,
+) -> Result<Json<LeaderView>, Refusal> {
+    if GroupView::of(&app.node, &group).is_some_and(|it| it.paused) {
+        // Gossip may not know yet that the pause is over.
+        let status = app.contest.order(&group, &Order::Look).await.map_err(refusal)?;
+        if status.is_paused {
+            return Err(refusal(ArbiterError::Refused(format!(
+                "{group} is paused; resume it first"
+            ))));
+        }
+    }
+    let asked = ask_to_resign(&app.node, &group).map_err(Refusal::invalid)?;
+    asked.map(|leader| Json(LeaderView::new(&app.node, leader))).ok_or_else(|| {
+        let text = format!("nobody leads the group {group}; see GET /v1/leaders");
+        Refusal::not_found("unknown_group", text)
+    })
+}
+
+pub(super) fn refusal(error: ArbiterError) -> Refusal {
+    match error {
+        ArbiterError::Refused(_) => Refusal::new(StatusCode::CONFLICT, "refused", error),
+        error => {
+            // The error lists the voters with semicolons. In a refusal, the first semicolon begins the remedy.
+            let problem = error.to_string().replace("; ", ", ");
+            Refusal::unavailable(format!("{problem}; {CHECK_VOTERS}"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_voters_are_part_of_the_problem_and_not_its_remedy() {
+        for error in [ArbiterError::NoMajority, ArbiterError::Unreachable] {
+            let text = refusal(error("n2: no answer; n3: no answer".to_owned())).text;
+            let (problem, remedy) = text.split_once("; ").unwrap();
+            assert!(problem.ends_with(": n2: no answer, n3: no answer"), "{problem}");
+            assert_eq!(remedy, CHECK_VOTERS);
+        }
+    }
+}

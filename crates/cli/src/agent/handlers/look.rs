@@ -1,0 +1,148 @@
+//! What clients may ask an agent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use headcount::view::{
+    CensusView, HealthView, KeysView, MemberView, QuorumView, RemoteDocument, ReportView, View,
+};
+use serde::Deserialize;
+use tokio::time::timeout;
+use utoipa::IntoParams;
+
+use super::App;
+use super::error::Refusal;
+use crate::api::groups::GroupView;
+use crate::api::health::AgentHealth;
+use crate::api::leaders::LeaderView;
+use crate::show::state;
+
+/// Maximum duration of a census.
+const CENSUS_DEADLINE: Duration = Duration::from_secs(9);
+
+/// How long another member may take to tell its view.
+pub(super) const VIEW_DEADLINE: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ViewQuery {
+    /// Also asks every live member for its view.
+    #[param(required = false)]
+    census: bool,
+}
+
+/// The view of this agent: its members, its peers, and what is wrong
+#[utoipa::path(get, path = "/v1/view", params(ViewQuery), responses((status = 200, body = View)))]
+pub(super) async fn view(
+    State(app): State<Arc<App>>,
+    Query(query): Query<ViewQuery>,
+) -> Result<Json<View>, Refusal> {
+    let view = app.fresh_view().await;
+    if !query.census {
+        return Ok(Json(view));
+    }
+    let census = timeout(CENSUS_DEADLINE, app.node.census()).await.map_err(|_| {
+        Refusal::unavailable(
+            "the census did not finish within 9 s; with a protocol period above 1 s, use \
+             Node::census in Rust instead",
+        )
+    })??;
+    let census = Some(CensusView::new(&census, &app.node.members()));
+    Ok(Json(View { census, ..view }))
+}
+
+/// The members, sorted by name
+#[utoipa::path(get, path = "/v1/members", responses((status = 200, body = Vec<MemberView>)))]
+pub(super) async fn members(State(app): State<Arc<App>>) -> Json<Vec<MemberView>> {
+    Json(View::of(&app.node).members)
+}
+
+/// One member
+#[utoipa::path(
+    get,
+    path = "/v1/members/{name}",
+    params(("name" = String, Path, description = "Name of the member")),
+    responses((status = 200, body = MemberView))
+)]
+pub(super) async fn member(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Json<MemberView>, Refusal> {
+    let member = MemberView::of(&app.node, &name);
+    member.map(Json).ok_or_else(|| Refusal::unknown_member(&name))
+}
+
+/// What another member sees. This agent asks it
+#[utoipa::path(
+    get,
+    path = "/v1/members/{name}/view",
+    params(("name" = String, Path, description = "Name of the member")),
+    responses((status = 200, body = RemoteDocument))
+)]
+pub(super) async fn view_of(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Json<RemoteDocument>, Refusal> {
+    if let Some(member) =
+        MemberView::of(&app.node, &name).filter(|it| !state::State::of(it).is_live())
+    {
+        let text = format!("{name} is {}; only live members answer", member.status);
+        return Err(Refusal::new(StatusCode::CONFLICT, "not_live", text));
+    }
+    let view = timeout(VIEW_DEADLINE, app.node.view_of(&name)).await;
+    let view = view.map_err(|_| {
+        let text = format!("{name} does not answer; GET /v1/members/{name} tells its status");
+        Refusal::no_answer(text)
+    })??;
+    Ok(Json(RemoteDocument::new(&view, &app.node)))
+}
+
+/// Cluster health, and the quality of the links of this agent
+#[utoipa::path(get, path = "/v1/health", responses((status = 200, body = HealthView)))]
+pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
+    let cluster = HealthView::of(&app.node);
+    let groups = GroupView::all(&app.node).into_iter().filter_map(|group| group.warning);
+    let warnings =
+        groups.chain(LeaderView::all(&app.node).iter().filter_map(LeaderView::warning)).collect();
+    Json(AgentHealth { cluster, warnings })
+}
+
+/// Whether this agent has quorum
+#[utoipa::path(get, path = "/v1/quorum", responses((status = 200, body = QuorumView)))]
+pub(super) async fn quorum(State(app): State<Arc<App>>) -> Json<QuorumView> {
+    Json(QuorumView::of(&app.node))
+}
+
+/// Which members have which keys
+#[utoipa::path(get, path = "/v1/keys", responses((status = 200, body = KeysView)))]
+pub(super) async fn keys(State(app): State<Arc<App>>) -> Json<KeysView> {
+    Json(KeysView::of(&app.node.members()))
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ReportQuery {
+    /// Includes the last events of each member.
+    #[param(required = false)]
+    events: bool,
+}
+
+/// How reliable the members were: failures, MTBF, MTTR, availability
+#[utoipa::path(get, path = "/v1/report", params(ReportQuery), responses((status = 200, body = ReportView)))]
+pub(super) async fn report(
+    State(app): State<Arc<App>>,
+    Query(query): Query<ReportQuery>,
+) -> Result<Json<ReportView>, Refusal> {
+    let node = app.node.clone();
+    // On a blocking thread, because it takes long in a large cluster.
+    let report = tokio::task::spawn_blocking(move || {
+        let report = ReportView::new(node.name(), &node.reliability());
+        if query.events { report.with_events(&node.history()) } else { report }
+    });
+    report.await.map(Json).map_err(Refusal::unavailable)
+}

@@ -1,0 +1,267 @@
+//! Shared maps, which any member writes.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Path, Query, State};
+use axum::http::header::ETAG;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use utoipa_axum::routes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::App;
+use super::change::parse;
+use super::document::Routes;
+use super::error::Refusal;
+use super::state::{answer, check};
+use super::state_changes::{Origin, StateChanges};
+use crate::api::state::{KeyChange, KeyValue, MapSummary};
+use crate::input;
+
+/// At most this many maps are recorded for clients that resume.
+const RECORDED_MAX: usize = 64;
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// How long entries live after their last write, such as `5d`. Default: for ever. Maps with different lifetimes
+    /// are different maps.
+    #[param(required = false, value_type = String)]
+    lifetime: Option<String>,
+    /// Only keys that begin with this.
+    #[param(required = false)]
+    prefix: String,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct EntryQuery {
+    /// The lifetime of the map's entries.
+    #[param(required = false, value_type = String)]
+    lifetime: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct WriteQuery {
+    /// The lifetime of the map's entries.
+    #[param(required = false, value_type = String)]
+    lifetime: Option<String>,
+    /// The time of the write, in UTC as `2026-12-21T08:30:00Z` or in Unix milliseconds. Default: now. If another write
+    /// is later, nothing changes, and the answer is 409.
+    #[param(required = false, value_type = String)]
+    written: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct ChangesQuery {
+    /// The map.
+    map: String,
+    /// The lifetime of the map's entries.
+    #[param(required = false, value_type = String)]
+    lifetime: Option<String>,
+    /// Only keys that begin with this.
+    #[serde(default)]
+    #[param(required = false)]
+    prefix: String,
+}
+
+pub(super) fn routes() -> Routes<Arc<App>> {
+    Routes::new()
+        .routes(|| routes!(maps))
+        .routes(|| routes!(entries))
+        .routes(|| routes!(get, put, delete))
+        .routes(|| routes!(map_changes))
+}
+
+/// The shared maps that have entries
+#[utoipa::path(get, path = "/v1/maps", responses((status = 200, body = Vec<MapSummary>)))]
+async fn maps(State(app): State<Arc<App>>) -> Json<Vec<MapSummary>> {
+    let maps = app.node.store().maps().into_iter().map(|map| MapSummary {
+        map: map.name().to_owned(),
+        lifetime_s: map.lifetime().map(|lifetime| lifetime.as_secs()),
+        entries: map.entries().len(),
+    });
+    Json(maps.collect())
+}
+
+/// The entries of a shared map, which any member writes
+#[utoipa::path(
+    get,
+    path = "/v1/maps/{map}",
+    params(("map" = String, Path, description = "The map, percent-encoded"), ListQuery),
+    responses((status = 200, body = Vec<KeyValue>))
+)]
+async fn entries(
+    State(app): State<Arc<App>>,
+    Path(map): Path<String>,
+    Query(ListQuery { lifetime, prefix }): Query<ListQuery>,
+) -> Result<Json<Vec<KeyValue>>, Refusal> {
+    let map = app.node.store().map(map, parse_lifetime(lifetime)?);
+    let entries = map.entries().into_iter().filter(|(key, _)| key.starts_with(&prefix));
+    Ok(Json(entries.map(|(key, value)| KeyValue::new(None, &key, &value)).collect()))
+}
+
+/// The value of an entry of a shared map, as it was written
+#[utoipa::path(
+    get,
+    path = "/v1/maps/{map}/{key}",
+    params(
+        ("map" = String, Path, description = "The map, percent-encoded"),
+        ("key" = String, Path, description = "The key, percent-encoded"),
+        EntryQuery
+    ),
+    responses((
+        status = 200,
+        body = Vec<u8>,
+        content_type = "application/octet-stream",
+        headers(("ETag" = String, description = "Names the value. The same at all members"))
+    ))
+)]
+async fn get(
+    State(app): State<Arc<App>>,
+    Path((map, key)): Path<(String, String)>,
+    Query(EntryQuery { lifetime }): Query<EntryQuery>,
+) -> Result<impl IntoResponse, Refusal> {
+    let shared_map = app.node.store().map(&*map, parse_lifetime(lifetime)?);
+    let value = shared_map.get(&key).ok_or_else(|| {
+        let fix = "pass ?lifetime= if its writer did, or see GET /v1/maps";
+        Refusal::not_found("unknown_entry", format!("the map {map} has no key {key}; {fix}"))
+    })?;
+    let etag = etag(&value);
+    Ok(answer(value, etag))
+}
+
+/// Writes an entry of a shared map
+#[utoipa::path(
+    put,
+    path = "/v1/maps/{map}/{key}",
+    params(
+        ("map" = String, Path, description = "The map, percent-encoded"),
+        ("key" = String, Path, description = "The key, percent-encoded"),
+        WriteQuery,
+        ("If-Match" = Option<String>, Header, description = "Writes only if the entry has this ETag"),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: writes only a new entry")
+    ),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((
+        status = 204,
+        description = "Written",
+        headers(("ETag" = String, description = "That of the new value"))
+    ))
+)]
+async fn put(
+    State(app): State<Arc<App>>,
+    Path((map, key)): Path<(String, String)>,
+    Query(query): Query<WriteQuery>,
+    headers: HeaderMap,
+    value: Bytes,
+) -> Result<impl IntoResponse, Refusal> {
+    let etag = etag(&value);
+    write(&app, map, &key, query, &headers, Some(value))?;
+    Ok((StatusCode::NO_CONTENT, [(ETAG, etag)]))
+}
+
+/// Deletes an entry of a shared map
+#[utoipa::path(
+    delete,
+    path = "/v1/maps/{map}/{key}",
+    params(
+        ("map" = String, Path, description = "The map, percent-encoded"),
+        ("key" = String, Path, description = "The key, percent-encoded"),
+        WriteQuery,
+        ("If-Match" = Option<String>, Header, description = "Deletes only if the entry has this ETag")
+    ),
+    responses((status = 204, description = "Deleted, or there was no such entry"))
+)]
+async fn delete(
+    State(app): State<Arc<App>>,
+    Path((map, key)): Path<(String, String)>,
+    Query(query): Query<WriteQuery>,
+    headers: HeaderMap,
+) -> Result<StatusCode, Refusal> {
+    write(&app, map, &key, query, &headers, None)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Follows a shared map, as server-sent events. The first is a snapshot of all entries
+#[utoipa::path(
+    get,
+    path = "/v1/map-changes",
+    params(
+        ChangesQuery,
+        ("Last-Event-ID" = Option<String>, Header, description = "Continues after this event")
+    ),
+    responses((status = 200, body = KeyChange, content_type = "text/event-stream"))
+)]
+async fn map_changes(
+    State(app): State<Arc<App>>,
+    Query(ChangesQuery { map, lifetime, prefix }): Query<ChangesQuery>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let lifetime = parse_lifetime(lifetime)?;
+    let shared_map = app.node.store().map(&*map, lifetime);
+    let changes = app.map_changes.of(map, lifetime);
+    changes.follow(&app, &headers, Origin::Map(shared_map), prefix)
+}
+
+/// The name of a map, and the lifetime of its entries.
+type MapId = (String, Option<Duration>);
+
+/// What clients that follow the same shared map share.
+#[derive(Default)]
+pub(super) struct MapChanges(Mutex<BTreeMap<MapId, Arc<StateChanges>>>);
+
+impl MapChanges {
+    fn of(&self, map: String, lifetime: Option<Duration>) -> Arc<StateChanges> {
+        let mut maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = (map, lifetime);
+        if maps.len() == RECORDED_MAX && !maps.contains_key(&id) {
+            // Its present readers go on. Those that resume get a snapshot.
+            maps.pop_first();
+        }
+        maps.entry(id).or_default().clone()
+    }
+}
+
+/// Writes an entry, or deletes it, if the headers allow it.
+fn write(
+    app: &App,
+    map: String,
+    key: &str,
+    WriteQuery { lifetime, written }: WriteQuery,
+    headers: &HeaderMap,
+    value: Option<Bytes>,
+) -> Result<(), Refusal> {
+    let written = written.map(|text| parse("written", &text, input::time)).transpose()?;
+    let map = app.node.store().map(map, parse_lifetime(lifetime)?);
+    let is_latest = map.try_update(key, written, |present| {
+        check(headers, key, present.map(etag))?;
+        Ok::<_, Refusal>(value)
+    })?;
+    if is_latest {
+        return Ok(());
+    }
+    let text =
+        format!("{key} has a later write, or the lifetime of this one is over; read it again");
+    Err(Refusal::new(StatusCode::CONFLICT, "not_latest", text))
+}
+
+fn parse_lifetime(text: Option<String>) -> Result<Option<Duration>, Refusal> {
+    text.map(|text| parse("lifetime", &text, input::duration)).transpose()
+}
+
+fn etag(value: &Bytes) -> String {
+    format!("\"{:016x}\"", xxh3_64(value))
+}

@@ -1,0 +1,133 @@
+//! The handlers of the HTTP API. Its OpenAPI document is generated from this code; `docs/http.md` explains it.
+
+mod change;
+pub(crate) mod document;
+pub(crate) mod error;
+mod events;
+mod feed;
+mod groups;
+mod leaders;
+mod links;
+mod look;
+mod maps;
+mod state;
+mod state_changes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, map_response};
+use headcount::Node;
+use headcount::view::View;
+use headcount_lead::Contest;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use utoipa_axum::routes;
+
+use crate::agent::arbiter::AgentArbiter;
+use crate::agent::leases::Leases;
+use crate::agent::sessions::{self, Sessions};
+use crate::show::verdict::Doubt;
+use document::Routes;
+use error::{BODY_BYTES, Refusal};
+use feed::Feed;
+
+/// At most this many clients read streams of events, so that others can still ask.
+const READERS_MAX: usize = 256;
+
+/// A request for the view waits this many milliseconds for a stalled node, and looks again after each wait.
+const CATCH_UP_MS: [u64; 4] = [10, 40, 150, 300];
+
+/// What the handlers share.
+pub(crate) struct App {
+    pub(crate) node: Node,
+    pub(crate) sessions: Sessions,
+    contest: Contest<AgentArbiter>,
+    pub(crate) leases: Leases,
+    /// True once the agent is to stop.
+    pub(crate) stop: watch::Sender<bool>,
+    readers: Arc<Semaphore>,
+    events: Feed<events::Change>,
+    state_changes: state_changes::StateChanges,
+    map_changes: maps::MapChanges,
+    links: links::Links,
+}
+
+impl App {
+    pub(crate) fn new(
+        node: Node,
+        sessions: Sessions,
+        contest: Contest<AgentArbiter>,
+        stop: watch::Sender<bool>,
+    ) -> App {
+        App {
+            node,
+            sessions,
+            contest,
+            leases: Leases::default(),
+            stop,
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            events: Feed::default(),
+            state_changes: state_changes::StateChanges::default(),
+            map_changes: maps::MapChanges::default(),
+            links: links::Links::default(),
+        }
+    }
+
+    fn view(&self) -> View {
+        View::of(&self.node)
+    }
+
+    /// The view, once the node has caught up. After a pause of the process, a request may wake before the node does.
+    pub(crate) async fn fresh_view(&self) -> View {
+        for wait_ms in CATCH_UP_MS {
+            let view = self.view();
+            if Doubt::of(&view) != Some(Doubt::Stalled) {
+                return view;
+            }
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        }
+        self.view()
+    }
+
+    /// Room for one more reader of a stream.
+    fn reader(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        self.readers.clone().try_acquire_owned().map_err(|_| {
+            Refusal::unavailable(format!("{READERS_MAX} clients read events; ask another agent"))
+        })
+    }
+}
+
+pub(crate) fn routes(app: &Arc<App>) -> Router {
+    Routes::new()
+        .routes(|| routes!(look::view))
+        .routes(|| routes!(look::members))
+        .routes(|| routes!(look::member))
+        .routes(|| routes!(look::view_of))
+        .routes(|| routes!(links::links))
+        .routes(|| routes!(events::events))
+        .routes(|| routes!(state_changes::state_changes))
+        .routes(|| routes!(look::health))
+        .routes(|| routes!(look::quorum))
+        .routes(|| routes!(look::keys))
+        .routes(|| routes!(look::report))
+        .routes(|| routes!(change::parameters, change::set_parameters))
+        .routes(|| routes!(change::serving, change::set_serving))
+        .routes(|| routes!(change::tags, change::set_tags, change::change_tags))
+        .routes(|| routes!(change::join))
+        .routes(|| routes!(change::leave))
+        .routes(|| routes!(change::evict))
+        .routes(|| routes!(change::unban))
+        .routes(|| routes!(change::bans))
+        .merge(leaders::routes())
+        .merge(groups::routes())
+        .map(|router| router.with_state(app.clone()))
+        .merge(state::routes(app))
+        .merge(sessions::routes(app.sessions.clone()))
+        .documented()
+        .fallback(error::unknown_path)
+        .layer(DefaultBodyLimit::max(BODY_BYTES))
+        .layer(from_fn(error::refuse_web_pages))
+        .layer(map_response(error::as_json))
+}

@@ -1,0 +1,198 @@
+//! Keys that members write for all others.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, Path, Query, State};
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use headcount::store::{Batch, Error, KeyRevision, Limits};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use utoipa_axum::routes;
+
+use super::change::parse;
+use super::document::Routes;
+use super::error::Refusal;
+use super::{App, maps};
+use crate::api::state::KeyValue;
+use crate::input;
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct PrefixQuery {
+    /// Only keys that begin with this.
+    #[param(required = false)]
+    pub(super) prefix: String,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct MemberQuery {
+    /// Name of the member that wrote it. Default: this agent's.
+    #[param(required = false, value_type = String)]
+    member: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct SetQuery {
+    /// Deletes the key after this time, such as `10s`, unless it is set again.
+    #[serde(rename = "for")]
+    #[param(required = false, value_type = String)]
+    duration: Option<String>,
+}
+
+pub(super) fn routes(app: &Arc<App>) -> Routes {
+    Routes::new()
+        .routes(|| routes!(list))
+        .routes(|| routes!(get, set, delete))
+        .merge(maps::routes())
+        .map(|router| {
+            let limit = DefaultBodyLimit::max(Limits::default().value_bytes);
+            router.layer(limit).with_state(app.clone())
+        })
+}
+
+/// The keys that members write for all others
+#[utoipa::path(
+    get,
+    path = "/v1/state",
+    params(PrefixQuery),
+    responses((status = 200, body = Vec<KeyValue>))
+)]
+async fn list(
+    State(app): State<Arc<App>>,
+    Query(PrefixQuery { prefix }): Query<PrefixQuery>,
+) -> Json<Vec<KeyValue>> {
+    let all = app.node.store().prefix(&prefix).into_iter();
+    Json(all.map(|(member, key, value)| KeyValue::new(Some(&member), &key, &value)).collect())
+}
+
+/// The value of a key, as it was written
+#[utoipa::path(
+    get,
+    path = "/v1/state/{key}",
+    params(("key" = String, Path, description = "The key, percent-encoded"), MemberQuery),
+    responses((
+        status = 200,
+        body = Vec<u8>,
+        content_type = "application/octet-stream",
+        headers(("ETag" = String, description = "Changes with the value, and when the member restarts"))
+    ))
+)]
+async fn get(
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    Query(MemberQuery { member }): Query<MemberQuery>,
+) -> Result<impl IntoResponse, Refusal> {
+    let member = member.as_deref().unwrap_or(app.node.name());
+    let (value, revision) = app.node.store().get_with_revision(member, &key).ok_or_else(|| {
+        let text = format!("{member} has no key {key}; GET /v1/state lists all");
+        Refusal::not_found("unknown_key", text)
+    })?;
+    Ok(answer(value, etag(revision)))
+}
+
+/// A value, as it was written.
+pub(super) fn answer(value: Bytes, etag: String) -> impl IntoResponse {
+    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (ETAG, etag)], value)
+}
+
+/// Writes a key of this agent's member
+#[utoipa::path(
+    put,
+    path = "/v1/state/{key}",
+    params(
+        ("key" = String, Path, description = "The key, percent-encoded"),
+        SetQuery,
+        ("If-Match" = Option<String>, Header, description = "Writes only if the key has this ETag"),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: writes only a new key")
+    ),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((
+        status = 204,
+        description = "Written",
+        headers(("ETag" = String, description = "That of the new value"))
+    ))
+)]
+async fn set(
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    Query(SetQuery { duration }): Query<SetQuery>,
+    headers: HeaderMap,
+    value: Bytes,
+) -> Result<impl IntoResponse, Refusal> {
+    let mut batch = Batch::default();
+    match duration {
+        Some(text) => batch.set_for(&*key, value, parse("for", &text, input::duration)?),
+        None => batch.set(&*key, value),
+    };
+    let written = write(&app, &key, &headers, &batch)?;
+    Ok((StatusCode::NO_CONTENT, written.map(|revision| [(ETAG, etag(revision))]), ()))
+}
+
+/// Deletes a key of this agent's member
+#[utoipa::path(
+    delete,
+    path = "/v1/state/{key}",
+    params(
+        ("key" = String, Path, description = "The key, percent-encoded"),
+        ("If-Match" = Option<String>, Header, description = "Deletes only if the key has this ETag")
+    ),
+    responses((status = 204, description = "Deleted, or there was no such key"))
+)]
+async fn delete(
+    State(app): State<Arc<App>>,
+    Path(key): Path<String>,
+    headers: HeaderMap,
+) -> Result<StatusCode, Refusal> {
+    let mut batch = Batch::default();
+    batch.delete(&*key);
+    write(&app, &key, &headers, &batch).map(|_| StatusCode::NO_CONTENT)
+}
+
+/// Writes a key of this agent's member if the headers allow it. Returns its new revision.
+fn write(
+    app: &App,
+    key: &str,
+    headers: &HeaderMap,
+    batch: &Batch,
+) -> Result<Option<KeyRevision>, Refusal> {
+    let store = app.node.store();
+    loop {
+        let present = store.get_with_revision(app.node.name(), key).map(|(_, revision)| revision);
+        check(headers, key, present.map(etag))?;
+        match store.write_if(key, present, batch.clone()) {
+            // Another client was faster. The headers may still allow it.
+            Err(Error::Changed(_)) => {}
+            written => return Ok(written?),
+        }
+    }
+}
+
+/// Evaluates `If-Match` and `If-None-Match` (RFC 9110, section 13.1) for a key with this ETag.
+pub(super) fn check(headers: &HeaderMap, key: &str, etag: Option<String>) -> Result<(), Refusal> {
+    let names_it = |header| {
+        let values = headers.get_all(header).iter().filter_map(|value| value.to_str().ok());
+        let mut tags = values.flat_map(|value| value.split(',')).map(str::trim);
+        etag.as_deref().is_some_and(|etag| tags.any(|tag| tag == "*" || tag == etag))
+    };
+    if (!headers.contains_key(IF_MATCH) || names_it(IF_MATCH)) && !names_it(IF_NONE_MATCH) {
+        return Ok(());
+    }
+    let text = match &etag {
+        Some(etag) => format!("{key} has the ETag {etag} now; read it again"),
+        None => format!("there is no key {key} now; create it without If-Match"),
+    };
+    Err(Refusal::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", text))
+}
+
+fn etag(KeyRevision { instance, revision }: KeyRevision) -> String {
+    format!("\"{instance}-{revision}\"")
+}

@@ -1,0 +1,176 @@
+//! `GET /v1/state-changes`: how the keys of members change, as server-sent events. Shared maps use the same code.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::Bytes;
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use axum::response::sse;
+use futures_util::FutureExt;
+use headcount::Name;
+use headcount::store::{self, Change, EntryChange, Key, SharedMap, Store};
+use tokio::sync::watch;
+
+use super::App;
+use super::error::Refusal;
+use super::feed::{Changes, Feed, Source};
+use super::state::PrefixQuery;
+use crate::api::state::{KeyChange, KeyValue};
+
+/// Follows the keys that members write, as server-sent events. The first is a snapshot of all
+#[utoipa::path(
+    get,
+    path = "/v1/state-changes",
+    params(
+        PrefixQuery,
+        ("Last-Event-ID" = Option<String>, Header, description = "Continues after this event")
+    ),
+    responses((status = 200, body = KeyChange, content_type = "text/event-stream"))
+)]
+pub(super) async fn state_changes(
+    State(app): State<Arc<App>>,
+    Query(PrefixQuery { prefix }): Query<PrefixQuery>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    app.state_changes.follow(&app, &headers, Origin::Members(app.node.store().clone()), prefix)
+}
+
+/// What clients that follow the same keys share.
+#[derive(Default)]
+pub(super) struct StateChanges {
+    feed: Feed<KeyId>,
+    keys: Arc<Mutex<Keys>>,
+}
+
+/// Where the keys come from.
+pub(super) enum Origin {
+    Members(Store),
+    Map(SharedMap),
+}
+
+/// A key, and the member that wrote it. Keys of shared maps have none.
+type KeyId = (Option<Name>, Key);
+
+/// All keys after the recorded changes. The store may be ahead of these.
+type Keys = BTreeMap<KeyId, Bytes>;
+
+impl StateChanges {
+    /// Follows the keys with this prefix. The origin must always be the same.
+    pub(super) fn follow(
+        &self,
+        app: &App,
+        headers: &HeaderMap,
+        origin: Origin,
+        prefix: String,
+    ) -> Result<Response, Refusal> {
+        self.feed.follow(app, headers, FollowedKeys { origin, keys: self.keys.clone(), prefix })
+    }
+}
+
+struct FollowedKeys {
+    origin: Origin,
+    keys: Arc<Mutex<Keys>>,
+    prefix: String,
+}
+
+impl Source for FollowedKeys {
+    type Change = KeyId;
+
+    fn record(&self, recorded: watch::Sender<Changes<KeyId>>) {
+        match &self.origin {
+            Origin::Members(store) => record(store.watch(""), apply, self.keys.clone(), recorded),
+            Origin::Map(map) => record(map.watch(), apply_entry, self.keys.clone(), recorded),
+        }
+    }
+
+    fn snapshot(&self, event: sse::Event, _: u64) -> sse::Event {
+        let keys = lock(&self.keys)
+            .iter()
+            .filter(|((_, key), _)| key.starts_with(&self.prefix))
+            .map(|((member, key), value)| KeyValue::new(member.as_ref(), key, value))
+            .collect();
+        fill(event, &KeyChange::Snapshot { keys })
+    }
+
+    /// Tells the present value, which may be newer than the change. Then another change follows.
+    fn change(&self, event: sse::Event, changed: &KeyId) -> Option<sse::Event> {
+        let (member, key) = changed;
+        key.starts_with(&self.prefix).then(|| {
+            let change = match lock(&self.keys).get(changed) {
+                Some(value) => KeyChange::Set(KeyValue::new(member.as_ref(), key, value)),
+                None => KeyChange::Deleted {
+                    member: member.as_ref().map(Name::to_string),
+                    key: key.to_string(),
+                },
+            };
+            fill(event, &change)
+        })
+    }
+}
+
+/// Applies changes to the keys, and records which ones have changed.
+fn record<C: Send + 'static>(
+    mut changes: store::Changes<C>,
+    apply: fn(&mut Keys, C) -> Vec<KeyId>,
+    keys: Arc<Mutex<Keys>>,
+    recorded: watch::Sender<Changes<KeyId>>,
+) {
+    // Each reader has the present keys from its snapshot.
+    while let Some(change) = changes.next().now_or_never().flatten() {
+        apply(&mut lock(&keys), change);
+    }
+    let readers = recorded.clone();
+    let recording = async move {
+        while let Some(change) = changes.next().await {
+            let changed = apply(&mut lock(&keys), change);
+            recorded.send_modify(|recorded| {
+                changed.into_iter().for_each(|key| recorded.push(key));
+            });
+        }
+    };
+    tokio::spawn(async move {
+        tokio::select! {
+            () = recording => {}
+            () = readers.closed() => {}
+        }
+    });
+}
+
+fn lock(keys: &Mutex<Keys>) -> MutexGuard<'_, Keys> {
+    keys.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the keys that have changed.
+fn apply(keys: &mut Keys, change: Change) -> Vec<KeyId> {
+    match change {
+        Change::Set { member, key, value } => vec![put(keys, (Some(member), key), Some(value))],
+        Change::Deleted { member, key } => vec![put(keys, (Some(member), key), None)],
+        Change::Reset { member } => {
+            let gone = keys.extract_if(.., |(name, _), _| name.as_ref() == Some(&member));
+            gone.map(|(key, _)| key).collect()
+        }
+    }
+}
+
+/// As [`apply`], for a shared map.
+fn apply_entry(keys: &mut Keys, change: EntryChange) -> Vec<KeyId> {
+    match change {
+        EntryChange::Set { key, value } => vec![put(keys, (None, key), Some(value))],
+        EntryChange::Deleted { key } => vec![put(keys, (None, key), None)],
+    }
+}
+
+fn put(keys: &mut Keys, key: KeyId, value: Option<Bytes>) -> KeyId {
+    match value {
+        Some(value) => keys.insert(key.clone(), value),
+        None => keys.remove(&key),
+    };
+    key
+}
+
+fn fill(event: sse::Event, change: &KeyChange) -> sse::Event {
+    // Text is always valid JSON.
+    event.json_data(change).unwrap_or_default()
+}

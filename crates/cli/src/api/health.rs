@@ -1,0 +1,14 @@
+//! The health of the cluster.
+
+use headcount::view::HealthView;
+use serde::{Deserialize, Serialize};
+
+/// The health of the cluster and of its leaders. Clients know it as [`HealthView`], which cannot grow itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AgentHealth {
+    #[serde(flatten)]
+    pub(crate) cluster: HealthView,
+    /// What does not make the cluster unhealthy, and may hurt later: a sentence each.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
+}

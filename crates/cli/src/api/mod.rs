@@ -1,0 +1,34 @@
+//! What an agent and its clients agree on: the JSON types of the HTTP API, its errors, and the defaults.
+
+pub(crate) mod change;
+pub(crate) mod error;
+pub(crate) mod groups;
+pub(crate) mod health;
+pub(crate) mod leaders;
+pub(crate) mod state;
+
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Default address of the HTTP API.
+pub(crate) const DEFAULT_HTTP: SocketAddr =
+    SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7947));
+
+/// The name of a cluster whose options name none.
+pub(crate) const DEFAULT_CLUSTER: &str = "headcount";
+
+/// Environment variable with a ticket.
+pub(crate) const TICKET_VARIABLE: &str = "HEADCOUNT_TICKET";
+
+/// How long a leaving node waits for acknowledgements. Applies to the nodes of sessions too.
+pub(crate) const LEAVE_DEADLINE: Duration = Duration::from_secs(3);
+
+/// Default paths of the socket. An agent takes the first one that it can create, and the program
+/// tries all of them.
+pub(crate) fn default_paths() -> Vec<PathBuf> {
+    let user = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+    let user = user.filter(|directory| directory.is_absolute());
+    let directories = [Some(PathBuf::from("/run")), user].into_iter().flatten();
+    directories.map(|directory| directory.join("headcount/agent.sock")).collect()
+}

@@ -1,0 +1,63 @@
+//! The keys of members, and shared maps.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use headcount::Name;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// One key of a member, or of a shared map.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct KeyValue {
+    /// The member that wrote it. Left out for shared maps, which any member writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) member: Option<String>,
+    /// The key.
+    pub(crate) key: String,
+    /// The value. Null if it is not UTF-8.
+    pub(crate) value: Option<String>,
+    /// The value in Base64, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) value_base64: Option<String>,
+}
+
+impl KeyValue {
+    pub(crate) fn new(member: Option<&Name>, key: &str, value: &[u8]) -> KeyValue {
+        let text = std::str::from_utf8(value).ok().map(str::to_owned);
+        let value_base64 = text.is_none().then(|| BASE64_STANDARD.encode(value));
+        let member = member.map(Name::to_string);
+        KeyValue { member, key: key.to_owned(), value: text, value_base64 }
+    }
+}
+
+/// A shared map.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+pub(crate) struct MapSummary {
+    /// Name of the map.
+    pub(crate) map: String,
+    /// How long entries live after their last write, in seconds. `null`: for ever.
+    pub(crate) lifetime_s: Option<u64>,
+    /// Number of its entries.
+    pub(crate) entries: usize,
+}
+
+/// What happened to the keys that a client follows.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum KeyChange {
+    /// These are all keys. The client forgets any others.
+    Snapshot {
+        /// The keys.
+        keys: Vec<KeyValue>,
+    },
+    /// The key has this value now.
+    Set(KeyValue),
+    /// The key was deleted or has expired, or its member failed, left or restarted.
+    Deleted {
+        /// The member. Left out for shared maps.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<String>,
+        /// The key.
+        key: String,
+    },
+}

@@ -1,0 +1,182 @@
+//! How the program finds an agent and connects to it.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+
+use crate::api::{DEFAULT_HTTP, default_paths};
+use crate::client::DEADLINE;
+use crate::failure::Failure;
+use crate::input;
+
+/// Where an agent serves its HTTP API.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum AgentAddress {
+    Tcp(String),
+    Unix(PathBuf),
+}
+
+/// A TCP or unix stream.
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
+
+/// An open connection to an agent.
+pub(crate) struct AgentConnection {
+    pub(crate) stream: Box<dyn ByteStream>,
+    pub(crate) address: AgentAddress,
+}
+
+impl AgentAddress {
+    /// Parses `HOST:PORT` or `unix:PATH`.
+    pub(crate) fn parse(text: &str) -> Result<AgentAddress, String> {
+        match text.strip_prefix("unix:") {
+            Some("") => Err("has no path; write unix:PATH".to_owned()),
+            Some(path) => Ok(AgentAddress::Unix(path.into())),
+            None => Some(text)
+                .filter(|text| text.contains(':'))
+                .ok_or_else(|| "has no port; write host:port, as in 127.0.0.1:7947".to_owned())
+                .and_then(input::host_port)
+                .map(AgentAddress::Tcp)
+                .map_err(|problem| format!("{problem}, or unix:PATH for a socket")),
+        }
+    }
+
+    /// The normal forms of this address. An agent listens on loopback only, so `localhost` is the only host name.
+    pub(crate) fn spellings(&self) -> Vec<AgentAddress> {
+        match self {
+            AgentAddress::Tcp(address) => ["127.0.0.1", "[::1]"]
+                .into_iter()
+                .filter_map(|ip| address.to_lowercase().replace("localhost", ip).parse().ok())
+                .map(|address: SocketAddr| AgentAddress::Tcp(address.to_string()))
+                .collect(),
+            AgentAddress::Unix(path) => {
+                // The socket itself is missing while its agent restarts.
+                let folder = std::path::absolute(path).ok();
+                let folder = folder.and_then(|path| path.parent()?.canonicalize().ok());
+                let path = folder.zip(path.file_name()).map(|(folder, name)| folder.join(name));
+                path.map(AgentAddress::Unix).into_iter().collect()
+            }
+        }
+    }
+
+    async fn open(&self) -> io::Result<Box<dyn ByteStream>> {
+        let open = async {
+            Ok::<Box<dyn ByteStream>, io::Error>(match self {
+                AgentAddress::Tcp(address) => Box::new(TcpStream::connect(address).await?),
+                AgentAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
+            })
+        };
+        tokio::time::timeout(DEADLINE, open).await?
+    }
+}
+
+impl fmt::Display for AgentAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AgentAddress::Tcp(address) => f.write_str(address),
+            AgentAddress::Unix(path) => write!(f, "unix:{}", path.display()),
+        }
+    }
+}
+
+/// Connects to the agent at `address`, or to the default agent of this host.
+///
+/// # Errors
+/// Nothing listens there, or this user may not open the socket.
+pub(crate) async fn connect(address: Option<&AgentAddress>) -> Result<AgentConnection, Failure> {
+    let Some(address) = address else {
+        return find(default_paths(), DEFAULT_HTTP).await;
+    };
+    match address.open().await {
+        Ok(stream) => Ok(AgentConnection { stream, address: address.clone() }),
+        Err(error) => {
+            let problem = format!("no agent answers: {error}; {}", fix(error.kind()));
+            Err(Failure::NoAnswer(format!("agent {address}: {problem}")))
+        }
+    }
+}
+
+/// Connects to the first socket that this user can open, or else to the port `http`.
+async fn find(sockets: Vec<PathBuf>, http: SocketAddr) -> Result<AgentConnection, Failure> {
+    let (mut tried, mut kind) = (Vec::new(), ErrorKind::NotFound);
+    let port = AgentAddress::Tcp(http.to_string());
+    for address in sockets.into_iter().map(AgentAddress::Unix).chain([port]) {
+        match address.open().await {
+            Ok(stream) => return Ok(AgentConnection { stream, address }),
+            Err(error) => {
+                tried.push(format!("{address} ({error})"));
+                if error.kind() == ErrorKind::PermissionDenied {
+                    kind = error.kind();
+                }
+            }
+        }
+    }
+    Err(Failure::NoAnswer(format!("no agent answers: {}; {}", tried.join(", "), fix(kind))))
+}
+
+fn fix(kind: ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::PermissionDenied => {
+            "run this command as the agent's user or as root, or choose another agent with --agent"
+        }
+        _ => {
+            "start an agent, or pass --agent the http= address that `headcount agent` prints, or \
+             unix: and its socket= path"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::{TcpListener, UnixListener};
+
+    #[test]
+    fn an_agent_has_a_host_and_port_or_a_socket() {
+        let tcp = AgentAddress::Tcp("localhost:7947".to_owned());
+        assert_eq!(AgentAddress::parse("localhost:7947"), Ok(tcp));
+        let unix = AgentAddress::Unix("/run/a.sock".into());
+        assert_eq!(AgentAddress::parse("unix:/run/a.sock"), Ok(unix));
+        for bad in ["unix:", "/run/a.sock", "off"] {
+            let problem = AgentAddress::parse(bad).expect_err(bad);
+            assert!(problem.contains("unix:PATH"), "{problem}");
+        }
+    }
+
+    #[test]
+    fn the_paths_of_one_socket_have_one_normal_form() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink(".", dir.path().join("link")).expect("a link");
+        let [direct, linked] = ["socket", "link/./socket"]
+            .map(|it| AgentAddress::Unix(dir.path().join(it)).spellings());
+        assert!(direct.len() == 1 && direct == linked, "{direct:?} {linked:?}");
+    }
+
+    #[tokio::test]
+    async fn the_first_socket_that_answers_comes_before_the_port() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [missing, stale, living] = ["missing", "stale", "living"].map(|n| dir.path().join(n));
+        drop(UnixListener::bind(&stale).expect("it is free"));
+        let _socket = UnixListener::bind(&living).expect("it is free");
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let http = port.local_addr().expect("bound");
+
+        let sockets = vec![missing.clone(), stale.clone(), living.clone()];
+        let found = find(sockets.clone(), http).await.expect("the socket answers");
+        assert_eq!(found.address, AgentAddress::Unix(living));
+        let found = find(sockets[..2].to_vec(), http).await.expect("the port answers");
+        assert_eq!(found.address, AgentAddress::Tcp(http.to_string()));
+
+        drop(port);
+        let failure = find(sockets[..2].to_vec(), http).await.err().expect("nobody answers");
+        let text = failure.message().expect("a message");
+        let tried = [missing.display().to_string(), stale.display().to_string(), http.to_string()];
+        assert!(tried.iter().all(|address| text.contains(address)), "{text}");
+        assert!(text.contains("--agent"), "{text}");
+    }
+}

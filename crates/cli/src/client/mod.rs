@@ -1,0 +1,234 @@
+//! HTTP requests to an agent.
+
+mod connect;
+mod ledger;
+pub(crate) mod stream;
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1;
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use crate::api::error::ErrorAnswer;
+use crate::api::{DEFAULT_HTTP, default_paths};
+use crate::client::connect::{AgentAddress, AgentConnection, connect};
+use crate::failure::Failure;
+
+/// Deadline for an answer, in addition to any time that the agent itself waits for the cluster.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Maximum size of an answer. A view of 100,000 members takes about 30 MB.
+const ANSWER_BYTES: usize = 256 << 20;
+
+/// The agent to query.
+#[derive(Clone, clap::Args)]
+pub(crate) struct Agent {
+    /// Address of the agent. Default: the agent of this host, by its default socket or by
+    /// 127.0.0.1:7947
+    #[arg(
+        long = "agent",
+        env = "HEADCOUNT_AGENT",
+        value_name = "HOST:PORT|unix:PATH",
+        value_parser = AgentAddress::parse
+    )]
+    address: Option<AgentAddress>,
+}
+
+impl Agent {
+    /// A name of the agent that does not depend on how it is reached, if it is the default one.
+    pub(crate) fn key(&self) -> String {
+        let is_default = match &self.address {
+            None => true,
+            Some(AgentAddress::Unix(path)) => default_paths().contains(path),
+            Some(AgentAddress::Tcp(address)) => {
+                address.replace("localhost", "127.0.0.1") == DEFAULT_HTTP.to_string()
+            }
+        };
+        let address = self.address.as_ref().filter(|_| !is_default);
+        address.map(ToString::to_string).unwrap_or_default()
+    }
+
+    /// [`Agent::key`], and the keys of the usual spellings of the same address. The key itself is not normalized,
+    /// because it names files that must be found again after an upgrade.
+    pub(crate) fn keys(&self) -> BTreeSet<String> {
+        let spellings = self.address.iter().flat_map(AgentAddress::spellings);
+        spellings.map(|it| Agent { address: Some(it) }.key()).chain([self.key()]).collect()
+    }
+
+    /// Sends a GET request for `path` and parses the answer.
+    ///
+    /// # Errors
+    /// No agent answers.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.ask(Method::GET, path, DEADLINE).await
+    }
+
+    /// Sends a request without a body and parses the answer.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        deadline: Duration,
+    ) -> Result<T, Failure> {
+        self.request(method, path, Bytes::new(), deadline).await
+    }
+
+    /// Sends a request with a JSON document and parses the answer.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        document: &impl Serialize,
+    ) -> Result<T, Failure> {
+        self.send_for(method, path, document, DEADLINE).await
+    }
+
+    /// As [`Agent::send`], for requests that take longer.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn send_for<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        document: &impl Serialize,
+        deadline: Duration,
+    ) -> Result<T, Failure> {
+        let body = serde_json::to_vec(document).map_err(|error| Failure::input(path, error))?;
+        self.request(method, path, body.into(), deadline).await
+    }
+
+    async fn request<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<T, Failure> {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(body));
+        let request = request.map_err(|error| Failure::input(path, error))?;
+        let (address, response) = self.open(request, deadline).await?;
+        let body = timeout(deadline, Limited::new(response.into_body(), ANSWER_BYTES).collect());
+        let problem = match body.await {
+            Ok(Ok(body)) => match serde_json::from_slice(&body.to_bytes()) {
+                Ok(value) => return Ok(value),
+                Err(error) => format!("the server there is not a headcount agent: {error}"),
+            },
+            Ok(Err(error)) => format!("the answer broke off: {error}"),
+            Err(_) => format!("no answer within {deadline:?}"),
+        };
+        Err(no_answer(&address, &problem))
+    }
+
+    /// Sends a request. Returns the address of the agent, and its answer if that is no error.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn open(
+        &self,
+        mut request: Request<Full<Bytes>>,
+        deadline: Duration,
+    ) -> Result<(AgentAddress, Response<Incoming>), Failure> {
+        let AgentConnection { stream, address } = connect(self.address.as_ref()).await?;
+        let host = match &address {
+            AgentAddress::Tcp(address) => address,
+            AgentAddress::Unix(_) => "localhost",
+        };
+        let host = host.parse().map_err(|error| Failure::input(&address, error))?;
+        request.headers_mut().insert(HOST, host);
+        let exchange = async {
+            let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+            // This task does the I/O. It ends with the answer, or with an error that the answer reports too.
+            tokio::spawn(connection);
+            let response = sender.send_request(request).await?;
+            let status = response.status();
+            if status.is_success() {
+                return Ok(Ok(response));
+            }
+            let body = Limited::new(response.into_body(), ANSWER_BYTES).collect().await?;
+            Ok::<_, Box<dyn Error + Send + Sync>>(Err((status, body.to_bytes())))
+        };
+        match timeout(deadline, exchange).await {
+            Ok(Ok(Ok(response))) => Ok((address, response)),
+            Ok(Ok(Err((status, body)))) => Err(refusal(&address, status, &body)),
+            Ok(Err(error)) => Err(no_answer(&address, &format!("no agent answers: {error}"))),
+            Err(_) => Err(no_answer(&address, &format!("no answer within {deadline:?}"))),
+        }
+    }
+}
+
+/// An error that the agent itself reports.
+fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> Failure {
+    let answer = serde_json::from_slice::<ErrorAnswer>(body).map(|mut answer| {
+        // Here, commands help more than paths.
+        let command = match answer.error.code.as_str() {
+            "unknown_member" => Some("`headcount members --all` lists all"),
+            "unknown_key" => Some("`headcount state list` lists all"),
+            "unknown_entry" => {
+                Some("pass --lifetime if its writer did, or see `headcount state list`")
+            }
+            "no_answer" => Some("`headcount members` tells its status"),
+            _ => None,
+        };
+        answer.error.remedy = command.map(str::to_owned).or(answer.error.remedy);
+        answer
+    });
+    match answer {
+        // The agent is stopping, or another member does not answer it.
+        Ok(ErrorAnswer { error }) if status.is_server_error() => {
+            Failure::NoAnswer(error.to_string())
+        }
+        Ok(ErrorAnswer { error }) => Failure::Input(error.to_string()),
+        Err(_) => {
+            no_answer(address, &format!("the server there is not a headcount agent: {status}"))
+        }
+    }
+}
+
+fn no_answer(address: &AgentAddress, problem: &str) -> Failure {
+    let fix = "pass --agent the http= address that `headcount agent` prints";
+    Failure::NoAnswer(format!("agent {address}: {problem}; {fix}"))
+}
+
+/// The path of a member, below `/v1/members`.
+pub(crate) fn member_path(name: &str) -> String {
+    format!("/v1/members/{}", escape(name))
+}
+
+/// Percent-encodes a part of a path or a query.
+pub(crate) fn escape(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_escaped_in_paths() {
+        assert_eq!(member_path("n-1.eu"), "/v1/members/n-1.eu");
+        assert_eq!(member_path("a/b ü?"), "/v1/members/a%2Fb%20%C3%BC%3F");
+    }
+}

@@ -1,0 +1,216 @@
+//! `headcount evict`, `unban`, `bans` and `forget`: who may be a member.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use headcount::view::View;
+use headcount_wire::MAX_BANS;
+use hyper::Method;
+
+use crate::api::change::{BanView, Evict, Unban};
+use crate::client::Agent;
+use crate::commands::confirm::Consent;
+use crate::failure::Failure;
+use crate::show::format::plural;
+use crate::show::state::State;
+use crate::show::table;
+use crate::show::terminal::{Terminal, say};
+use crate::{input, output};
+
+/// How long `headcount forget` bans a name: long enough for all members to notice.
+const FORGET_FOR: Duration = Duration::from_secs(60);
+
+/// How often `headcount forget --all-down` looks for room in a full list of bans.
+const BANS_POLL: Duration = Duration::from_secs(5);
+
+/// The flags of `headcount evict`.
+#[derive(clap::Args)]
+pub(crate) struct EvictArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    /// Name of the member
+    #[arg(value_parser = input::name)]
+    name: String,
+
+    /// How long the name stays out
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = input::duration)]
+    duration: Duration,
+
+    /// Why, for other operators
+    #[arg(long, default_value = "")]
+    reason: String,
+}
+
+/// The flags of `headcount forget`.
+#[derive(clap::Args)]
+pub(crate) struct ForgetArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    /// Name of the member
+    #[arg(value_parser = input::name, required_unless_present = "all_down")]
+    name: Option<String>,
+
+    /// Forgets every member that is down
+    #[arg(long, conflicts_with = "name")]
+    all_down: bool,
+}
+
+/// The flags of `headcount unban`.
+#[derive(clap::Args)]
+pub(crate) struct UnbanArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Name of the member
+    #[arg(value_parser = input::name)]
+    name: String,
+}
+
+/// The flags of `headcount bans`.
+#[derive(clap::Args)]
+pub(crate) struct BansArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Prints one JSON document
+    #[arg(long)]
+    json: bool,
+}
+
+/// Removes a member and keeps its name out.
+///
+/// # Errors
+/// No agent answers, or it refuses.
+pub(crate) async fn evict(args: EvictArgs) -> Result<(), Failure> {
+    let EvictArgs { agent, consent, name, duration, reason } = args;
+    let duration = humantime::format_duration(duration).to_string();
+    let view: View = agent.get("/v1/view").await?;
+    if is_live(&view, &name) {
+        consent.ask(&format!("{name} is up, and will be removed and kept out for {duration}"))?;
+    } else if !view.members.iter().any(|member| member.name == name) {
+        consent.ask(&format!(
+            "no member is called {name}, and the name will be kept out for {duration}"
+        ))?;
+    }
+    let request = Evict { name, duration, reason };
+    let Evict { name, duration, .. } = agent.send(Method::POST, "/v1/evict", &request).await?;
+    say(&format!("{name} stays out for {duration}; `headcount unban {name}` lets it in"))
+}
+
+/// Lets an evicted member return.
+///
+/// # Errors
+/// No agent answers, or there is no ban.
+pub(crate) async fn unban(args: UnbanArgs) -> Result<(), Failure> {
+    let UnbanArgs { agent, name } = args;
+    let Unban { name } = agent.send(Method::POST, "/v1/unban", &Unban { name }).await?;
+    say(&format!("{name} may return"))
+}
+
+/// Lists the bans.
+///
+/// # Errors
+/// No agent answers.
+pub(crate) async fn bans(args: BansArgs) -> Result<(), Failure> {
+    let bans: Vec<BanView> = args.agent.get("/v1/bans").await?;
+    if args.json {
+        return output::json(&bans);
+    }
+    if bans.is_empty() {
+        return say("nobody is evicted");
+    }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let rest = |until_ms| Duration::from_millis(until_ms).saturating_sub(now).as_secs();
+    let row = |ban: &BanView| {
+        let rest = Duration::from_secs(rest(ban.until_ms));
+        vec![ban.name.clone(), humantime::format_duration(rest).to_string(), ban.reason.clone()]
+    };
+    let titles = ["name", "ends in", "reason"];
+    output::line(&table::fit(titles, bans.iter().map(row), &Terminal::now()))
+}
+
+/// Ends the record of a dead member, so that it no longer counts as missing.
+///
+/// # Errors
+/// No agent answers, or the member is alive or unknown.
+pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
+    let ForgetArgs { agent, consent, name, all_down: _ } = args;
+    let Some(name) = name else { return forget_all_down(&agent, &consent).await };
+    let view: View = agent.get("/v1/view").await?;
+    if is_live(&view, &name) {
+        let problem = "is up; `headcount evict` removes live members";
+        return Err(Failure::input(format!("member {name}"), problem));
+    }
+    let is_member = view.members.iter().any(|member| member.name == name);
+    // An older agent names a member without a record only in its problems, whose list may be cut short.
+    let is_missing = view
+        .problems
+        .iter()
+        .any(|problem| problem.about.as_ref() == Some(&name) || problem.kind == "more_members");
+    if !is_member && !is_missing {
+        let problem = "is unknown; `headcount doctor` lists missing members";
+        return Err(Failure::input(format!("member {name}"), problem));
+    }
+    consent.ask(&format!("{name} will no longer count as missing, and its history ends"))?;
+    ban_briefly(&agent, &name).await?;
+    say(&format!("{name} is forgotten; it may return after a minute"))
+}
+
+/// Each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
+async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure> {
+    let mut pending = down(agent).await?;
+    if pending.is_empty() {
+        return say("no member is down");
+    }
+    let members = plural(pending.len() as u64, "member");
+    consent.ask(&format!("{members} will no longer count as missing, and their history ends"))?;
+    let (mut forgotten, mut last_progress) = (0, Instant::now());
+    loop {
+        // A member that has returned in the meantime must not be evicted.
+        pending = &pending & &down(agent).await?;
+        let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+        let room = MAX_BANS.saturating_sub(bans.len());
+        for name in std::iter::from_fn(|| pending.pop_first()).take(room) {
+            ban_briefly(agent, &name).await?;
+            (forgotten, last_progress) = (forgotten + 1, Instant::now());
+        }
+        let done = plural(forgotten, "member");
+        if pending.is_empty() {
+            return say(&format!("forgot {done}; each may return after a minute"));
+        }
+        let progress = format!("forgot {done}, {} to go", pending.len());
+        if last_progress.elapsed() > FORGET_FOR * 2 {
+            return Err(Failure::Unmet(format!(
+                "{progress}: all {MAX_BANS} bans stay in use; see `headcount bans`, and lift some with `headcount unban`"
+            )));
+        }
+        output::note(&format!("{progress}; waiting for one of the {MAX_BANS} bans to end"));
+        tokio::time::sleep(BANS_POLL).await;
+    }
+}
+
+/// The names of the members that are down.
+async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
+    let view: View = agent.get("/v1/view").await?;
+    let down = view.members.into_iter().filter(|member| State::of(member) == State::Down);
+    Ok(down.map(|member| member.name).collect())
+}
+
+async fn ban_briefly(agent: &Agent, name: &str) -> Result<(), Failure> {
+    let duration = humantime::format_duration(FORGET_FOR).to_string();
+    let request = Evict { name: name.to_owned(), duration, reason: "forgotten".to_owned() };
+    let _: Evict = agent.send(Method::POST, "/v1/evict", &request).await?;
+    Ok(())
+}
+
+fn is_live(view: &View, name: &str) -> bool {
+    view.members.iter().any(|member| member.name == name && State::of(member).is_live())
+}

@@ -1,0 +1,235 @@
+//! `headcount diff`: in what the views of two members differ.
+
+use std::collections::BTreeMap;
+
+use headcount::view::{MemberView, RemoteDocument};
+use serde::Serialize;
+
+use crate::client::{Agent, member_path};
+use crate::failure::Failure;
+use crate::output;
+use crate::show::format::{age, plural};
+use crate::show::state::State;
+use crate::show::terminal::Terminal;
+
+/// News that is older than this should have reached all members.
+const SPREAD_S: f64 = 30.0;
+
+/// At most this many differences are described.
+const LINES_MAX: usize = 20;
+
+/// The flags of `headcount diff`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Name of a member
+    one: String,
+
+    /// Name of another member
+    other: String,
+
+    /// Prints one JSON document
+    #[arg(long)]
+    json: bool,
+}
+
+/// A member that two others see differently.
+#[derive(Debug, Serialize)]
+struct Difference<'a> {
+    name: &'a str,
+    /// What the first one sees. Null if it does not know the member.
+    one: Option<&'a MemberView>,
+    other: Option<&'a MemberView>,
+}
+
+/// Prints in what the views of two members differ.
+///
+/// # Errors
+/// No agent answers, one of the two does not answer it, or they differ.
+pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    let Args { agent, one, other, json } = args;
+    let (one, other) = tokio::try_join!(view_of(&agent, &one), view_of(&agent, &other))?;
+    let found = differences(&one.members, &other.members);
+    if json {
+        output::json(&found)?;
+    } else {
+        output::line(&text(&one, &other, &Terminal::now()))?;
+    }
+    let well = found.is_empty() && one.joined && other.joined;
+    if well { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// What a member sees. The agent asks it.
+pub(crate) async fn view_of(agent: &Agent, name: &str) -> Result<RemoteDocument, Failure> {
+    agent.get(&format!("{}/view", member_path(name))).await
+}
+
+/// In what the views of two members differ, and why.
+pub(crate) fn text(one: &RemoteDocument, other: &RemoteDocument, terminal: &Terminal) -> String {
+    let found = differences(&one.members, &other.members);
+    let (here, there) = (&one.node, &other.node);
+    let mut lines = Vec::new();
+    for view in [one, other].into_iter().filter(|view| !view.joined) {
+        lines.push(format!("NOT JOINED  {} is not part of its cluster", view.node));
+    }
+    lines.push(match found.len() {
+        0 => format!("{here} and {there} see the same members"),
+        count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
+    });
+    lines.extend(
+        found
+            .iter()
+            .take(LINES_MAX)
+            .map(|difference| terminal.wrap(&format!("  {}", difference.describe(here, there)), 4)),
+    );
+    if let more @ 1.. = found.len().saturating_sub(LINES_MAX) {
+        lines.push(terminal.wrap(&format!("  and {more} more: headcount diff --json"), 4));
+    }
+    lines.join("\n")
+}
+
+/// The members that two views show differently. Members that neither believes alive do not count: their records
+/// expire at different times.
+fn differences<'a>(one: &'a [MemberView], other: &'a [MemberView]) -> Vec<Difference<'a>> {
+    let mut members: BTreeMap<&str, (Option<&MemberView>, Option<&MemberView>)> = BTreeMap::new();
+    one.iter().for_each(|member| members.entry(&member.name).or_default().0 = Some(member));
+    other.iter().for_each(|member| members.entry(&member.name).or_default().1 = Some(member));
+    let pairs = members.into_iter().filter(|(_, (one, other))| {
+        let mut known = [one, other].into_iter().flatten();
+        known.any(|member| State::of(member).is_live()) && !same(*one, *other)
+    });
+    pairs.map(|(name, (one, other))| Difference { name, one, other }).collect()
+}
+
+fn same(one: Option<&MemberView>, other: Option<&MemberView>) -> bool {
+    let (Some(one), Some(other)) = (one, other) else {
+        return false;
+    };
+    let claim =
+        |member: &MemberView| (member.status.clone(), member.generation, member.incarnation);
+    claim(one) == claim(other) && attributes(one) == attributes(other)
+}
+
+/// The attributes of a member in words.
+fn attributes(member: &MemberView) -> [String; 4] {
+    let tags: Vec<String> = member.tags.iter().map(|(key, tag)| format!("{key}={tag}")).collect();
+    [
+        format!("at {}", member.address),
+        member.serving.replace('_', " "),
+        if member.zone.is_empty() { "no zone".to_owned() } else { format!("zone {}", member.zone) },
+        if tags.is_empty() { "no tags".to_owned() } else { format!("tags {}", tags.join(" ")) },
+    ]
+}
+
+impl Difference<'_> {
+    fn describe(&self, here: &str, there: &str) -> String {
+        let name = self.name;
+        let (Some(one), Some(other)) = (self.one, self.other) else {
+            let (known, by, not_by) = match (self.one, self.other) {
+                (Some(one), _) => (Some(one), here, there),
+                (None, other) => (other, there, here),
+            };
+            let what = known.map(state).unwrap_or_default();
+            return format!("{name}: {what} at {by}, unknown at {not_by}");
+        };
+        let (mut shown, mut seen) = (state(one), state(other));
+        if shown == seen {
+            let pairs = attributes(one).into_iter().zip(attributes(other));
+            let (one, other): (Vec<_>, Vec<_>) = pairs.filter(|(one, other)| one != other).unzip();
+            if !one.is_empty() {
+                (shown, seen) = (one.join(", "), other.join(", "));
+            }
+        }
+        let why = why((one, here), (other, there));
+        format!("{name}: {shown} at {here}, {seen} at {there}; {why}")
+    }
+}
+
+fn state(member: &MemberView) -> String {
+    format!("{} for {}", State::of(member).word(), age(member.since_s))
+}
+
+/// Which of the two is behind, and by what.
+fn why(one: (&MemberView, &str), other: (&MemberView, &str)) -> String {
+    let life = |(member, _): &(&MemberView, &str)| (member.generation, member.incarnation);
+    let (newer, older) = if life(&one) >= life(&other) { (one, other) } else { (other, one) };
+    if newer.0.generation > older.0.generation {
+        return format!("{} knows its latest start, and {} an earlier one", newer.1, older.1);
+    }
+    if newer.0.incarnation > older.0.incarnation {
+        return format!("{} knows its latest answer, and {} does not yet", newer.1, older.1);
+    }
+    let (latest, by) = if one.0.since_s <= other.0.since_s { one } else { other };
+    let ago = age(latest.since_s);
+    match latest.since_s < SPREAD_S {
+        true => format!("{by} learned the latest {ago} ago, and the news is on its way"),
+        false => format!(
+            "{by} has known the latest for {ago}: `headcount rtt` tells whether the two have a link"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{accused, member};
+
+    fn remote(node: &str, members: Vec<MemberView>) -> RemoteDocument {
+        let view_id = "00000000000000ff".to_owned();
+        RemoteDocument {
+            node: node.to_owned(),
+            joined: true,
+            view_id,
+            members,
+            contacts: Vec::new(),
+        }
+    }
+
+    fn shown(one: Vec<MemberView>, other: Vec<MemberView>) -> String {
+        text(&remote("n1", one), &remote("n2", other), &Terminal::PLAIN)
+    }
+
+    #[test]
+    fn equal_views_differ_in_nothing() {
+        let members = vec![member("n1", "alive"), member("n2", "alive")];
+        // Records of dead members expire at different times.
+        let with_dead =
+            [members.clone(), vec![accused("n3", "failed"), member("n4", "left")]].concat();
+        assert_eq!(shown(members, with_dead), "n1 and n2 see the same members");
+    }
+
+    #[test]
+    fn a_difference_names_both_sides_and_its_reason() {
+        let failed = MemberView { since_s: 3.0, ..accused("n3", "failed") };
+        let text = shown(vec![failed], vec![member("n3", "alive")]);
+        let expected = "n1 and n2 differ in 1 member\n  n3: down for 3 s at n1, up for 12 min at n2; n1 \
+                        learned the latest 3 s ago, and the news is on its way";
+        assert_eq!(text, expected);
+        let restarted = MemberView { generation: 8, since_s: 3.0, ..member("n3", "alive") };
+        let text = shown(vec![member("n3", "alive")], vec![restarted]);
+        assert!(text.ends_with("n2 knows its latest start, and n1 an earlier one"), "{text}");
+        let text = shown(vec![member("n3", "alive")], Vec::new());
+        assert!(text.ends_with("n3: up for 12 min at n1, unknown at n2"), "{text}");
+    }
+
+    #[test]
+    fn many_differences_are_counted() {
+        let many = (0..1_000).map(|number| member(&format!("m{number:04}"), "alive")).collect();
+        let text = shown(many, Vec::new());
+        assert!(text.starts_with("n1 and n2 differ in 1000 members\n"), "{text}");
+        assert!(text.ends_with("\n  and 980 more: headcount diff --json"), "{text}");
+    }
+
+    #[test]
+    fn a_changed_attribute_is_a_difference() {
+        let draining =
+            MemberView { serving: "draining".to_owned(), incarnation: 1, ..member("n3", "alive") };
+        let text = shown(vec![member("n3", "alive")], vec![draining]);
+        assert!(
+            text.contains("n3: serving at n1, draining at n2; n2 knows its latest answer"),
+            "{text}"
+        );
+    }
+}

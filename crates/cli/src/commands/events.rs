@@ -1,0 +1,133 @@
+//! `headcount events`: what happened lately, and what happens.
+
+use std::collections::BTreeMap;
+
+use headcount::view::{MemberView, ReportView, View};
+use serde_json::{Value, json};
+
+use crate::api::leaders::LeaderView;
+use crate::client::Agent;
+use crate::client::stream::follow;
+use crate::failure::Failure;
+use crate::output;
+use crate::show::format::{moment, plural};
+use crate::show::state::{State, reason};
+use crate::show::summary::heading;
+use crate::show::table;
+use crate::show::terminal::Terminal;
+
+/// At most this many past events are listed for people.
+const EVENTS_MAX: usize = 50;
+
+/// The flags of `headcount events`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Prints events as they happen, until Ctrl-C
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Prints one JSON document per line
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints what happened to the members lately, or what happens from now on.
+///
+/// # Errors
+/// No agent answers.
+pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    if args.follow {
+        return follow(&args.agent, "/v1/events", |data| show(data, args.json)).await;
+    }
+    past(&args).await
+}
+
+/// An event of the past.
+struct Past<'a> {
+    at_ms: u64,
+    name: &'a str,
+    event: String,
+    /// The member, if it has been down since this event.
+    down: Option<&'a MemberView>,
+}
+
+impl<'a> Past<'a> {
+    /// The events of all members and leaders, oldest first.
+    fn all(report: &'a ReportView, leaders: &'a [LeaderView], view: &'a View) -> Vec<Past<'a>> {
+        let down = view.members.iter().filter(|member| State::of(member) == State::Down);
+        let down: BTreeMap<_, _> = down.map(|member| (&member.name, member)).collect();
+        let mut all = Vec::new();
+        for member in &report.members {
+            let last_failure = member.events.iter().rposition(|event| event.event == "failed");
+            all.extend(member.events.iter().enumerate().map(|(index, event)| Past {
+                at_ms: event.at_ms,
+                name: &member.name,
+                event: event.event.clone(),
+                down: down.get(&member.name).copied().filter(|_| last_failure == Some(index)),
+            }));
+        }
+        all.extend(leaders.iter().map(|leader| Past {
+            at_ms: leader.since_ms,
+            name: &leader.member,
+            event: format!("leads {}", leader.group),
+            down: None,
+        }));
+        all.sort_by_key(|past| (past.at_ms, past.name));
+        all
+    }
+
+    fn text(&self) -> String {
+        match self.down.and_then(|member| member.accusation.as_ref()) {
+            Some(accusation) => format!("{}: {}", self.event, reason(accusation)),
+            // Unlike after `headcount forget`, the member may still be missing.
+            None if self.event == "forgotten" => "no longer gossiped".to_owned(),
+            None => self.event.clone(),
+        }
+    }
+
+    fn document(&self) -> Value {
+        let Past { at_ms, name, event, down } = self;
+        let member = down.map_or_else(|| json!({ "name": name }), |member| json!(member));
+        let text = format!("{name} {}", self.text());
+        json!({ "event": event, "at_ms": at_ms, "text": text, "member": member })
+    }
+}
+
+async fn past(args: &Args) -> Result<(), Failure> {
+    let view: View = args.agent.get("/v1/view").await?;
+    let report: ReportView = args.agent.get("/v1/report?events=true").await?;
+    let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
+    let events = Past::all(&report, &leaders, &view);
+    if args.json {
+        return events.iter().try_for_each(|past| output::line(&past.document().to_string()));
+    }
+    let terminal = Terminal::now();
+    output::line(&heading(&view, &terminal))?;
+    let left_out = events.len().saturating_sub(EVENTS_MAX);
+    if left_out > 0 {
+        let events = plural(left_out as u64, "event");
+        output::line(&format!("{events} before these: headcount events --json"))?;
+    }
+    let rows = events.iter().skip(left_out);
+    let rows = rows.map(|past| vec![moment(past.at_ms), past.name.to_owned(), past.text()]);
+    output::line(&table::fit(["time", "member", "event"], rows, &terminal))
+}
+
+fn show(data: &str, as_json: bool) -> Result<(), Failure> {
+    if as_json {
+        return output::line(data);
+    }
+    let event: Value = serde_json::from_str(data).unwrap_or_default();
+    let (terminal, at) = (Terminal::now(), moment(event["at_ms"].as_u64().unwrap_or_default()));
+    if let Ok(view) = serde_json::from_value::<View>(event["view"].clone()) {
+        if let Some(missed @ 1..) = event["missed"].as_u64() {
+            output::line(&format!("{at}  {} missed", plural(missed, "event")))?;
+        }
+        return output::line(&heading(&view, &terminal));
+    }
+    let text = event["text"].as_str().unwrap_or_default();
+    output::line(&terminal.wrap(&format!("{at}  {text}"), at.len() + 2))
+}

@@ -1,0 +1,196 @@
+//! `headcount explain`: why a member has its status, as a time line.
+
+use headcount::view::{ClaimView, MemberView, View};
+
+use crate::api::change::BanView;
+use crate::client::Agent;
+use crate::failure::Failure;
+use crate::output;
+use crate::show::format::{list, moment, span};
+use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence};
+use crate::show::summary;
+use crate::show::terminal::Terminal;
+use crate::show::verdict::is_sure;
+
+/// The flags of `headcount explain`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Name of the member
+    name: String,
+
+    /// Prints one JSON document
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints why a member has its status, what happened to it lately, and what to do.
+///
+/// # Errors
+/// No agent answers, it is not part of its cluster, or it does not know the member.
+pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    let Args { agent, name, json } = args;
+    let view: View = agent.get("/v1/view").await?;
+    let member = view.members.iter().find(|member| member.name == name);
+    // Once the record of a missing member has expired, an older agent names it only in its problems.
+    let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
+    if json {
+        match (member, problem) {
+            (Some(member), _) => output::json(member)?,
+            (None, Some(problem)) => output::json(problem)?,
+            (None, None) => return Err(unknown(&name)),
+        }
+    } else {
+        let terminal = Terminal::now();
+        let known = match member {
+            Some(member) => Some(text(member, &view, &terminal)),
+            None => problem.map(|problem| summary::explain(problem, &terminal)),
+        };
+        let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+        // The node itself says already that it is evicted.
+        let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
+        let ban = ban.map(|ban| terminal.wrap(&banned(ban), 2));
+        let lines: Vec<String> = known.into_iter().chain(ban).collect();
+        if lines.is_empty() {
+            return Err(unknown(&name));
+        }
+        output::line(&lines.join("\n"))?;
+    }
+    if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
+}
+
+fn unknown(name: &str) -> Failure {
+    let problem = "the agent knows no member of this name; `headcount members --all` lists all";
+    Failure::input(format!("member {name}"), problem)
+}
+
+fn banned(ban: &BanView) -> String {
+    let BanView { name, until_ms, reason } = ban;
+    let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
+    let until = moment(*until_ms);
+    format!("evicted until {until}{reason}; `headcount unban {name}` lets it return")
+}
+
+fn text(member: &MemberView, view: &View, terminal: &Terminal) -> String {
+    let state = State::in_view(member, view);
+    let MemberView { name, address, generation, incarnation, .. } = member;
+    let mut lines: Vec<String> = summary::doubt(view, terminal).into_iter().collect();
+    // In doubt, a node cannot say of itself that it is up. The record may be that of a namesake.
+    if is_sure(view) || *name != view.node {
+        let sign = state.sign().to_string();
+        let sentence = terminal.wrap(&format!("{sign} {}", sentence(member)), 2);
+        lines.push(sentence.replacen(&sign, &terminal.paint(&sign, state.colour()), 1));
+        let life = format!("generation {generation}, incarnation {incarnation}");
+        lines.push(terminal.wrap(&format!("  at {address}, {life}"), 2));
+    }
+    lines.extend(contact(member, view).map(|contact| terminal.wrap(&format!("  {contact}"), 2)));
+    if !member.unreachable_from.is_empty() {
+        let from = list(&member.unreachable_from);
+        lines.push(terminal.wrap(&format!("  not reached from {from}"), 2));
+    }
+    for (ago_s, event) in time_line(member) {
+        let entry = format!("{:>12} ago  {event}", span(ago_s));
+        lines.push(terminal.wrap(&entry, 18));
+    }
+    lines.extend(next(member, view).map(|next| terminal.wrap(&format!("next: {next}"), 6)));
+    lines.join("\n")
+}
+
+/// What this node itself knows of its link to a member.
+fn contact(member: &MemberView, view: &View) -> Option<String> {
+    let contact = view.contacts.iter().find(|contact| contact.name == member.name)?;
+    let mut text = format!("last contact {} ago", span(contact.heard_s));
+    if let Some(link) = contact.link.as_ref().filter(|link| link.samples > 0) {
+        let answered = ((1.0 - link.loss) * link.samples as f32).round();
+        text += &format!("; {answered:.0} of the last {} pings answered", link.samples);
+        text += &link.latency_ms.map_or_else(String::new, |ms| format!(" in {ms:.2} ms"));
+    }
+    Some(text)
+}
+
+/// What happened to a member lately, with its age in seconds, oldest first.
+fn time_line(member: &MemberView) -> Vec<(f64, String)> {
+    let mut events = Vec::new();
+    let mut before: Option<&ClaimView> = None;
+    for claim in &member.history {
+        let was_alive = before.is_none_or(|before| before.status == "alive");
+        if let Some(last_ack_s) = claim.accusation.as_ref().and_then(|it| it.last_ack_s)
+            && was_alive
+        {
+            events.push((claim.ago_s + last_ack_s, "answered its last ping".to_owned()));
+        }
+        events.push((claim.ago_s, happened(claim, before)));
+        before = Some(claim);
+    }
+    events
+}
+
+/// What to do about a member.
+fn next(member: &MemberView, view: &View) -> Option<String> {
+    let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&member.name));
+    match (problem, State::of(member)) {
+        (Some(problem), _) => problem.text.split_once("; ").map(|(_, remedy)| remedy.to_owned()),
+        (None, State::Suspect) => Some(SUSPECT_ADVICE.to_owned()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{accused, member, problem, view};
+
+    fn claim(ago_s: f64, status: &str, from: &MemberView) -> ClaimView {
+        ClaimView {
+            ago_s,
+            status: status.to_owned(),
+            generation: 7,
+            incarnation: 1,
+            accusation: from.accusation.clone(),
+        }
+    }
+
+    #[test]
+    fn a_failed_member_has_its_reason_its_time_line_and_a_remedy() {
+        let mut failed = accused("n5", "failed");
+        let history = [("suspect", 730.0), ("failed", 720.0)];
+        failed.history = history.map(|(status, ago_s)| claim(ago_s, status, &failed)).to_vec();
+        let problems = vec![problem("failed", Some("n5"), "its process is gone; restart it")];
+        let view = View { problems, ..view(vec![failed.clone()]) };
+        let expected = "✗ n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
+                        at 127.0.0.1:7946, generation 7, incarnation 0\n \
+                        12 min 15 s ago  answered its last ping\n \
+                        12 min 10 s ago  suspected by n1, n2 and n3: silent for 4.7 s\n      \
+                        12 min ago  declared down by n1, n2 and n3: silent for 4.7 s\n\
+                        next: restart it";
+        assert_eq!(text(&failed, &view, &Terminal::PLAIN), expected);
+    }
+
+    #[test]
+    fn a_node_outside_its_cluster_is_not_up_for_itself() {
+        let members = vec![member("n1", "alive"), member("n2", "alive")];
+        let outside = View { joined: false, ..view(members) };
+        let shown = |number: usize| text(&outside.members[number], &outside, &Terminal::PLAIN);
+        assert!(shown(0).starts_with("NOT JOINED") && !shown(0).contains("up"), "{}", shown(0));
+        assert!(shown(1).contains("\n? n2 has been up"), "{}", shown(1));
+    }
+
+    #[test]
+    fn a_refutation_and_a_return_are_told_apart() {
+        let accused = accused("n5", "failed");
+        let mut back = member("n5", "alive");
+        let history = [
+            (40.0, "suspect", &accused),
+            (39.0, "alive", &back),
+            (20.0, "failed", &accused),
+            (9.0, "alive", &back),
+        ];
+        back.history = history.map(|(ago_s, status, from)| claim(ago_s, status, from)).to_vec();
+        let shown = text(&back, &view(vec![back.clone()]), &Terminal::PLAIN);
+        assert!(shown.starts_with("● n5 has been up for 12 min\n"), "{shown}");
+        assert!(shown.contains("39 s ago  refuted the suspicion\n"), "{shown}");
+        assert!(shown.ends_with("9.0 s ago  returned"), "{shown}");
+    }
+}

@@ -1,0 +1,207 @@
+//! `headcount members`: who is there, and who is not.
+
+mod table;
+
+use std::time::Duration;
+
+use headcount::view::{MemberView, View};
+use tokio::signal::ctrl_c;
+use tokio::time::sleep;
+
+use crate::client::Agent;
+use crate::failure::Failure;
+use crate::output;
+use crate::show::state::State;
+use crate::show::summary;
+use crate::show::terminal::Terminal;
+use crate::show::verdict::{Verdict, is_sure};
+use table::Selection;
+
+/// Time between two pictures of `--watch`.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// Begins a second screen without a cursor; ends it, so that the terminal is as it was.
+const BEGIN: &str = "\x1b[?1049h\x1b[?25l";
+const END: &str = "\x1b[?25h\x1b[?1049l";
+
+/// The flags of `headcount members`.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    filter: Filter,
+
+    /// Lists every member, with those that left
+    #[arg(long)]
+    all: bool,
+
+    /// Adds address, serving state, tags, round trip and generation
+    #[arg(long)]
+    wide: bool,
+
+    /// Repeats this every second until Ctrl-C
+    #[arg(long, conflicts_with = "json")]
+    watch: bool,
+
+    /// Prints one JSON document instead of a table
+    #[arg(long)]
+    json: bool,
+}
+
+/// Which members to list.
+#[derive(clap::Args)]
+pub(crate) struct Filter {
+    /// Lists only members with this status
+    #[arg(long, value_name = "STATUS")]
+    status: Option<Status>,
+
+    /// Lists only members with this tag
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    tag: Option<String>,
+}
+
+/// The statuses that `--status` takes.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Status {
+    #[value(alias = "alive")]
+    Up,
+    Suspect,
+    #[value(alias = "failed")]
+    Down,
+    Left,
+}
+
+impl Filter {
+    fn is_empty(&self) -> bool {
+        self.status.is_none() && self.tag.is_none()
+    }
+
+    /// Whether it lists missing members that an older agent only names. Their tags are unknown.
+    fn wants_gone(&self) -> bool {
+        matches!(self.status, Some(Status::Down)) && self.tag.is_none()
+    }
+
+    fn matches(&self, member: &MemberView) -> bool {
+        let state = State::of(member);
+        let status = self.status.is_none_or(|status| match status {
+            Status::Up => matches!(state, State::Up | State::Impaired),
+            Status::Suspect => state == State::Suspect,
+            Status::Down => state == State::Down,
+            Status::Left => state == State::Left,
+        });
+        let tag = self.tag.as_deref().is_none_or(|tag| match tag.split_once('=') {
+            Some((key, value)) => member.tags.get(key).is_some_and(|it| it == value),
+            None => member.tags.contains_key(tag),
+        });
+        status && tag
+    }
+}
+
+/// Prints the members in the agent's view.
+///
+/// # Errors
+/// No agent answers, or it is not part of its cluster.
+pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    if args.watch {
+        return watch(&args).await;
+    }
+    let mut view: View = args.agent.get("/v1/view").await?;
+    if args.json {
+        view.members.retain(|member| args.filter.matches(member));
+        output::json(&view)?;
+    } else {
+        output::line(&text(&args, &view, &Terminal::now()))?;
+    }
+    if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
+}
+
+fn text(args: &Args, view: &View, terminal: &Terminal) -> String {
+    let selection = match (args.filter.is_empty(), args.all) {
+        (true, false) => Selection::Troubled,
+        (true, true) => Selection::All,
+        (false, _) => Selection::Matching(&args.filter),
+    };
+    let heading = summary::heading(view, terminal);
+    let members = table::members(view, &selection, args.wide, terminal);
+    let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
+    let next = next.map(|next| terminal.wrap(&format!("next: {next}"), 6));
+    [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// Redraws the table on a terminal. Elsewhere, prints one table after the other.
+async fn watch(args: &Args) -> Result<(), Failure> {
+    let live = Terminal::now().height.is_some();
+    if live {
+        output::raw(BEGIN)?;
+    }
+    let pictures = async {
+        loop {
+            let picture = match args.agent.get("/v1/view").await {
+                Ok(view) => text(args, &view, &Terminal::now()),
+                // The agent may be restarting.
+                Err(Failure::NoAnswer(problem)) => Terminal::now().wrap(&problem, 2),
+                Err(failure) => return Err(failure),
+            };
+            output::raw(&frame(&picture, &Terminal::now()))?;
+            sleep(WATCH_EVERY).await;
+        }
+    };
+    let result = tokio::select! {
+        result = pictures => result,
+        _ = ctrl_c() => Ok(()),
+    };
+    if live {
+        output::raw(END)?;
+    }
+    result
+}
+
+/// One picture of `--watch`: as many lines as fit the terminal, or a block that ends with an empty line.
+fn frame(picture: &str, terminal: &Terminal) -> String {
+    let Some(height) = terminal.height else {
+        return format!("{picture}\n\n");
+    };
+    let mut lines: Vec<&str> = picture.lines().collect();
+    if lines.len() > height {
+        // The last line says what to do next.
+        let last = lines.pop();
+        lines.truncate(height.saturating_sub(2));
+        lines.extend(["  …"].into_iter().chain(last));
+    }
+    // Each line is erased as it is written, so that nothing flickers.
+    format!("\x1b[H{}\x1b[K\x1b[J", lines.join("\x1b[K\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_picture_fills_a_terminal_and_never_scrolls_it() {
+        let terminal = Terminal { width: 80, height: Some(3), colour: false };
+        assert_eq!(frame("a\nb", &terminal), "\x1b[Ha\x1b[K\nb\x1b[K\x1b[J");
+        let long = frame("a\nb\nc\nd", &terminal);
+        assert_eq!(long, "\x1b[Ha\x1b[K\n  …\x1b[K\nd\x1b[K\x1b[J");
+        assert_eq!(frame("a\nb", &Terminal::PLAIN), "a\nb\n\n");
+    }
+
+    #[test]
+    fn a_filter_matches_status_and_tag() {
+        let member = crate::show::summary::tests::member("a", "alive");
+        let filter = |status, tag: Option<&str>| Filter { status, tag: tag.map(str::to_owned) };
+        let matching = [
+            filter(None, None),
+            filter(Some(Status::Up), Some("role")),
+            filter(None, Some("role=api")),
+        ];
+        assert!(matching.iter().all(|filter| filter.matches(&member)));
+        let others = [
+            filter(Some(Status::Down), None),
+            filter(None, Some("role=db")),
+            filter(None, Some("rol")),
+        ];
+        assert!(!others.iter().any(|filter| filter.matches(&member)));
+    }
+}

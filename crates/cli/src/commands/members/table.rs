@@ -1,0 +1,263 @@
+//! The table of `headcount members`.
+
+use headcount::view::{MemberView, View};
+
+use super::Filter;
+use crate::show::format::{age, plural};
+use crate::show::state::{State, accusers, reason, remarks};
+use crate::show::table::{Cell, drop_columns, fit_cells};
+use crate::show::terminal::Terminal;
+use crate::show::verdict::is_sure;
+
+/// At most this many members of one state are listed unless the user asks for more.
+const ROWS_MAX: usize = 20;
+
+/// Longer lists of names become a number.
+const NAMES_WIDTH: usize = 24;
+
+const WIDE_TITLES: [&str; 10] = [
+    "  name",
+    "status",
+    "since",
+    "address",
+    "round trip",
+    "zone",
+    "serving",
+    "tags",
+    "generation",
+    "remarks",
+];
+
+/// Which members to list.
+pub(super) enum Selection<'a> {
+    /// Those that are not up, and some of the others.
+    Troubled,
+    All,
+    Matching(&'a Filter),
+}
+
+impl Selection<'_> {
+    /// The selected members, the most urgent first.
+    fn of<'v>(&self, view: &'v View) -> Vec<(State, &'v MemberView)> {
+        // In doubt, the node does not list itself.
+        let sure = is_sure(view);
+        let shown = view.members.iter().filter(|member| sure || member.name != view.node);
+        let selected = shown.filter(|member| match self {
+            Selection::Troubled => State::of(member) != State::Left,
+            Selection::All => true,
+            Selection::Matching(filter) => filter.matches(member),
+        });
+        let mut members: Vec<_> =
+            selected.map(|member| (State::in_view(member, view), member)).collect();
+        members.sort_by_key(|(state, member)| (*state, member.name != view.node));
+        members
+    }
+}
+
+/// The members of a view, those in trouble first. `None` if there are none to list.
+pub(super) fn members(
+    view: &View,
+    selection: &Selection<'_>,
+    wide: bool,
+    terminal: &Terminal,
+) -> Option<String> {
+    let members = selection.of(view);
+    let rows_max = match selection {
+        Selection::Troubled => ROWS_MAX,
+        Selection::All | Selection::Matching(_) => usize::MAX,
+    };
+    let mut rows = Vec::new();
+    if wide {
+        rows.push(WIDE_TITLES.map(Cell::from).to_vec());
+    }
+    let with_gone = match selection {
+        Selection::Matching(filter) => filter.wants_gone(),
+        Selection::Troubled | Selection::All => true,
+    };
+    rows.extend(gone(view).filter(|_| with_gone).map(|gone| gone_row(gone, wide)));
+    let mut more = Vec::new();
+    for group in members.chunk_by(|(one, _), (other, _)| one == other) {
+        let shown = group.iter().take(rows_max);
+        rows.extend(shown.map(|(state, member)| match wide {
+            true => wide_row(*state, member, view),
+            false => row(*state, member, view),
+        }));
+        if group.len() > rows_max {
+            more.push(format!("{} more {}", group.len() - rows_max, group[0].0.word()));
+        }
+    }
+    if rows.len() == usize::from(wide) {
+        return matches!(selection, Selection::Matching(_)).then(|| "no member matches".to_owned());
+    }
+    let mut terminal = *terminal;
+    if wide && terminal.height.is_none() {
+        // For programs, nothing is cut.
+        terminal.width = usize::MAX;
+    } else if wide {
+        drop_columns(&mut rows, &terminal);
+    }
+    let mut text = fit_cells(&rows, &terminal);
+    if !more.is_empty() {
+        let more = format!("  and {}: headcount members --all", more.join(", "));
+        text += &format!("\n{}", terminal.wrap(&more, 2));
+    }
+    Some(text)
+}
+
+/// Missing members that the view does not list, with their problems. Older agents list only members with a record.
+fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
+    let problems = view.problems.iter().filter(|problem| problem.kind == "missing");
+    let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.text)));
+    named.filter(|(name, _)| !view.members.iter().any(|member| member.name == *name))
+}
+
+fn gone_row((name, problem): (&str, &str), wide: bool) -> Vec<Cell> {
+    let why = problem.split("; ").next().unwrap_or_default();
+    let unknown = if wide { WIDE_TITLES.len() - 3 } else { 1 };
+    let mut row = vec![State::Down.name(name), State::Down.cell(State::Down.word())];
+    row.extend((0..unknown).map(|_| Cell::from("")));
+    row.push(why.into());
+    row
+}
+
+fn row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
+    let (remarks, who) = remarks_and_accusers(state, member, view);
+    let since = age(member.since_s);
+    vec![
+        state.name(&member.name),
+        state.cell(state.word()),
+        since.into(),
+        remarks.into(),
+        who.into(),
+    ]
+}
+
+fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (String, String) {
+    match (state, &member.accusation) {
+        (State::Down | State::Suspect, Some(accusation)) => {
+            let names = accusers(accusation);
+            let joined = names.join(" ");
+            let who = match names.len() {
+                0 => String::new(),
+                1 => format!("reported by {joined}"),
+                _ if joined.len() <= NAMES_WIDTH => format!("reported by {joined}"),
+                count => format!("reported by {}", plural(count as u64, "member")),
+            };
+            (reason(accusation), who)
+        }
+        _ if !is_sure(view) => (remarks(member), "last known".to_owned()),
+        _ => {
+            let own = if member.name == view.node { "this node" } else { "" };
+            (remarks(member), own.to_owned())
+        }
+    }
+}
+
+fn wide_row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
+    let contact = view.contacts.iter().find(|contact| contact.name == member.name);
+    let latency = contact.and_then(|contact| contact.link.as_ref()?.latency_ms);
+    let tags = member.tags.iter().map(|(key, value)| format!("{key}={value}"));
+    let remarks = match remarks_and_accusers(state, member, view) {
+        (why, who) if !who.is_empty() && matches!(state, State::Down | State::Suspect) => {
+            format!("{why}; {who}")
+        }
+        (why, _) if matches!(state, State::Down | State::Suspect) => why,
+        (_, own) if member.conditions().is_empty() => own,
+        _ => member.conditions().join(", "),
+    };
+    vec![
+        state.name(&member.name),
+        state.cell(state.word()),
+        age(member.since_s).into(),
+        member.address.to_string().into(),
+        latency.map_or_else(String::new, |ms| format!("{ms:.2} ms")).into(),
+        member.zone.as_str().into(),
+        // What an unreachable member last said about itself may be long out of date.
+        if member.unreachable { "unknown".to_owned() } else { member.serving.replace('_', " ") }
+            .into(),
+        tags.collect::<Vec<_>>().join(" ").into(),
+        member.generation.to_string().into(),
+        remarks.into(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{accused, member, problem, view};
+
+    fn shown(view: &View, selection: &Selection<'_>, wide: bool) -> String {
+        members(view, selection, wide, &Terminal::PLAIN).expect("some members")
+    }
+
+    #[test]
+    fn trouble_comes_first_with_its_reason_and_witnesses() {
+        let members = vec![
+            member("n1", "alive"),
+            member("n2", "alive"),
+            accused("n4", "suspect"),
+            accused("n5", "failed"),
+        ];
+        let text = shown(&view(members), &Selection::Troubled, false);
+        let expected = "✗ n5  down     12 min  silent for 4.7 s  reported by n1 n2 n3\n\
+                        ? n4  suspect  12 min  silent for 4.7 s  reported by n1 n2 n3\n\
+                        ● n1  up       12 min  eu-1              this node\n\
+                        ● n2  up       12 min  eu-1";
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn a_missing_member_that_an_older_agent_only_names_is_listed_as_down() {
+        let text = "failed 9 min ago and has not returned; start it again";
+        let problems = vec![problem("missing", Some("n9"), text)];
+        let view = View { problems, ..view(vec![member("n1", "alive")]) };
+        let text = shown(&view, &Selection::Troubled, false);
+        assert!(
+            text.starts_with("✗ n9  down          failed 9 min ago and has not returned\n"),
+            "{text}"
+        );
+        let wide = shown(&view, &Selection::All, true);
+        assert!(
+            wide.lines().nth(1).is_some_and(|line| line.ends_with(" has not returned")),
+            "{wide}"
+        );
+    }
+
+    #[test]
+    fn a_large_cluster_shows_some_of_each_state() {
+        let many = |status: &str, count: usize| {
+            let status = status.to_owned();
+            (0..count).map(move |number| member(&format!("{status}-{number:04}"), &status))
+        };
+        let large =
+            view(many("alive", 990).chain(many("failed", 21)).chain(many("left", 3)).collect());
+        let text = shown(&large, &Selection::Troubled, false);
+        assert_eq!(text.lines().count(), 2 * ROWS_MAX + 1);
+        assert!(
+            text.ends_with("\n  and 1 more down, 970 more up: headcount members --all"),
+            "{text}"
+        );
+        assert_eq!(shown(&large, &Selection::All, false).lines().count(), 990 + 21 + 3);
+    }
+
+    #[test]
+    fn every_line_fits() {
+        let long = "a-name-that-is-far-longer-than-any-screen-".repeat(5);
+        let members = vec![member("n1", "alive"), member(&long, "alive"), accused(&long, "failed")];
+        for (width, wide) in [(40, false), (80, false), (80, true), (200, true)] {
+            let terminal = Terminal { width, height: Some(24), colour: false };
+            let text = super::members(&view(members.clone()), &Selection::All, wide, &terminal);
+            let text = text.expect("some members");
+            assert!(text.contains("127.0.0.1:7946") == wide, "{width}: {text}");
+            assert!(text.lines().all(|line| line.chars().count() <= width), "{width}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_node_outside_its_cluster_shows_nobody_as_up_for_sure() {
+        let outside =
+            View { joined: false, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };
+        let text = shown(&outside, &Selection::All, false);
+        assert!(text.starts_with("? n2  up") && !text.contains("n1"), "{text}");
+    }
+}

@@ -1,0 +1,18 @@
+//! The commands that query or change a running agent, and those that only print something.
+
+pub(crate) mod bans;
+mod confirm;
+pub(crate) mod diff;
+pub(crate) mod events;
+pub(crate) mod explain;
+pub(crate) mod health;
+pub(crate) mod keys;
+pub(crate) mod leaders;
+pub(crate) mod members;
+pub(crate) mod operate;
+pub(crate) mod orders;
+pub(crate) mod package;
+pub(crate) mod quorum;
+pub(crate) mod rtt;
+pub(crate) mod state;
+pub(crate) mod view;

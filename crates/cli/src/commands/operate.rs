@@ -1,0 +1,178 @@
+//! `headcount join`, `leave`, `drain`, `undrain`, `tag` and `set`: changes of the agent's member and of the detector.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use headcount::config::Detector;
+use headcount::view::View;
+use hyper::Method;
+
+use crate::api::LEAVE_DEADLINE;
+use crate::api::change::{
+    JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView, ServingView, TagChanges,
+};
+use crate::client::{Agent, DEADLINE};
+use crate::commands::confirm::Consent;
+use crate::failure::Failure;
+use crate::input;
+use crate::show::format::plural;
+use crate::show::terminal::say;
+
+/// The flags of `headcount drain` and `undrain`.
+#[derive(clap::Args)]
+pub(crate) struct ServingArgs {
+    #[command(flatten)]
+    agent: Agent,
+}
+
+/// The flags of `headcount join`.
+#[derive(clap::Args)]
+pub(crate) struct JoinArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Addresses of members
+    #[arg(required = true, value_name = "HOST:PORT", value_delimiter = ',', value_parser = input::host_port)]
+    seeds: Vec<String>,
+}
+
+/// The flags of `headcount leave`.
+#[derive(clap::Args)]
+pub(crate) struct LeaveArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// `headcount tag`.
+#[derive(clap::Subcommand)]
+pub(crate) enum Tag {
+    /// Sets tags, and keeps the others
+    Set {
+        #[command(flatten)]
+        agent: Agent,
+
+        /// The new tags
+        #[arg(required = true, value_name = "KEY=VALUE", value_parser = input::tag)]
+        tags: Vec<(String, String)>,
+    },
+    /// Removes tags
+    Remove {
+        #[command(flatten)]
+        agent: Agent,
+
+        /// The tags to remove
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
+}
+
+/// The flags of `headcount set`.
+#[derive(clap::Args)]
+pub(crate) struct SetArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Failure detector: observers, lifeguard or swim
+    #[arg(long, value_name = "DETECTOR", value_parser = input::detector)]
+    detector: Option<Detector>,
+
+    /// How long a member may be silent before it is declared failed
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = input::duration,
+        required_unless_present = "detector"
+    )]
+    detection_time: Option<Duration>,
+}
+
+/// Joins a cluster through other seeds.
+///
+/// # Errors
+/// No agent answers, or no seed lets it in.
+pub(crate) async fn join(args: JoinArgs) -> Result<(), Failure> {
+    let JoinArgs { agent, seeds } = args;
+    // The agent waits for its seeds as long as this program waits for agents.
+    let request = JoinRequest { seeds };
+    let answer: JoinAnswer =
+        agent.send_for(Method::POST, "/v1/join", &request, 2 * DEADLINE).await?;
+    let JoinAnswer { joined, members, seeds } = answer;
+    say(&seeds.join("\n"))?;
+    if !joined {
+        return Err(Failure::Unmet("no seed let this node in".to_owned()));
+    }
+    say(&format!("joined: {} up", plural(members as u64, "member")))
+}
+
+/// Makes the agent leave its cluster.
+///
+/// # Errors
+/// No agent answers, or the user does not agree.
+pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
+    let LeaveArgs { agent, consent } = args;
+    let View { node, cluster, .. } = agent.get("/v1/view").await?;
+    consent.ask(&format!("{node} will leave the cluster {cluster}, and its agent will end"))?;
+    // The agent's sessions leave first, then the agent itself.
+    let deadline = DEADLINE + 2 * LEAVE_DEADLINE;
+    let left: LeaveAnswer = agent.ask(Method::POST, "/v1/leave", deadline).await?;
+    let peers = plural(left.acknowledged as u64, "peer");
+    say(&format!("{node} left; {peers} acknowledged it"))
+}
+
+/// Tells all members to send this one no new work.
+///
+/// # Errors
+/// No agent answers.
+pub(crate) async fn drain(args: ServingArgs) -> Result<(), Failure> {
+    set_serving(&args.agent, "draining").await?;
+    say("this member gets no new work until `headcount undrain`, or until its agent restarts")
+}
+
+/// Ends a drain.
+///
+/// # Errors
+/// No agent answers.
+pub(crate) async fn undrain(args: ServingArgs) -> Result<(), Failure> {
+    set_serving(&args.agent, "serving").await?;
+    say("this member gets work again")
+}
+
+async fn set_serving(agent: &Agent, serving: &str) -> Result<ServingView, Failure> {
+    let new = ServingView { serving: serving.to_owned() };
+    agent.send(Method::PUT, "/v1/serving", &new).await
+}
+
+/// Sets or removes tags of the agent's member, and prints the tags that it has then.
+///
+/// # Errors
+/// No agent answers, or the tags are too large.
+pub(crate) async fn tag(command: Tag) -> Result<(), Failure> {
+    let (agent, changes): (Agent, TagChanges) = match command {
+        Tag::Set { agent, tags } => {
+            (agent, tags.into_iter().map(|(key, value)| (key, Some(value))).collect())
+        }
+        Tag::Remove { agent, keys } => (agent, keys.into_iter().map(|key| (key, None)).collect()),
+    };
+    let _: TagChanges = agent.send(Method::PATCH, "/v1/tags", &changes).await?;
+    let tags: BTreeMap<String, String> = agent.get("/v1/tags").await?;
+    let tags: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    say(&if tags.is_empty() { "no tags".to_owned() } else { tags.join("\n") })
+}
+
+/// Changes the failure detector and the detection time of the agent's cluster.
+///
+/// # Errors
+/// No agent answers, or the detection time is out of range.
+pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
+    let SetArgs { agent, detector, detection_time } = args;
+    let new = NewParameters {
+        detector: detector.map(|detector| detector.as_str().to_owned()),
+        detection_time: detection_time.map(|time| humantime::format_duration(time).to_string()),
+    };
+    let set: ParametersView = agent.send(Method::PUT, "/v1/parameters", &new).await?;
+    let ParametersView { detector, detection_time_s, .. } = set;
+    say(&format!("set: detector {detector}, detection time {detection_time_s} s"))
+}

@@ -1,0 +1,246 @@
+//! What operators and scripts ask of a group: `resign`, `pause`, `resume`, `value` and `lead --accept-loss`.
+
+use std::io::{IsTerminal, stderr};
+use std::time::Duration;
+
+use headcount_lead::ledger::{Order, Position, Status};
+use hyper::Method;
+use tokio::time::{Instant, sleep};
+
+use crate::api::leaders::LeaderView;
+use crate::client::{Agent, DEADLINE, escape};
+use crate::failure::Failure;
+use crate::output;
+use crate::show::format::list;
+
+/// How long a command waits for an answer, and then for its effect.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How often it looks meanwhile.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(clap::Args)]
+pub(crate) struct Group {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// The group
+    group: String,
+}
+
+impl Group {
+    /// Asks again while the agent or its voters restart. An order that arrives twice does no harm.
+    async fn order(&self, order: Order) -> Result<Status, Failure> {
+        let until = Instant::now() + PATIENCE;
+        // Scripts may read both outputs as the answer.
+        let mut must_tell = stderr().is_terminal();
+        loop {
+            match self.agent.ask_keeper(&self.group, "order", &order, DEADLINE).await {
+                Err(Failure::NoAnswer(_)) if Instant::now() < until => {}
+                answer => return answer,
+            }
+            if std::mem::take(&mut must_tell) {
+                output::note(&format!("waits up to {PATIENCE:?} for the agent and its voters"));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// The first status that meets a condition, or the last one before patience ends.
+    async fn wait(&self, is_met: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let status = self.order(Order::Look).await?;
+            if is_met(&status) || Instant::now() >= until {
+                return Ok(status);
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Agents and voters of the first release cannot tell, and have no such groups.
+    async fn is_asynchronous(&self) -> bool {
+        let status = self.agent.ask_keeper(&self.group, "order", &Order::Look, DEADLINE).await;
+        status.is_ok_and(|status: Status| status.rule.is_some_and(|rule| rule.sync == 0))
+    }
+
+    /// Waits until the chosen replica, or any replica, has caught up. A switchover to a replica that lags would only
+    /// interrupt the service: the voters do not promote it.
+    async fn wait_for_replica(&self, to: Option<&str>) -> Result<(), Failure> {
+        let first = self.order(Order::Look).await?;
+        let goal = first.leader.as_ref().and_then(|leader| first.members.get(leader)?.position);
+        let Some(goal) = goal.filter(|_| !first.is_paused) else { return Ok(()) };
+        if lagging(&first, to, goal).is_some() && stderr().is_terminal() {
+            output::note(&format!("waits up to {PATIENCE:?} for a replica to catch up"));
+        }
+        let status = self.wait(|it| lagging(it, to, goal).is_none()).await?;
+        let Some((bytes, member)) = lagging(&status, to, goal) else { return Ok(()) };
+        Err(Failure::Unmet(format!(
+            "{member} is {bytes} bytes behind, so the leader of {} stays; repeat this command when `headcount leaders` \
+             shows no lag",
+            self.group
+        )))
+    }
+}
+
+/// The lag in bytes and the name of the best successor, unless it has reached `goal` and keeps up with the leader.
+fn lagging<'a>(status: &'a Status, to: Option<&str>, goal: Position) -> Option<(u64, &'a str)> {
+    let successors = status.members.iter().filter(|(name, member)| {
+        member.stands && status.leader.as_ref() != Some(name) && to.is_none_or(|to| to == *name)
+    });
+    let lags = successors.map(|(name, member)| {
+        let to_goal = goal.offset.saturating_sub(member.position.unwrap_or_default().offset);
+        (to_goal.max(member.lag.unwrap_or_default().bytes), name.as_str())
+    });
+    lags.min().filter(|(bytes, _)| *bytes > 0)
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ResignArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// The member that should lead next, unless another has more data. Waits for the handover
+    #[arg(long, value_name = "NAME")]
+    to: Option<String>,
+}
+
+/// Asks a leader to give its seat back.
+///
+/// # Errors
+/// No agent answers, nobody leads the group, the replicas lag, or the chosen member does not get the seat.
+pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Failure> {
+    let group = &of.group;
+    if let Some(to) = &to {
+        if of.order(Order::Look).await?.leader.as_ref() == Some(to) {
+            return output::line(&format!("{to} leads {group} already"));
+        }
+        // It may have just led, or begun to follow.
+        of.wait(|it| it.is_paused || it.members.get(to).is_none_or(|it| it.stands || !it.runs))
+            .await?;
+        of.wait_for_replica(Some(to)).await?;
+        of.order(Order::Prefer(to.clone())).await?;
+    } else if of.is_asynchronous().await {
+        of.wait_for_replica(None).await?;
+    }
+    let path = format!("/v1/leaders/{}/resign", escape(group));
+    let LeaderView { member, .. } = of.agent.ask(Method::POST, &path, DEADLINE).await?;
+    let Some(to) = to else {
+        return output::line(&format!(
+            "asked {member} to resign; `headcount leaders` shows who is next"
+        ));
+    };
+    let status = of.wait(|it| it.leader.as_ref().is_some_and(|leader| *leader != member)).await?;
+    match status.leader {
+        Some(leader) if leader == to => output::line(&format!("{to} leads {group}")),
+        other => {
+            let other = other.as_deref().unwrap_or("nobody");
+            Err(Failure::Unmet(format!(
+                "{other} leads {group} instead of {to}; see `headcount leaders`"
+            )))
+        }
+    }
+}
+
+/// Pauses a group, and waits until its candidates know.
+///
+/// # Errors
+/// The arbiter does not answer or refuses, or a candidate does not confirm.
+pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
+    of.order(Order::Pause).await?;
+    let (group, status) = (&of.group, of.wait(|it| it.unconfirmed.is_empty()).await?);
+    if !status.unconfirmed.is_empty() {
+        return Err(Failure::Unmet(format!(
+            "{group} is paused, but not yet on {}: `headcount lead` is busy there, does not run or is older; see its \
+             log, and repeat this command",
+            list(&status.unconfirmed)
+        )));
+    }
+    output::line(&format!("{group} is PAUSED: nothing fails over until `headcount resume {group}`"))
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ResumeArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// Does not wait for the leader. Its service must be down, or there will be two primaries
+    #[arg(long)]
+    force: bool,
+
+    /// Deletes the leadership and the values of the group. Stop every `headcount lead` first. The services are not
+    /// changed
+    #[arg(long, conflicts_with = "force")]
+    forget: bool,
+}
+
+/// Ends a pause.
+///
+/// # Errors
+/// The arbiter does not answer or refuses, or the leader does not confirm.
+pub(crate) async fn resume(ResumeArgs { of, force, forget }: ResumeArgs) -> Result<(), Failure> {
+    let group = &of.group;
+    if forget {
+        // Candidates that have just stopped still count.
+        of.wait(|it| !it.is_paused || it.members.values().all(|member| !member.runs)).await?;
+        of.order(Order::Forget).await?;
+        return output::line(&format!("{group} is forgotten"));
+    }
+    of.order(if force { Order::ForceResume } else { Order::Resume }).await?;
+    let status = of.wait(|it| !it.is_paused && (force || it.unconfirmed.is_empty())).await?;
+    if status.is_paused {
+        let leader = status.leader.as_deref().unwrap_or("its leader");
+        return Err(Failure::Unmet(format!(
+            "{group} stays paused until {leader} answers, which may still be primary; start `headcount lead` there, \
+             or make sure that its service is down and add --force"
+        )));
+    }
+    output::line(&format!("{group} is not paused"))
+}
+
+pub(crate) async fn accept_loss(agent: &Agent, group: &str) -> Result<(), Failure> {
+    let of = Group { agent: agent.clone(), group: group.to_owned() };
+    of.order(Order::AcceptLoss).await?;
+    match of.wait(|it| it.leader.is_some()).await?.leader {
+        Some(leader) => output::line(&format!("{leader} leads {group}")),
+        None => Err(Failure::Unmet(format!(
+            "{group} has no candidate yet, and its first candidate will lead; see the logs of `headcount lead`"
+        ))),
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ValueArgs {
+    #[command(flatten)]
+    of: Group,
+
+    /// The name of the value
+    key: String,
+
+    /// Sets the value
+    #[arg(allow_negative_numbers = true)]
+    value: Option<String>,
+
+    /// Sets the value only if there is none. If several hosts try at once, all print the same value
+    #[arg(long, requires = "value")]
+    if_absent: bool,
+
+    /// Removes the value
+    #[arg(long, conflicts_with = "value")]
+    delete: bool,
+}
+
+/// Prints the value that holds after the change, if there is one.
+///
+/// # Errors
+/// The arbiter does not answer, or refuses.
+pub(crate) async fn value(args: ValueArgs) -> Result<(), Failure> {
+    let key = args.key.clone();
+    let order = match args.value {
+        Some(value) if args.if_absent => Order::SetIfAbsent(key, value),
+        Some(value) => Order::Set(key, value),
+        None if args.delete => Order::Delete(key),
+        None => Order::Look,
+    };
+    args.of.order(order).await?.values.get(&args.key).map_or(Ok(()), |value| output::line(value))
+}

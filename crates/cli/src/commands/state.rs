@@ -1,0 +1,270 @@
+//! `headcount state`: the keys that members write for all others, and shared maps, which any member writes.
+
+use std::io::{Read, Write};
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full};
+use humantime::format_duration;
+use hyper::body::Bytes;
+use hyper::{Method, Request};
+
+use crate::api::state::{KeyChange, KeyValue, MapSummary};
+use crate::client::stream::follow;
+use crate::client::{Agent, DEADLINE, escape};
+use crate::failure::Failure;
+use crate::show::format::plural;
+use crate::show::table;
+use crate::show::terminal::Terminal;
+use crate::{input, output};
+
+/// Reads and writes the key-value pairs that members share
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Lists the keys of all live members, or of a shared map
+    List(ListArgs),
+    /// Lists the shared maps
+    Maps(MapsArgs),
+    /// Prints the value of a key
+    Get(GetArgs),
+    /// Writes a key of the agent's member, or of a shared map
+    Set(SetArgs),
+    /// Deletes a key of the agent's member, or of a shared map
+    Delete(DeleteArgs),
+    /// Prints the keys, and then each change, until Ctrl-C
+    Watch(ListArgs),
+}
+
+/// Whose keys a command is about.
+#[derive(clap::Args)]
+struct Scope {
+    /// A shared map, which any member writes, instead of the members' keys
+    #[arg(long, value_name = "NAME")]
+    map: Option<String>,
+
+    /// How long keys of the map live after their last write. Default: for ever. Maps with different
+    /// lifetimes are different maps
+    #[arg(long, value_name = "DURATION", requires = "map", value_parser = input::duration)]
+    lifetime: Option<Duration>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    scope: Scope,
+
+    /// Only keys that begin with this
+    #[arg(default_value = "")]
+    prefix: String,
+
+    /// Prints JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct MapsArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Prints JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct GetArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    scope: Scope,
+
+    /// The key
+    key: String,
+
+    /// The member that wrote it. Default: the agent's
+    #[arg(long, conflicts_with = "map")]
+    member: Option<String>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct SetArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    scope: Scope,
+
+    /// The key
+    key: String,
+
+    /// Its value. `-` reads it from the standard input
+    value: String,
+
+    /// Deletes the key after this time, unless it is set again
+    #[arg(
+        long = "for",
+        value_name = "DURATION",
+        value_parser = input::duration,
+        conflicts_with = "map"
+    )]
+    duration: Option<Duration>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    scope: Scope,
+
+    /// The key
+    key: String,
+}
+
+/// Runs one of the commands.
+///
+/// # Errors
+/// No agent answers, there is no such key, or a key or value is too long.
+pub(crate) async fn run(command: Command) -> Result<(), Failure> {
+    match command {
+        Command::List(args) => list(&args).await,
+        Command::Maps(args) => maps(&args).await,
+        Command::Watch(args) => watch(&args).await,
+        Command::Get(GetArgs { agent, scope, key, member }) => {
+            let member = member.map(|member| format!("member={}", escape(&member)));
+            let path = scope.path(Some(&key)) + &member.unwrap_or_default();
+            let value = send(&agent, Method::GET, &path, Bytes::new()).await?;
+            std::io::stdout().write_all(&value).map_err(Failure::from)
+        }
+        Command::Set(SetArgs { agent, scope, key, value, duration }) => {
+            let mut bytes = value.into_bytes();
+            if bytes == b"-" {
+                bytes.clear();
+                let read = std::io::stdin().read_to_end(&mut bytes);
+                read.map_err(|error| Failure::input("standard input", error))?;
+            }
+            let time = duration.map(|time| format!("for={}ms", time.as_millis()));
+            let path = scope.path(Some(&key)) + &time.unwrap_or_default();
+            send(&agent, Method::PUT, &path, bytes.into()).await.map(drop)
+        }
+        Command::Delete(DeleteArgs { agent, scope, key }) => {
+            send(&agent, Method::DELETE, &scope.path(Some(&key)), Bytes::new()).await.map(drop)
+        }
+    }
+}
+
+impl Scope {
+    /// The path of one key, or of all. More parameters may follow.
+    fn path(&self, key: Option<&str>) -> String {
+        let key = key.map(|key| format!("/{}", escape(key))).unwrap_or_default();
+        match &self.map {
+            Some(map) => format!("/v1/maps/{}{key}?{}", escape(map), self.lifetime()),
+            None => format!("/v1/state{key}?"),
+        }
+    }
+
+    /// The path of all changes. More parameters may follow.
+    fn changes_path(&self) -> String {
+        match &self.map {
+            Some(map) => format!("/v1/map-changes?map={}&{}", escape(map), self.lifetime()),
+            None => "/v1/state-changes?".to_owned(),
+        }
+    }
+
+    fn lifetime(&self) -> String {
+        let lifetime = self.lifetime.map(|time| format!("lifetime={}ms&", time.as_millis()));
+        lifetime.unwrap_or_default()
+    }
+}
+
+async fn list(args: &ListArgs) -> Result<(), Failure> {
+    let path = format!("{}prefix={}", args.scope.path(None), escape(&args.prefix));
+    let keys: Vec<KeyValue> = args.agent.get(&path).await?;
+    if args.json {
+        return output::json(&keys);
+    }
+    let text = match &args.scope.map {
+        Some(map) if keys.is_empty() => {
+            format!(
+                "the map {map} has no such keys; `headcount state maps` lists all maps, each with its --lifetime"
+            )
+        }
+        None if keys.is_empty() => "no member has such keys".to_owned(),
+        map => {
+            // The table leaves out columns without text.
+            let member = if map.is_some() { "" } else { "member" };
+            let rows = keys.iter().map(|key| {
+                vec![key.member.clone().unwrap_or_default(), key.key.clone(), shown(key)]
+            });
+            table::fit([member, "key", "value"], rows, &Terminal::now())
+        }
+    };
+    output::line(&text)
+}
+
+async fn maps(args: &MapsArgs) -> Result<(), Failure> {
+    let maps: Vec<MapSummary> = args.agent.get("/v1/maps").await?;
+    if args.json {
+        return output::json(&maps);
+    }
+    if maps.is_empty() {
+        return output::line("no shared map has entries");
+    }
+    let rows = maps.into_iter().map(|MapSummary { map, lifetime_s, entries }| {
+        // As --lifetime takes it.
+        let lifetime = lifetime_s.map(|lifetime| format_duration(Duration::from_secs(lifetime)));
+        let lifetime = lifetime.map_or("for ever".to_owned(), |lifetime| lifetime.to_string());
+        vec![map, entries.to_string(), lifetime]
+    });
+    output::line(&table::fit(["map", "entries", "lifetime"], rows, &Terminal::now()))
+}
+
+async fn watch(args: &ListArgs) -> Result<(), Failure> {
+    let path = format!("{}prefix={}", args.scope.changes_path(), escape(&args.prefix));
+    follow(&args.agent, &path, |data| {
+        if args.json {
+            return output::line(data);
+        }
+        let change = serde_json::from_str(data).map_err(|error| Failure::input("event", error))?;
+        let name = |member: &Option<String>, key: &str| match member {
+            Some(member) => format!("{member} {key}"),
+            None => key.to_owned(),
+        };
+        let set = |key: &KeyValue| format!("{} = {}", name(&key.member, &key.key), shown(key));
+        match change {
+            KeyChange::Snapshot { keys } => {
+                output::line(&format!("{}:", plural(keys.len() as u64, "key")))?;
+                keys.iter().try_for_each(|key| output::line(&set(key)))
+            }
+            KeyChange::Set(key) => output::line(&set(&key)),
+            KeyChange::Deleted { member, key } => {
+                output::line(&format!("{} deleted", name(&member, &key)))
+            }
+        }
+    })
+    .await
+}
+
+fn shown(key: &KeyValue) -> String {
+    let binary = || format!("(Base64) {}", key.value_base64.as_deref().unwrap_or_default());
+    match &key.value {
+        // Nobody's value may control the terminal.
+        Some(text) if text.chars().any(char::is_control) => text.escape_debug().to_string(),
+        Some(text) => text.clone(),
+        None => binary(),
+    }
+}
+
+async fn send(agent: &Agent, method: Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+    let request = Request::builder().method(method).uri(path).body(Full::new(body));
+    let request = request.map_err(|error| Failure::input(path, error))?;
+    let (address, response) = agent.open(request, DEADLINE).await?;
+    let body = response.into_body().collect().await;
+    let body = body.map_err(|error| Failure::NoAnswer(format!("agent {address}: {error}")))?;
+    Ok(body.to_bytes())
+}

@@ -1,0 +1,9 @@
+//! Text, tables and pages for people.
+
+pub(crate) mod format;
+pub mod html;
+pub(crate) mod state;
+pub(crate) mod summary;
+pub mod table;
+pub(crate) mod terminal;
+pub(crate) mod verdict;

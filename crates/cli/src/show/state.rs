@@ -1,0 +1,165 @@
+//! The state of a member in words and signs, for commands and the page.
+
+use headcount::view::{AccusationView, ClaimView, MemberView, View};
+use serde::Serialize;
+
+use crate::show::format::{age, list};
+use crate::show::table::Cell;
+use crate::show::terminal::Colour;
+use crate::show::verdict::is_sure;
+
+/// What to do about a suspect member.
+pub(crate) const SUSPECT_ADVICE: &str =
+    "wait some seconds; it refutes the suspicion, or is declared down";
+
+/// The state of a member, the most urgent first. In JSON, the class that colours it on the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    #[serde(rename = "failed")]
+    Down,
+    Suspect,
+    /// Alive, but something about it needs attention.
+    #[serde(rename = "strained")]
+    Impaired,
+    #[serde(rename = "alive")]
+    Up,
+    Left,
+}
+
+impl State {
+    pub(crate) fn of(member: &MemberView) -> State {
+        match member.status.as_str() {
+            "failed" => State::Down,
+            "suspect" => State::Suspect,
+            "left" => State::Left,
+            _ if member.conditions().is_empty() => State::Up,
+            _ => State::Impaired,
+        }
+    }
+
+    /// The state of a member in a view. Nobody is up for sure if the node cannot speak for the cluster.
+    pub(crate) fn in_view(member: &MemberView, view: &View) -> State {
+        match State::of(member) {
+            State::Up if !is_sure(view) => State::Impaired,
+            state => state,
+        }
+    }
+
+    pub(crate) fn is_live(self) -> bool {
+        !matches!(self, State::Down | State::Left)
+    }
+
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            State::Down => "down",
+            State::Suspect => "suspect",
+            State::Impaired | State::Up => "up",
+            State::Left => "left",
+        }
+    }
+
+    pub(crate) fn sign(self) -> char {
+        match self {
+            State::Down => '✗',
+            State::Suspect | State::Impaired => '?',
+            State::Up => '●',
+            State::Left => '○',
+        }
+    }
+
+    pub(crate) fn colour(self) -> Option<Colour> {
+        Some(match self {
+            State::Down => Colour::Red,
+            State::Suspect | State::Impaired => Colour::Yellow,
+            State::Up => Colour::Green,
+            State::Left => Colour::Grey,
+        })
+    }
+
+    /// A text in the colour of the state.
+    pub(crate) fn cell(self, text: impl Into<String>) -> Cell {
+        Cell { text: text.into(), colour: self.colour() }
+    }
+
+    /// The sign and the name of a member.
+    pub(crate) fn name(self, name: &str) -> Cell {
+        self.cell(format!("{} {name}", self.sign()))
+    }
+}
+
+/// Why a member is suspect or failed, in the words of events and the log.
+pub(crate) fn reason(accusation: &AccusationView) -> String {
+    match accusation.reason.as_deref() {
+        Some("refused") => "its process is gone".to_owned(),
+        Some("silent") => accusation
+            .last_ack_s
+            .filter(|seconds| *seconds > 0.0)
+            .map_or("it is silent".to_owned(), |seconds| format!("silent for {seconds:.1} s")),
+        Some("link") => "its link loses too much".to_owned(),
+        Some(other) => other.to_owned(),
+        None => "reason unknown".to_owned(),
+    }
+}
+
+/// The members that accuse another.
+pub(crate) fn accusers(accusation: &AccusationView) -> Vec<String> {
+    let mut names = accusation.confirmed_by.clone();
+    names.extend(accusation.by.clone().filter(|by| !accusation.confirmed_by.contains(by)));
+    names.sort();
+    names
+}
+
+/// What a claim in the history of a member says. `before` is the previous claim.
+pub(crate) fn happened(claim: &ClaimView, before: Option<&ClaimView>) -> String {
+    match claim.status.as_str() {
+        "suspect" => format!("suspected{}", accused(claim.accusation.as_ref())),
+        "failed" => format!("declared down{}", accused(claim.accusation.as_ref())),
+        _ => match before.map(|before| before.status.as_str()) {
+            Some("failed") => "returned".to_owned(),
+            _ => "refuted the suspicion".to_owned(),
+        },
+    }
+}
+
+fn accused(accusation: Option<&AccusationView>) -> String {
+    let Some(accusation) = accusation else {
+        return String::new();
+    };
+    let names = accusers(accusation);
+    let by = if names.is_empty() { String::new() } else { format!(" by {}", list(&names)) };
+    format!("{by}: {}", reason(accusation))
+}
+
+/// What is special about a live member: where it is, and what limits it.
+pub(crate) fn remarks(member: &MemberView) -> String {
+    let serving = match member.serving.as_str() {
+        "serving" => None,
+        other => Some(other.replace('_', " ")),
+    };
+    let zone = Some(member.zone.clone()).filter(|zone| !zone.is_empty());
+    let conditions = member.conditions().into_iter().map(str::to_owned);
+    conditions.chain(serving).chain(zone).collect::<Vec<_>>().join(", ")
+}
+
+/// The state, its reason and its witnesses in one sentence.
+pub(crate) fn sentence(member: &MemberView) -> String {
+    let (state, MemberView { name, since_s, accusation, .. }) = (State::of(member), member);
+    let since = age(*since_s);
+    let why = match (state, accusation) {
+        (State::Down | State::Suspect, Some(accusation)) => {
+            let names = accusers(accusation);
+            let who = match names.as_slice() {
+                [] => String::new(),
+                names => format!(", reported by {}", list(names)),
+            };
+            format!(": {}{who}", reason(accusation))
+        }
+        (State::Impaired, _) => format!(": {}", member.conditions().join(", ")),
+        _ => String::new(),
+    };
+    match state {
+        State::Left => format!("{name} left {since} ago"),
+        _ => format!("{name} has been {} for {since}{why}", state.word()),
+    }
+}

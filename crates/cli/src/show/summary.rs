@@ -1,0 +1,229 @@
+//! What every screen about a cluster says: its members by state, whether the peers agree, whether this node is part of
+//! it, and what to do next.
+
+use headcount::Problem;
+use headcount::view::View;
+
+use crate::show::format::plural;
+use crate::show::state::State;
+use crate::show::table::{Cell, fit_cells};
+use crate::show::terminal::{Colour, Terminal};
+use crate::show::verdict::{Counts, Doubt};
+
+/// The first lines of a screen: the cluster, or why this node cannot speak for it.
+pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
+    doubt(view, terminal).unwrap_or_else(|| headline(view, terminal))
+}
+
+/// The cluster in one line: its members by state, and whether the peers agree.
+fn headline(view: &View, terminal: &Terminal) -> String {
+    let Counts { all, up, suspect, down } = Counts::of(view);
+    let part = |count: usize, state: State| {
+        let colour = state.colour().filter(|_| count > 0);
+        Cell { text: format!("{count} {}", state.word()), colour }
+    };
+    let cells = vec![
+        view.cluster.as_str().into(),
+        plural(all as u64, "member").into(),
+        part(up, State::Up),
+        part(suspect, State::Suspect),
+        part(down, State::Down),
+        agreement(view.agree, view.of, view.live).into(),
+    ];
+    fit_cells(&[cells], terminal)
+}
+
+/// Whether the peers heard lately hold the same view, in words.
+pub(crate) fn agreement(agree: usize, of: usize, live: usize) -> String {
+    let peers = plural(of as u64, "peer");
+    match (agree, of) {
+        _ if live < 2 => "no other member is up".to_owned(),
+        (_, 0) => "no recent contact with a peer".to_owned(),
+        _ if agree == of => format!("views agree ({peers} compared)"),
+        _ => format!("views differ ({} of {peers})", of - agree),
+    }
+}
+
+/// Says why this node cannot speak for the cluster, and what to do. `None` if it can.
+pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
+    let (View { node, problems, .. }, doubt) = (view, Doubt::of(view)?);
+    let title = terminal.paint(doubt.title(), Some(Colour::Red));
+    let mut lines = vec![terminal.wrap(&format!("{title}  {}", doubt.sentence(view)), 2)];
+    lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
+        match problem.text.split_once("; ") {
+            // The first line says the rest.
+            Some((_, remedy)) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
+                terminal.wrap(&format!("  next: {remedy}"), 8)
+            }
+            _ => explain(problem, terminal),
+        }
+    }));
+    if lines.len() == 1 {
+        let own = view.members.iter().find(|member| member.name == *node);
+        let state = match own.map(State::of) {
+            Some(State::Left) => "it is leaving; start its process again if it should return",
+            _ => "it is still joining; ask again in a few seconds",
+        };
+        lines.push(with_remedy(state, terminal));
+    }
+    Some(lines.join("\n"))
+}
+
+/// Whether a problem is about the node that reports it, or about its seeds, and not about another member.
+fn is_own(problem: &Problem) -> bool {
+    problem.about.is_none() || problem.kind.starts_with("seed_")
+}
+
+/// A problem, and below it what to do.
+pub(crate) fn explain(problem: &Problem, terminal: &Terminal) -> String {
+    match &problem.about {
+        Some(about) => with_remedy(&format!("{about}: {}", problem.text), terminal),
+        None => with_remedy(&problem.text, terminal),
+    }
+}
+
+/// Puts the remedy of "problem; remedy" on a line of its own.
+pub(crate) fn with_remedy(text: &str, terminal: &Terminal) -> String {
+    match text.split_once("; ") {
+        Some((problem, remedy)) => {
+            let remedy = terminal.wrap(&format!("  next: {remedy}"), 8);
+            format!("{}\n{remedy}", terminal.wrap(problem, 2))
+        }
+        None => terminal.wrap(text, 2),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::collections::BTreeMap;
+
+    use headcount::view::{AccusationView, MemberView};
+    use serde_json::json;
+
+    use super::*;
+
+    pub(crate) fn member(name: &str, status: &str) -> MemberView {
+        MemberView {
+            name: name.to_owned(),
+            address: "127.0.0.1:7946".parse().expect("an address"),
+            status: status.to_owned(),
+            since_s: 720.0,
+            serving: "serving".to_owned(),
+            zone: "eu-1".to_owned(),
+            generation: 7,
+            incarnation: 0,
+            tags: BTreeMap::from([("role".to_owned(), "api".to_owned())]),
+            accusation: None,
+            recovering: false,
+            unreachable: false,
+            datagrams_lost: false,
+            unreachable_from: Vec::new(),
+            namesake: None,
+            history: Vec::new(),
+        }
+    }
+
+    /// A member that three others accuse.
+    pub(crate) fn accused(name: &str, status: &str) -> MemberView {
+        let accusation = AccusationView {
+            by: Some("n1".to_owned()),
+            reason: Some("silent".to_owned()),
+            last_ack_s: Some(4.7),
+            confirmed_by: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
+        };
+        MemberView { accusation: Some(accusation), ..member(name, status) }
+    }
+
+    pub(crate) fn view(members: Vec<MemberView>) -> View {
+        let live = members.iter().filter(|m| ["alive", "suspect"].contains(&m.status.as_str()));
+        View {
+            node: "n1".to_owned(),
+            cluster: "shop".to_owned(),
+            joined: true,
+            view_id: "00000000000000ff".to_owned(),
+            agree: 2,
+            of: 2,
+            window_s: 10.0,
+            live: live.count(),
+            failed_lately: 0,
+            differing_at_most: Some(0.0),
+            census: None,
+            members,
+            contacts: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    pub(crate) fn problem(kind: &str, about: Option<&str>, text: &str) -> Problem {
+        let problem = json!({ "kind": kind, "about": about, "text": text });
+        serde_json::from_value(problem).expect("a problem")
+    }
+
+    #[test]
+    fn the_headline_counts_members_by_state() {
+        let members =
+            vec![member("n1", "alive"), accused("n4", "suspect"), accused("n5", "failed")];
+        let text = headline(&view(members.clone()), &Terminal::PLAIN);
+        assert_eq!(
+            text,
+            "shop  3 members  1 up  1 suspect  1 down  views agree (2 peers compared)"
+        );
+        let expired = View { failed_lately: 2, ..view(members) };
+        assert!(
+            headline(&expired, &Terminal::PLAIN)
+                .starts_with("shop  4 members  1 up  1 suspect  2 down")
+        );
+    }
+
+    #[test]
+    fn agreement_is_told_in_words() {
+        let words = [
+            (0, 0, 1),
+            (0, 0, 3),
+            (1, 1, 2),
+            (2, 2, 3),
+            (7, 7, 9),
+            (3, 5, 9),
+            (0, 3, 9),
+            (0, 1, 2),
+        ];
+        let expected = [
+            "no other member is up",
+            "no recent contact with a peer",
+            "views agree (1 peer compared)",
+            "views agree (2 peers compared)",
+            "views agree (7 peers compared)",
+            "views differ (2 of 5 peers)",
+            "views differ (3 of 3 peers)",
+            "views differ (1 of 1 peer)",
+        ];
+        assert_eq!(words.map(|(agree, of, live)| agreement(agree, of, live)), expected);
+    }
+
+    #[test]
+    fn a_node_outside_its_cluster_says_why_and_what_to_do() {
+        let problems = vec![
+            problem("displaced", None, "another process has the name n1; rename it"),
+            problem("failed", Some("n2"), "its process is gone; restart it"),
+        ];
+        let displaced = View { joined: false, problems, ..view(vec![member("n1", "alive")]) };
+        let expected = "NOT JOINED  n1 is not part of the cluster shop\n\
+                        another process has the name n1\n  next: rename it";
+        assert_eq!(doubt(&displaced, &Terminal::PLAIN).as_deref(), Some(expected));
+        let left = View { joined: false, ..view(vec![member("n1", "left")]) };
+        assert!(doubt(&left, &Terminal::PLAIN).is_some_and(|text| text.contains("leaving")));
+        assert_eq!(doubt(&view(Vec::new()), &Terminal::PLAIN), None);
+    }
+
+    #[test]
+    fn an_isolated_node_does_not_speak_for_the_others() {
+        let text = "this node has no contact with any other member; check its network";
+        let problems = vec![problem("isolated", None, text)];
+        let isolated =
+            View { problems, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };
+        let expected = "ISOLATED  n1 has no contact with any other member of the cluster shop\n  next: check its network";
+        assert_eq!(heading(&isolated, &Terminal::PLAIN), expected);
+        let last = View { live: 1, ..isolated };
+        assert!(heading(&last, &Terminal::PLAIN).starts_with("shop  2 members"));
+    }
+}

@@ -1,0 +1,216 @@
+//! The verdict on a view, and its words. Commands and the agent's page both show this one.
+//!
+//! It depends on nothing but the view, so that a command can judge the view of an older agent.
+
+use headcount::view::{MemberView, View};
+use serde::Serialize;
+
+use crate::show::format::{list, plural};
+use crate::show::state::State;
+
+/// A verdict names at most this many members of one state.
+const NAMES_MAX: usize = 3;
+
+/// Why a node cannot speak for its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    NotJoined,
+    Stalled,
+    Isolated,
+    NotReached,
+}
+
+impl Doubt {
+    pub(crate) fn of(view: &View) -> Option<Doubt> {
+        let has = |kind: &str| view.problems.iter().any(|problem| problem.kind == kind);
+        let doubts = [
+            (Doubt::NotJoined, !view.joined),
+            (Doubt::Stalled, has("stalled")),
+            // The last member that is up has nobody to hear.
+            (Doubt::Isolated, has("isolated") && view.live > 1),
+            (Doubt::NotReached, has("not_reached")),
+        ];
+        doubts.into_iter().find_map(|(doubt, applies)| applies.then_some(doubt))
+    }
+
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Doubt::NotJoined => "NOT JOINED",
+            Doubt::Stalled => "STALLED",
+            Doubt::Isolated => "ISOLATED",
+            Doubt::NotReached => "NOT REACHED",
+        }
+    }
+
+    pub(crate) fn sentence(self, view: &View) -> String {
+        let what = match self {
+            Doubt::NotJoined => "is not part of",
+            Doubt::Stalled => "does not keep up with",
+            Doubt::Isolated => "has no contact with any other member of",
+            Doubt::NotReached => "is reached by no member of",
+        };
+        format!("{} {what} the cluster {}", view.node, view.cluster)
+    }
+}
+
+/// Whether a node can speak for its cluster.
+pub(crate) fn is_sure(view: &View) -> bool {
+    Doubt::of(view).is_none()
+}
+
+/// Numbers of members, without those that left.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Counts {
+    pub(crate) all: usize,
+    pub(crate) up: usize,
+    pub(crate) suspect: usize,
+    pub(crate) down: usize,
+}
+
+impl Counts {
+    pub(crate) fn of(view: &View) -> Counts {
+        let count = |state| having(view, state).count();
+        let (up, suspect) = (count(State::Up) + count(State::Impaired), count(State::Suspect));
+        let down = count(State::Down).max(view.failed_lately);
+        Counts { all: up + suspect + down, up, suspect, down }
+    }
+}
+
+/// The worst that a view tells.
+#[derive(Debug, Serialize)]
+pub(crate) struct Verdict {
+    /// The state whose colour it has: down, suspect or up.
+    pub(crate) tone: State,
+    pub(crate) text: String,
+    /// The command that tells more.
+    #[serde(skip)]
+    pub(crate) next: Option<String>,
+}
+
+impl Verdict {
+    pub(crate) fn of(view: &View) -> Verdict {
+        if let Some(doubt) = Doubt::of(view) {
+            return Verdict { tone: State::Down, text: doubt.sentence(view), next: None };
+        }
+        match Counts::of(view) {
+            Counts { all, suspect: 0, down: 0, .. } => Verdict::all_up(view, all),
+            counts => Verdict::trouble(view, counts),
+        }
+    }
+
+    fn trouble(view: &View, Counts { suspect, down, .. }: Counts) -> Verdict {
+        let tone = if down > 0 { State::Down } else { State::Suspect };
+        let parts = [(State::Down, down), (State::Suspect, suspect)].into_iter();
+        let parts = parts.filter(|(_, count)| *count > 0);
+        let parts: Vec<_> = parts.map(|(state, count)| who_is(view, state, count)).collect();
+        let next = match having(view, tone).next() {
+            Some(member) if down <= 1 => format!("headcount explain {}", member.name),
+            _ => "headcount health".to_owned(),
+        };
+        Verdict { tone, text: parts.join("; "), next: Some(next) }
+    }
+
+    fn all_up(view: &View, all: usize) -> Verdict {
+        let text = match all {
+            1 => format!("{} is up, and the only member", view.node),
+            2 => "Both members are up".to_owned(),
+            _ => format!("All {all} members are up"),
+        };
+        let (flaw, command) = if view.agree < view.of {
+            ("but not all hold the same view".to_owned(), "view --census".to_owned())
+        } else if !view.problems.is_empty() {
+            (format!("with {}", plural(view.problems.len() as u64, "problem")), "doctor".to_owned())
+        } else if let Some(member) = having(view, State::Impaired).next() {
+            let (name, conditions) = (&member.name, member.conditions().join(", "));
+            (format!("but {name} needs attention: {conditions}"), format!("explain {name}"))
+        } else {
+            return Verdict { tone: State::Up, text, next: None };
+        };
+        let next = Some(format!("headcount {command}"));
+        Verdict { tone: State::Suspect, text: format!("{text}, {flaw}"), next }
+    }
+}
+
+fn having(view: &View, state: State) -> impl Iterator<Item = &MemberView> {
+    view.members.iter().filter(move |member| State::of(member) == state)
+}
+
+/// Names or counts the members of one state. The view may list fewer than `count`.
+fn who_is(view: &View, state: State, count: usize) -> String {
+    let members: Vec<&MemberView> = having(view, state).collect();
+    let what = format!("{} {}", if count == 1 { "is" } else { "are" }, state.word());
+    let all_listed = members.len() == count;
+    if all_listed && count <= NAMES_MAX {
+        let names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
+        return format!("{} {what}", list(&names));
+    }
+    let text = format!("{} {what}", plural(count as u64, "member"));
+    let zone = members.first().map_or("", |member| &member.zone);
+    let one_zone = all_listed && !zone.is_empty() && members.iter().all(|it| it.zone == zone);
+    if one_zone { format!("{text}, all in zone {zone}") } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::heading;
+    use crate::show::summary::tests::{member, problem, view};
+    use crate::show::terminal::Terminal;
+
+    /// The view of n1, which also lists these members.
+    fn with(others: &[(&str, &str)]) -> View {
+        let all = [("n1", "alive")].iter().chain(others);
+        view(all.map(|(name, status)| member(name, status)).collect())
+    }
+
+    fn well() -> View {
+        with(&[("n2", "alive")])
+    }
+
+    fn troubled(kind: &str) -> View {
+        View { problems: vec![problem(kind, None, "it is wrong; mend it")], ..well() }
+    }
+
+    #[test]
+    fn a_doubt_reads_the_same_in_the_verdict_and_on_the_terminal() {
+        for (view, title, what) in [
+            (View { joined: false, ..well() }, "NOT JOINED", "is not part of"),
+            (troubled("stalled"), "STALLED", "does not keep up with"),
+            (troubled("isolated"), "ISOLATED", "has no contact with any other member of"),
+            (troubled("not_reached"), "NOT REACHED", "is reached by no member of"),
+        ] {
+            let Verdict { tone, text, next } = Verdict::of(&view);
+            assert_eq!(text, format!("n1 {what} the cluster shop"));
+            assert_eq!((tone, next, is_sure(&view)), (State::Down, None, false));
+            let shown = heading(&view, &Terminal::PLAIN);
+            assert!(shown.starts_with(&format!("{title}  {text}\n")), "{shown}");
+        }
+    }
+
+    #[test]
+    fn the_verdict_and_its_next_step_are_about_the_worst() {
+        use State::{Down, Suspect, Up};
+        let mut recovering = well();
+        recovering.members[1].recovering = true;
+        let mixed = with(&[("b", "suspect"), ("c", "failed")]);
+        let zone = with(&["b", "c", "d", "e"].map(|name| (name, "failed")));
+        let last = View { problems: troubled("isolated").problems, ..with(&[("b", "failed")]) };
+        let split = View { agree: 1, ..well() };
+        for (view, tone, end, next) in [
+            (well(), Up, "Both members are up", None),
+            (with(&[("b", "left")]), Up, "n1 is up, and the only member", None),
+            (recovering, Suspect, "up, but n2 needs attention: recovering", Some("explain n2")),
+            (troubled("clock"), Suspect, "up, with 1 problem", Some("doctor")),
+            (split, Suspect, "up, but not all hold the same view", Some("view --census")),
+            (with(&[("b", "suspect")]), Suspect, "b is suspect", Some("explain b")),
+            (mixed, Down, "c is down; b is suspect", Some("explain c")),
+            (zone, Down, "4 members are down, all in zone eu-1", Some("health")),
+            (last, Down, "b is down", Some("explain b")),
+            (View { failed_lately: 1, ..well() }, Down, "1 member is down", Some("health")),
+        ] {
+            let verdict = Verdict::of(&view);
+            assert!(verdict.tone == tone && verdict.text.ends_with(end), "{verdict:?}");
+            assert_eq!(verdict.next, next.map(|command| format!("headcount {command}")));
+        }
+    }
+}

@@ -51,3 +51,9 @@ impl From<io::Error> for Failure {
         }
     }
 }
+
+/// Splits a sentence of the form "problem; remedy". The libraries write their errors and problems in this form, and
+/// agents of every release send problems in it. Nothing else in this program takes a sentence apart.
+pub(crate) fn split_remedy(text: &str) -> (&str, Option<&str>) {
+    text.split_once("; ").map_or((text, None), |(problem, remedy)| (problem, Some(remedy)))
+}

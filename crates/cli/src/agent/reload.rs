@@ -4,6 +4,7 @@ use headcount::{Node, NodeError, Problem, ProblemReporter};
 
 use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
+use crate::failure::split_remedy;
 
 /// Reads the file and applies what can change while the agent runs. The rest waits for a restart.
 pub(crate) async fn reload(
@@ -13,7 +14,7 @@ pub(crate) async fn reload(
     reporter: &ProblemReporter,
 ) {
     let problem = apply(configuration, node, log).await.err().map(|refusal| {
-        let remedy = if refusal.contains("; ") { "," } else { "; correct the file," };
+        let remedy = if split_remedy(&refusal).1.is_some() { "," } else { "; correct the file," };
         let text = format!("SIGHUP: the agent keeps its {refusal}{remedy} and send SIGHUP again");
         Problem::custom("configuration", text)
     });

@@ -6,7 +6,8 @@ use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Agent, escape};
+use super::{Agent, RequestError, escape};
+use crate::api::error::Code;
 use crate::failure::Failure;
 
 impl Agent {
@@ -20,13 +21,13 @@ impl Agent {
     ) -> Result<T, Failure> {
         let path = format!("/ledgers/{}/{kind}", escape(group));
         match self.send_for(Method::POST, &path, request, deadline).await {
-            Err(Failure::Input(text)) if text.contains(&path) && !group.is_empty() => {
+            Err(RequestError { code: Some(Code::UnknownPath), .. }) if !group.is_empty() => {
                 Err(Failure::input(
                     "agent",
                     "its release knows no values, pauses or positions; upgrade it",
                 ))
             }
-            answer => answer,
+            answer => Ok(answer?),
         }
     }
 }

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::api::error::ErrorAnswer;
+use crate::api::error::{Code, ErrorAnswer};
 use crate::api::{DEFAULT_HTTP, default_paths};
 use crate::client::connect::{AgentAddress, AgentConnection, connect};
 use crate::failure::Failure;
@@ -41,6 +41,26 @@ pub(crate) struct Agent {
         value_parser = AgentAddress::parse
     )]
     address: Option<AgentAddress>,
+}
+
+/// Why a request has failed.
+#[derive(Debug)]
+pub(crate) struct RequestError {
+    /// `None` unless an agent has refused the request.
+    pub(crate) code: Option<Code>,
+    failure: Failure,
+}
+
+impl From<Failure> for RequestError {
+    fn from(failure: Failure) -> RequestError {
+        RequestError { code: None, failure }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Failure {
+        error.failure
+    }
 }
 
 impl Agent {
@@ -72,6 +92,20 @@ impl Agent {
         self.ask(Method::GET, path, DEADLINE).await
     }
 
+    /// As [`Agent::get`], for a path that agents of earlier releases lack. They give `None`.
+    ///
+    /// # Errors
+    /// No agent answers.
+    pub(crate) async fn get_if_known<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Option<T>, Failure> {
+        match self.request(Method::GET, path, Bytes::new(), DEADLINE).await {
+            Err(RequestError { code: Some(Code::UnknownPath), .. }) => Ok(None),
+            answer => Ok(Some(answer?)),
+        }
+    }
+
     /// Sends a request without a body and parses the answer.
     ///
     /// # Errors
@@ -82,7 +116,7 @@ impl Agent {
         path: &str,
         deadline: Duration,
     ) -> Result<T, Failure> {
-        self.request(method, path, Bytes::new(), deadline).await
+        Ok(self.request(method, path, Bytes::new(), deadline).await?)
     }
 
     /// Sends a request with a JSON document and parses the answer.
@@ -95,10 +129,10 @@ impl Agent {
         path: &str,
         document: &impl Serialize,
     ) -> Result<T, Failure> {
-        self.send_for(method, path, document, DEADLINE).await
+        Ok(self.send_for(method, path, document, DEADLINE).await?)
     }
 
-    /// As [`Agent::send`], for requests that take longer.
+    /// As [`Agent::send`], with another deadline and with the code of a refusal.
     ///
     /// # Errors
     /// No agent answers, or the agent refuses the request.
@@ -108,7 +142,7 @@ impl Agent {
         path: &str,
         document: &impl Serialize,
         deadline: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let body = serde_json::to_vec(document).map_err(|error| Failure::input(path, error))?;
         self.request(method, path, body.into(), deadline).await
     }
@@ -119,7 +153,7 @@ impl Agent {
         path: &str,
         body: Bytes,
         deadline: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, RequestError> {
         let request = Request::builder().method(method).uri(path);
         let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(body));
         let request = request.map_err(|error| Failure::input(path, error))?;
@@ -144,7 +178,7 @@ impl Agent {
         &self,
         mut request: Request<Full<Bytes>>,
         deadline: Duration,
-    ) -> Result<(AgentAddress, Response<Incoming>), Failure> {
+    ) -> Result<(AgentAddress, Response<Incoming>), RequestError> {
         let AgentConnection { stream, address } = connect(self.address.as_ref()).await?;
         let host = match &address {
             AgentAddress::Tcp(address) => address,
@@ -174,36 +208,29 @@ impl Agent {
 }
 
 /// An error that the agent itself reports.
-fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> Failure {
-    let answer = serde_json::from_slice::<ErrorAnswer>(body).map(|mut answer| {
-        // Here, commands help more than paths.
-        let command = match answer.error.code.as_str() {
-            "unknown_member" => Some("`headcount members --all` lists all"),
-            "unknown_key" => Some("`headcount state list` lists all"),
-            "unknown_entry" => {
-                Some("pass --lifetime if its writer did, or see `headcount state list`")
-            }
-            "no_answer" => Some("`headcount members` tells its status"),
-            _ => None,
-        };
-        answer.error.remedy = command.map(str::to_owned).or(answer.error.remedy);
-        answer
-    });
-    match answer {
-        // The agent is stopping, or another member does not answer it.
-        Ok(ErrorAnswer { error }) if status.is_server_error() => {
-            Failure::NoAnswer(error.to_string())
+fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestError {
+    let Ok(ErrorAnswer { mut error }) = serde_json::from_slice(body) else {
+        return no_answer(address, &format!("the server there is not a headcount agent: {status}"));
+    };
+    // Here, commands help more than paths.
+    let command = match error.code {
+        Code::UnknownMember => Some("`headcount members --all` lists all"),
+        Code::UnknownKey => Some("`headcount state list` lists all"),
+        Code::UnknownEntry => {
+            Some("pass --lifetime if its writer did, or see `headcount state list`")
         }
-        Ok(ErrorAnswer { error }) => Failure::Input(error.to_string()),
-        Err(_) => {
-            no_answer(address, &format!("the server there is not a headcount agent: {status}"))
-        }
-    }
+        Code::NoAnswer => Some("`headcount members` tells its status"),
+        _ => None,
+    };
+    error.remedy = command.map(str::to_owned).or(error.remedy);
+    // After a server error, the agent is stopping or another member does not answer it.
+    let failure = if status.is_server_error() { Failure::NoAnswer } else { Failure::Input };
+    RequestError { code: Some(error.code), failure: failure(error.to_string()) }
 }
 
-fn no_answer(address: &AgentAddress, problem: &str) -> Failure {
+fn no_answer(address: &AgentAddress, problem: &str) -> RequestError {
     let fix = "pass --agent the http= address that `headcount agent` prints";
-    Failure::NoAnswer(format!("agent {address}: {problem}; {fix}"))
+    Failure::NoAnswer(format!("agent {address}: {problem}; {fix}")).into()
 }
 
 /// The path of a member, below `/v1/members`.

@@ -4,7 +4,7 @@ use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
 use crate::client::Agent;
-use crate::failure::Failure;
+use crate::failure::{Failure, split_remedy};
 use crate::output;
 use crate::show::format::{list, moment, span};
 use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence};
@@ -131,7 +131,7 @@ fn time_line(member: &MemberView) -> Vec<(f64, String)> {
 fn next(member: &MemberView, view: &View) -> Option<String> {
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&member.name));
     match (problem, State::of(member)) {
-        (Some(problem), _) => problem.text.split_once("; ").map(|(_, remedy)| remedy.to_owned()),
+        (Some(problem), _) => split_remedy(&problem.text).1.map(str::to_owned),
         (None, State::Suspect) => Some(SUSPECT_ADVICE.to_owned()),
         _ => None,
     }

@@ -5,7 +5,7 @@ use headcount::view::{ContactView, HealthView, MemberView, View};
 
 use crate::api::health::AgentHealth;
 use crate::client::Agent;
-use crate::failure::Failure;
+use crate::failure::{Failure, split_remedy};
 use crate::output;
 use crate::show::format::plural;
 use crate::show::state::{State, sentence};
@@ -138,12 +138,10 @@ fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
 /// A problem and what to do. That of a failed member also says who declared it so.
 fn describe(problem: &Problem, members: &[MemberView], terminal: &Terminal) -> String {
     let member = members.iter().find(|member| Some(&member.name) == problem.about.as_ref());
-    let remedy = problem.text.split_once("; ");
+    let (_, remedy) = split_remedy(&problem.text);
     match (problem.kind.as_str(), member, remedy) {
-        ("failed" | "missing", Some(member), Some((_, remedy)))
-            if State::of(member) == State::Down =>
-        {
-            with_remedy(&format!("{}; {remedy}", sentence(member)), terminal)
+        ("failed" | "missing", Some(member), Some(_)) if State::of(member) == State::Down => {
+            with_remedy(&sentence(member), remedy, terminal)
         }
         _ => explain(problem, terminal),
     }

@@ -28,19 +28,14 @@ pub(crate) struct Args {
 /// # Errors
 /// No agent answers.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let groups = args.agent.get::<Vec<GroupView>>("/v1/groups");
     if args.groups {
-        return output::json(&groups.await?);
+        return output::json(&args.agent.get::<Vec<GroupView>>("/v1/groups").await?);
     }
     let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
     if args.json {
         return output::json(&leaders);
     }
-    let groups = match groups.await {
-        // Agents of the first release lack the path.
-        Err(Failure::Input(_)) => Vec::new(),
-        groups => groups?,
-    };
+    let groups: Vec<GroupView> = args.agent.get_if_known("/v1/groups").await?.unwrap_or_default();
     let terminal = Terminal::now();
     let rows = leaders.iter().map(|LeaderView { group, member, token, since_ms, .. }| {
         vec![group.clone(), member.clone(), token.to_string(), moment(*since_ms)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use headcount_failover::{Action, Duty, Hook, Leader, Record, Service};
 use headcount_lead::ledger::Advice;
-use headcount_lead::{Answer, ArbiterError, time_since_boot};
+use headcount_lead::{Answer, time_since_boot};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -39,8 +39,8 @@ const SAVE_DEADLINE: Duration = Duration::from_secs(1);
 /// What a guard waits for.
 enum Event {
     Ended(Result<String, String>),
-    Answered(Result<Answer, ArbiterError>),
-    Advised(Result<Advice, ArbiterError>),
+    Answered(Result<Answer, String>),
+    Advised(Result<Advice, String>),
     Released,
     Leader(Option<Leader>),
     Member(Result<String, Failure>),
@@ -62,8 +62,8 @@ struct Guard {
     running: Option<(Hook, Running)>,
     /// The warnings from the last run of `--check` and of `--position`.
     warnings: BTreeMap<&'static str, Vec<String>>,
-    claim: Option<BoxFuture<'static, Result<Answer, ArbiterError>>>,
-    report: Option<BoxFuture<'static, Result<Advice, ArbiterError>>>,
+    claim: Option<BoxFuture<'static, Result<Answer, String>>>,
+    report: Option<BoxFuture<'static, Result<Advice, String>>>,
     release: Option<BoxFuture<'static, ()>>,
     member: Option<BoxFuture<'static, Result<String, Failure>>>,
 }
@@ -257,7 +257,7 @@ impl Guard {
             Action::Claim(claim, fitness, limit) => {
                 let seats = self.seats.clone();
                 self.claim = Some(Box::pin(async move {
-                    let late = ArbiterError::Unreachable(format!("no answer within {limit:?}"));
+                    let late = format!("no answer within {limit:?}");
                     timeout(limit, seats.claim(&claim, fitness)).await.unwrap_or(Err(late))
                 }));
             }

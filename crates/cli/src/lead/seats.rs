@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use headcount_failover::Leader;
 use headcount_lead::ledger::Advice;
-use headcount_lead::{Answer, ArbiterError, Candidate, Claim, Fitness, Token};
+use headcount_lead::{Answer, Candidate, Claim, Fitness, Token};
 use hyper::Method;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use crate::api::error::Code;
 use crate::api::groups::ReportRequest;
 use crate::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
-use crate::client::{Agent, escape};
+use crate::client::{Agent, RequestError, escape};
 use crate::failure::Failure;
 
 /// How often a follower asks who leads.
@@ -67,16 +68,14 @@ impl Seats {
         }
     }
 
-    pub(super) async fn claim(
-        &self,
-        claim: &Claim,
-        fitness: Fitness,
-    ) -> Result<Answer, ArbiterError> {
+    pub(super) async fn claim(&self, claim: &Claim, fitness: Fitness) -> Result<Answer, String> {
         let lease_ms = u64::try_from(claim.lease.as_millis()).unwrap_or(u64::MAX);
         let mut request = ClaimRequest { term: claim.candidate.term, lease_ms, fitness };
         let mut answer = self.ask(&request, claim.lease).await;
         let whole = Fitness::from(fitness.whole());
-        if matches!(answer, Err(Failure::Input(_))) && whole != fitness {
+        if matches!(answer, Err(RequestError { code: Some(Code::InvalidRequest), .. }))
+            && whole != fitness
+        {
             // Earlier agents refuse decimals.
             request.fitness = whole;
             answer = self.ask(&request, claim.lease).await;
@@ -89,20 +88,24 @@ impl Seats {
                 token: Token(token),
                 free_in: Duration::ZERO,
             }),
-            Err(failure) => Err(error(&failure)),
+            Err(failure) => Err(message(failure)),
         }
     }
 
-    async fn ask(&self, request: &ClaimRequest, lease: Duration) -> Result<ClaimAnswer, Failure> {
+    async fn ask(
+        &self,
+        request: &ClaimRequest,
+        lease: Duration,
+    ) -> Result<ClaimAnswer, RequestError> {
         let path = format!("/v1/leaders/{}/claim", escape(&self.group));
         let deadline = lease * 3 + Duration::from_secs(5);
         self.agent.send_for(Method::POST, &path, request, deadline).await
     }
 
-    pub(super) async fn report(&self, request: &ReportRequest) -> Result<Advice, ArbiterError> {
+    pub(super) async fn report(&self, request: &ReportRequest) -> Result<Advice, String> {
         let deadline = request.report.lease / 2;
         let advice = self.agent.ask_keeper(&self.group, "report", request, deadline).await;
-        advice.map_err(|failure| error(&failure))
+        advice.map_err(message)
     }
 
     pub(super) async fn release(&self, token: Token) {
@@ -113,10 +116,6 @@ impl Seats {
     }
 }
 
-fn error(failure: &Failure) -> ArbiterError {
-    // The agent's text may begin with the same words.
-    let prefix = ArbiterError::Unreachable(String::new()).to_string();
-    ArbiterError::Unreachable(
-        failure.message().unwrap_or_default().trim_start_matches(&prefix).to_owned(),
-    )
+fn message(failure: impl Into<Failure>) -> String {
+    failure.into().message().unwrap_or_default().to_owned()
 }

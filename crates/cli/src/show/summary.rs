@@ -4,6 +4,7 @@
 use headcount::Problem;
 use headcount::view::View;
 
+use crate::failure::split_remedy;
 use crate::show::format::plural;
 use crate::show::state::State;
 use crate::show::table::{Cell, fit_cells};
@@ -50,9 +51,9 @@ pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
     let title = terminal.paint(doubt.title(), Some(Colour::Red));
     let mut lines = vec![terminal.wrap(&format!("{title}  {}", doubt.sentence(view)), 2)];
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
-        match problem.text.split_once("; ") {
+        match split_remedy(&problem.text).1 {
             // The first line says the rest.
-            Some((_, remedy)) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
+            Some(remedy) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
             }
             _ => explain(problem, terminal),
@@ -60,11 +61,11 @@ pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
     }));
     if lines.len() == 1 {
         let own = view.members.iter().find(|member| member.name == *node);
-        let state = match own.map(State::of) {
-            Some(State::Left) => "it is leaving; start its process again if it should return",
-            _ => "it is still joining; ask again in a few seconds",
+        let (state, remedy) = match own.map(State::of) {
+            Some(State::Left) => ("it is leaving", "start its process again if it should return"),
+            _ => ("it is still joining", "ask again in a few seconds"),
         };
-        lines.push(with_remedy(state, terminal));
+        lines.push(with_remedy(state, Some(remedy), terminal));
     }
     Some(lines.join("\n"))
 }
@@ -76,21 +77,18 @@ fn is_own(problem: &Problem) -> bool {
 
 /// A problem, and below it what to do.
 pub(crate) fn explain(problem: &Problem, terminal: &Terminal) -> String {
+    let (text, remedy) = split_remedy(&problem.text);
     match &problem.about {
-        Some(about) => with_remedy(&format!("{about}: {}", problem.text), terminal),
-        None => with_remedy(&problem.text, terminal),
+        Some(about) => with_remedy(&format!("{about}: {text}"), remedy, terminal),
+        None => with_remedy(text, remedy, terminal),
     }
 }
 
-/// Puts the remedy of "problem; remedy" on a line of its own.
-pub(crate) fn with_remedy(text: &str, terminal: &Terminal) -> String {
-    match text.split_once("; ") {
-        Some((problem, remedy)) => {
-            let remedy = terminal.wrap(&format!("  next: {remedy}"), 8);
-            format!("{}\n{remedy}", terminal.wrap(problem, 2))
-        }
-        None => terminal.wrap(text, 2),
-    }
+/// Puts the remedy on a line of its own.
+pub(crate) fn with_remedy(problem: &str, remedy: Option<&str>, terminal: &Terminal) -> String {
+    let remedy =
+        remedy.map(|remedy| format!("\n{}", terminal.wrap(&format!("  next: {remedy}"), 8)));
+    terminal.wrap(problem, 2) + &remedy.unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -334,8 +334,8 @@ impl Service {
         }
     }
 
-    /// The answer to the last claim.
-    pub fn answered(&mut self, now: Time, answer: Result<Answer, ArbiterError>) {
+    /// The answer to the last claim, or a text for the log.
+    pub fn answered(&mut self, now: Time, answer: Result<Answer, String>) {
         self.has_asked = false;
         match &answer {
             Ok(_) => _ = self.told.remove("agent"),
@@ -347,7 +347,7 @@ impl Service {
             // If the answer is late, it must ask again at once. No other candidate has a chance.
             self.fitness = Some(Fitness::default());
         }
-        self.campaign.answered(now, answer);
+        self.campaign.answered(now, answer.map_err(ArbiterError::Unreachable));
     }
 
     pub fn released(&mut self) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headcount_lead::ledger::{Advice, Outlook, Report};
-use headcount_lead::{ArbiterError, Campaign, Token};
+use headcount_lead::{Campaign, Token};
 use headcount_state::Time;
 
 use super::{CHECKS_FAILED, DEMOTION, Demotion, Gauge, Role, Service};
@@ -92,8 +92,8 @@ impl Service {
         (is_ready && self.rules.replication.is_some()).then_some(round)
     }
 
-    /// The answer to the last report.
-    pub fn advised(&mut self, now: Time, advice: Result<Advice, ArbiterError>) {
+    /// The answer to the last report, or a text for the log.
+    pub fn advised(&mut self, now: Time, advice: Result<Advice, String>) {
         let Some(asked) = self.reports.asked.take() else { return };
         self.listens_until = None;
         let has_positions = self.rules.replication.is_some();

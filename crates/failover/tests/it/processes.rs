@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use headcount_failover::{Action, Hook, Leader, Reason, Record, Service, Step, Watch, Written};
-use headcount_lead::{Answer, ArbiterError, Claim, Decision, Desk, GrantedSeat, Token};
+use headcount_lead::{Answer, Claim, Decision, Desk, GrantedSeat, Token};
 use headcount_state::Time;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
@@ -350,9 +350,7 @@ impl World {
                     guard.claim = Some(Asked { claim, asked: now, arrives_at, limit });
                 }
                 // As an agent of the first release does.
-                Action::Report(_) => {
-                    service.advised(now, Err(ArbiterError::Refused(String::new())))
-                }
+                Action::Report(_) => service.advised(now, Err(String::new())),
                 Action::Withdraw => guard.claim = None,
                 Action::Release(token) => guard.release = Some((token, self.later(1, 15))),
                 Action::Say(text) => self.seen.fenced += u64::from(text.starts_with("--fence")),
@@ -406,11 +404,11 @@ impl World {
     }
 
     /// The agent waits for the seat for up to a lease.
-    fn answer(&mut self, at: usize, guard: &mut Guard) -> Option<Result<Answer, ArbiterError>> {
+    fn answer(&mut self, at: usize, guard: &mut Guard) -> Option<Result<Answer, String>> {
         let Asked { claim, asked, arrives_at, limit } = guard.claim.clone()?;
         if asked + limit <= self.now {
             guard.claim = None;
-            return Some(Err(ArbiterError::Unreachable("no answer".to_owned())));
+            return Some(Err("no answer".to_owned()));
         }
         if self.now < arrives_at.max(self.hosts[at].agent_from) {
             return None;

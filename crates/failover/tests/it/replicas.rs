@@ -3,7 +3,7 @@
 
 use headcount_failover::{Action, Duty, Hook, Rules, Service};
 use headcount_lead::ledger::{Account, Advice, Clerk, Order, Report, Rule, Step};
-use headcount_lead::{Answer, ArbiterError, Claim, GrantedSeat, Token};
+use headcount_lead::{Answer, Claim, GrantedSeat, Token};
 use headcount_state::Time;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
@@ -32,8 +32,8 @@ struct Host {
     frozen_until: Time,
     slow_until: Time,
     hook: Pending<Hook>,
-    answer: Pending<Result<Answer, ArbiterError>>,
-    advice: Pending<Result<Advice, ArbiterError>>,
+    answer: Pending<Result<Answer, String>>,
+    advice: Pending<Result<Advice, String>>,
 }
 
 struct World {
@@ -205,10 +205,10 @@ impl World {
         &mut self,
         at: usize,
         ask: impl FnOnce(&mut World) -> Step<T>,
-    ) -> Pending<Result<T, ArbiterError>> {
+    ) -> Pending<Result<T, String>> {
         Some(match (self.hosts[at].cut_until <= self.now).then(|| ask(self)) {
             Some(Step::Answer(answer)) => (self.later(1, 10), Ok(answer)),
-            _ => (self.now + LEASE / 5, Err(ArbiterError::Unreachable(String::new()))),
+            _ => (self.now + LEASE / 5, Err(String::new())),
         })
     }
 

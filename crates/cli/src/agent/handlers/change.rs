@@ -16,6 +16,7 @@ use crate::api::change::{
     BanView, Evict, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
     ServingView, TagChanges, Unban,
 };
+use crate::api::error::Code;
 use crate::input;
 
 /// How long `POST /v1/join` waits for the seeds.
@@ -163,10 +164,8 @@ pub(super) async fn unban(
     if app.node.unban(&request.name).await? {
         return Ok(Json(request));
     }
-    Err(Refusal::not_found(
-        "unknown_ban",
-        format!("there is no ban of {}; GET /v1/bans lists all", request.name),
-    ))
+    let message = format!("there is no ban of {}", request.name);
+    Err(Refusal::not_found(Code::UnknownBan, message, "GET /v1/bans lists all"))
 }
 
 /// The members that are kept out

@@ -11,59 +11,62 @@ use headcount::{NodeError, store};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::api::error::{ErrorAnswer, ErrorView};
+use crate::api::error::{Code, ErrorAnswer, ErrorView};
+use crate::failure::split_remedy;
 
 /// Maximum size of a request body. The longest tags need a tenth of it.
 pub(crate) const BODY_BYTES: usize = 4 << 10;
 
 pub(super) const JSON: &str = "application/json";
 
-/// A refused request. The text has the form "problem; remedy".
+/// A refused request.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    pub(crate) status: StatusCode,
-    code: &'static str,
-    pub(crate) text: String,
+    status: StatusCode,
+    pub(crate) error: ErrorView,
 }
 
 impl Refusal {
-    pub(crate) fn new(status: StatusCode, code: &'static str, text: impl ToString) -> Refusal {
-        Refusal { status, code, text: text.to_string() }
+    /// For a text of the form "problem; remedy". If the problem contains a name, use [`Refusal::explained`].
+    pub(crate) fn new(status: StatusCode, code: Code, text: impl ToString) -> Refusal {
+        let text = text.to_string();
+        let (message, remedy) = split_remedy(&text);
+        let (message, remedy) = (message.to_owned(), remedy.map(str::to_owned));
+        Refusal { status, error: ErrorView { code, message, remedy } }
+    }
+
+    pub(crate) fn explained(
+        status: StatusCode,
+        code: Code,
+        message: String,
+        remedy: &str,
+    ) -> Refusal {
+        Refusal { status, error: ErrorView { code, message, remedy: Some(remedy.to_owned()) } }
     }
 
     /// The request itself is wrong.
     pub(crate) fn invalid(text: impl ToString) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, "invalid_request", text)
+        Refusal::new(StatusCode::BAD_REQUEST, Code::InvalidRequest, text)
     }
 
     /// The agent cannot serve the request now.
     pub(crate) fn unavailable(text: impl ToString) -> Refusal {
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", text)
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable, text)
     }
 
-    pub(crate) fn not_found(code: &'static str, text: impl ToString) -> Refusal {
-        Refusal::new(StatusCode::NOT_FOUND, code, text)
-    }
-
-    /// Another member does not answer.
-    pub(crate) fn no_answer(text: impl ToString) -> Refusal {
-        Refusal::new(StatusCode::GATEWAY_TIMEOUT, "no_answer", text)
+    pub(crate) fn not_found(code: Code, message: String, remedy: &str) -> Refusal {
+        Refusal::explained(StatusCode::NOT_FOUND, code, message, remedy)
     }
 
     pub(crate) fn unknown_member(name: &str) -> Refusal {
-        let text = format!("no member is called {name}; GET /v1/members lists all");
-        Refusal::not_found("unknown_member", text)
+        let message = format!("no member is called {name}");
+        Refusal::not_found(Code::UnknownMember, message, "GET /v1/members lists all")
     }
 }
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let (message, remedy) = match self.text.split_once("; ") {
-            Some((message, remedy)) => (message.to_owned(), Some(remedy.to_owned())),
-            None => (self.text, None),
-        };
-        let error = ErrorView { code: self.code.to_owned(), message, remedy };
-        (self.status, Json(ErrorAnswer { error })).into_response()
+        (self.status, Json(ErrorAnswer { error: self.error })).into_response()
     }
 }
 
@@ -71,7 +74,9 @@ impl From<NodeError> for Refusal {
     fn from(error: NodeError) -> Refusal {
         match error {
             NodeError::UnknownMember(name) => Refusal::unknown_member(&name),
-            NodeError::NoAnswer { .. } => Refusal::no_answer(error),
+            NodeError::NoAnswer { .. } => {
+                Refusal::new(StatusCode::GATEWAY_TIMEOUT, Code::NoAnswer, error)
+            }
             NodeError::Stopped => Refusal::unavailable(
                 "this node has stopped; ask another agent, or restart this one",
             ),
@@ -124,14 +129,14 @@ pub(super) async fn as_json(response: Response) -> Response {
     let refusal = match status {
         StatusCode::METHOD_NOT_ALLOWED => {
             let text = "this path has other methods; GET /v1 lists them";
-            Refusal::new(status, "method_not_allowed", text)
+            Refusal::new(status, Code::MethodNotAllowed, text)
         }
         StatusCode::PAYLOAD_TOO_LARGE => {
             let text =
                 "the body is larger than this path allows; GET /v1/openapi.json describes it";
-            Refusal::new(status, "too_large", text)
+            Refusal::new(status, Code::TooLarge, text)
         }
-        _ => Refusal::new(status, "invalid_request", format!("{text}; {SEE_DOCUMENT}")),
+        _ => Refusal::new(status, Code::InvalidRequest, format!("{text}; {SEE_DOCUMENT}")),
     };
     let mut response = refusal.into_response();
     if let Some(allowed) = allowed {
@@ -149,10 +154,10 @@ pub(super) async fn refuse_web_pages(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let text = "requests from web pages are refused; use a program, which sends no Origin header";
-    Refusal::new(StatusCode::FORBIDDEN, "web_page", text).into_response()
+    Refusal::new(StatusCode::FORBIDDEN, Code::WebPage, text).into_response()
 }
 
 pub(super) async fn unknown_path(uri: Uri) -> Refusal {
-    let text = format!("there is no {}; GET /v1 lists all paths", uri.path());
-    Refusal::not_found("unknown_path", text)
+    let message = format!("there is no {}", uri.path());
+    Refusal::not_found(Code::UnknownPath, message, "GET /v1 lists all paths")
 }

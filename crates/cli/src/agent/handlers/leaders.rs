@@ -17,6 +17,7 @@ use utoipa_axum::routes;
 use super::App;
 use super::document::Routes;
 use super::error::{JsonBody, Refusal};
+use crate::api::error::Code;
 use crate::api::groups::GroupView;
 use crate::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken, check_lease};
 
@@ -128,18 +129,17 @@ async fn resign(
     }
     let asked = ask_to_resign(&app.node, &group).map_err(Refusal::invalid)?;
     asked.map(|leader| Json(LeaderView::new(&app.node, leader))).ok_or_else(|| {
-        let text = format!("nobody leads the group {group}; see GET /v1/leaders");
-        Refusal::not_found("unknown_group", text)
+        let message = format!("nobody leads the group {group}");
+        Refusal::not_found(Code::UnknownGroup, message, "see GET /v1/leaders")
     })
 }
 
 pub(super) fn refusal(error: ArbiterError) -> Refusal {
     match error {
-        ArbiterError::Refused(_) => Refusal::new(StatusCode::CONFLICT, "refused", error),
+        ArbiterError::Refused(_) => Refusal::new(StatusCode::CONFLICT, Code::Refused, error),
         error => {
-            // The error lists the voters with semicolons. In a refusal, the first semicolon begins the remedy.
-            let problem = error.to_string().replace("; ", ", ");
-            Refusal::unavailable(format!("{problem}; {CHECK_VOTERS}"))
+            let status = StatusCode::SERVICE_UNAVAILABLE;
+            Refusal::explained(status, Code::Unavailable, error.to_string(), CHECK_VOTERS)
         }
     }
 }
@@ -151,10 +151,9 @@ mod tests {
     #[test]
     fn silent_voters_are_part_of_the_problem_and_not_its_remedy() {
         for error in [ArbiterError::NoMajority, ArbiterError::Unreachable] {
-            let text = refusal(error("n2: no answer; n3: no answer".to_owned())).text;
-            let (problem, remedy) = text.split_once("; ").unwrap();
-            assert!(problem.ends_with(": n2: no answer, n3: no answer"), "{problem}");
-            assert_eq!(remedy, CHECK_VOTERS);
+            let error = refusal(error("n2: no answer; n3: no answer".to_owned())).error;
+            assert!(error.message.ends_with(": n2: no answer; n3: no answer"), "{error}");
+            assert_eq!(error.remedy.as_deref(), Some(CHECK_VOTERS));
         }
     }
 }

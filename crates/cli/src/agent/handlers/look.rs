@@ -15,6 +15,7 @@ use utoipa::IntoParams;
 
 use super::App;
 use super::error::Refusal;
+use crate::api::error::Code;
 use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
@@ -90,13 +91,15 @@ pub(super) async fn view_of(
     if let Some(member) =
         MemberView::of(&app.node, &name).filter(|it| !state::State::of(it).is_live())
     {
-        let text = format!("{name} is {}; only live members answer", member.status);
-        return Err(Refusal::new(StatusCode::CONFLICT, "not_live", text));
+        let (message, remedy) =
+            (format!("{name} is {}", member.status), "only live members answer");
+        return Err(Refusal::explained(StatusCode::CONFLICT, Code::NotLive, message, remedy));
     }
     let view = timeout(VIEW_DEADLINE, app.node.view_of(&name)).await;
     let view = view.map_err(|_| {
-        let text = format!("{name} does not answer; GET /v1/members/{name} tells its status");
-        Refusal::no_answer(text)
+        let message = format!("{name} does not answer");
+        let remedy = format!("GET /v1/members/{name} tells its status");
+        Refusal::explained(StatusCode::GATEWAY_TIMEOUT, Code::NoAnswer, message, &remedy)
     })??;
     Ok(Json(RemoteDocument::new(&view, &app.node)))
 }

@@ -21,6 +21,7 @@ use super::document::Routes;
 use super::error::Refusal;
 use super::state::{answer, check};
 use super::state_changes::{Origin, StateChanges};
+use crate::api::error::Code;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::input;
 
@@ -137,7 +138,7 @@ async fn get(
     let shared_map = app.node.store().map(&*map, parse_lifetime(lifetime)?);
     let value = shared_map.get(&key).ok_or_else(|| {
         let fix = "pass ?lifetime= if its writer did, or see GET /v1/maps";
-        Refusal::not_found("unknown_entry", format!("the map {map} has no key {key}; {fix}"))
+        Refusal::not_found(Code::UnknownEntry, format!("the map {map} has no key {key}"), fix)
     })?;
     let etag = etag(&value);
     Ok(answer(value, etag))
@@ -255,7 +256,7 @@ fn write(
     }
     let text =
         format!("{key} has a later write, or the lifetime of this one is over; read it again");
-    Err(Refusal::new(StatusCode::CONFLICT, "not_latest", text))
+    Err(Refusal::new(StatusCode::CONFLICT, Code::NotLatest, text))
 }
 
 fn parse_lifetime(text: Option<String>) -> Result<Option<Duration>, Refusal> {

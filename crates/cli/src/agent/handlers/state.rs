@@ -17,6 +17,7 @@ use super::change::parse;
 use super::document::Routes;
 use super::error::Refusal;
 use super::{App, maps};
+use crate::api::error::Code;
 use crate::api::state::KeyValue;
 use crate::input;
 
@@ -93,8 +94,8 @@ async fn get(
 ) -> Result<impl IntoResponse, Refusal> {
     let member = member.as_deref().unwrap_or(app.node.name());
     let (value, revision) = app.node.store().get_with_revision(member, &key).ok_or_else(|| {
-        let text = format!("{member} has no key {key}; GET /v1/state lists all");
-        Refusal::not_found("unknown_key", text)
+        let message = format!("{member} has no key {key}");
+        Refusal::not_found(Code::UnknownKey, message, "GET /v1/state lists all")
     })?;
     Ok(answer(value, etag(revision)))
 }
@@ -190,7 +191,7 @@ pub(super) fn check(headers: &HeaderMap, key: &str, etag: Option<String>) -> Res
         Some(etag) => format!("{key} has the ETag {etag} now; read it again"),
         None => format!("there is no key {key} now; create it without If-Match"),
     };
-    Err(Refusal::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", text))
+    Err(Refusal::new(StatusCode::PRECONDITION_FAILED, Code::PreconditionFailed, text))
 }
 
 fn etag(KeyRevision { instance, revision }: KeyRevision) -> String {

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::agent::handlers::error::Refusal;
 use crate::api::LEAVE_DEADLINE;
+use crate::api::error::Code;
 pub(crate) use routes::routes;
 
 /// How long an expired session stays listed.
@@ -425,9 +426,13 @@ async fn leave(node: Node) -> usize {
 }
 
 fn conflict(problem: String) -> Refusal {
-    Refusal::new(StatusCode::CONFLICT, "name_taken", problem)
+    Refusal::new(StatusCode::CONFLICT, Code::NameTaken, problem)
 }
 
 fn not_found(id: &str) -> Refusal {
-    Refusal::not_found("unknown_session", format!("this agent has no session {id}; PUT creates it"))
+    Refusal::not_found(
+        Code::UnknownSession,
+        format!("this agent has no session {id}"),
+        "PUT creates it",
+    )
 }

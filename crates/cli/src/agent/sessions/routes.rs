@@ -177,11 +177,12 @@ fn ttl(text: &str) -> Result<Duration, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::error::Code;
 
     fn refusal(query: PutQuery, body: &str) -> String {
-        let Refusal { status, text, .. } = settings(query, body.as_bytes()).expect_err("refused");
-        assert_eq!(status, StatusCode::BAD_REQUEST);
-        text
+        let error = settings(query, body.as_bytes()).expect_err("refused").error;
+        assert_eq!(error.code, Code::InvalidRequest);
+        error.to_string()
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use headcount::view::{MemberView, View};
 
 use super::Filter;
+use crate::failure::split_remedy;
 use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason, remarks};
 use crate::show::table::{Cell, drop_columns, fit_cells};
@@ -112,7 +113,7 @@ fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn gone_row((name, problem): (&str, &str), wide: bool) -> Vec<Cell> {
-    let why = problem.split("; ").next().unwrap_or_default();
+    let (why, _) = split_remedy(problem);
     let unknown = if wide { WIDE_TITLES.len() - 3 } else { 1 };
     let mut row = vec![State::Down.name(name), State::Down.cell(State::Down.word())];
     row.extend((0..unknown).map(|_| Cell::from("")));

@@ -1,42 +1,18 @@
 //! What all members know of groups with positions or a pause. Voters tell it by gossip. It decides nothing.
 
-use std::collections::BTreeMap;
-
 use headcount::{Node, Problem};
+use headcount_arbiter::published_groups;
 use headcount_lead::ledger::{Member, Obstacle, Status};
 
 use crate::api::groups::{CandidateView, GroupView};
 use crate::show::format::list;
 
-/// The prefix of the voters' keys.
-const PREFIX: &str = "ledger/";
-
 /// The kind of the problem of a paused group.
 pub(crate) const PAUSED: &str = "group_paused";
 
-/// Tells all members what this voter knows, if that has changed.
-pub(crate) fn publish(node: &Node, groups: BTreeMap<String, Status>) {
-    for (group, mut status) in groups {
-        status.values.clear();
-        let (key, text) =
-            (format!("{PREFIX}{group}"), serde_json::to_string(&status).unwrap_or_default());
-        if node.store().get(node.name(), &key).is_none_or(|known| known != text) {
-            // A full store costs only the display.
-            let _ = node.store().set(key, text);
-        }
-    }
-}
-
 /// The groups that have positions or are paused, sorted by name.
 fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
-    let mut told: Vec<(String, Status)> = Vec::new();
-    for (_, key, value) in node.store().prefix(PREFIX) {
-        let status = serde_json::from_slice(&value).ok();
-        told.extend(status.map(|status| (key[PREFIX.len()..].to_owned(), status)));
-    }
-    // The last one of each group counts. Only the voter that leads the others knows members.
-    told.sort_by_key(|(_, status)| (!status.members.is_empty(), status.version));
-    let groups = told.into_iter().collect::<BTreeMap<_, _>>().into_iter();
+    let groups = published_groups(node).into_iter();
     groups.filter(|(_, it)| it.is_paused || it.rule.is_some())
 }
 

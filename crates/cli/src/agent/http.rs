@@ -44,7 +44,7 @@ pub(crate) struct Endpoint {
     observe: Option<SocketAddr>,
     stop: watch::Sender<bool>,
     servers: Vec<JoinHandle<std::io::Result<()>>>,
-    node: Node,
+    app: Arc<App>,
 }
 
 impl Listeners {
@@ -93,7 +93,8 @@ impl Endpoint {
         let stop = watch::Sender::new(false);
         let app = Arc::new(App::new(node.clone(), sessions, contest, stop.clone()));
         let probes = probes::routes(node.clone(), metrics, app.leases.clone());
-        let control_routes = handlers::routes(&app).merge(page::routes(app)).merge(probes.clone());
+        let control_routes =
+            handlers::routes(&app).merge(page::routes(app.clone())).merge(probes.clone());
         let mut servers = Vec::new();
         if let Some(listener) = control {
             let router = control_routes.clone().layer(middleware::from_fn(hosts::only_addresses));
@@ -105,7 +106,7 @@ impl Endpoint {
         });
         servers.extend(observe.map(|listener| serve(listener, probes, &stop)));
         let address = address.map_or(HttpAddress::Off, HttpAddress::At);
-        Ok(Endpoint { address, socket, observe: observed_at, stop, servers, node })
+        Ok(Endpoint { address, socket, observe: observed_at, stop, servers, app })
     }
 
     /// The path of the unix socket.
@@ -129,8 +130,13 @@ impl Endpoint {
         let mut stopped = self.stop.subscribe();
         tokio::select! {
             _ = stopped.wait_for(|stop| *stop) => true,
-            () = self.node.stopped() => *self.stop.borrow(),
+            () = self.app.node.stopped() => *self.stop.borrow(),
         }
+    }
+
+    /// Leaves the cluster as `POST /v1/leave` does.
+    pub(crate) async fn leave(&self, signal: &str) {
+        self.app.leave(signal).await;
     }
 
     /// Stops the server after the requests in progress, or after [`STOP_DEADLINE`].

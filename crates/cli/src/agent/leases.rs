@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headcount_lead::ledger::Report;
-use headcount_lead::{Claim, Token};
+use headcount_lead::{Claim, Token, lease_margin};
 use headcount_state::Time;
 
 /// What has passed through this agent, by group. Clones are the same.
@@ -26,9 +26,10 @@ struct Lease {
 }
 
 impl Leases {
-    /// A holder leads for four fifths of its lease, counted from before it asked.
+    /// The lease counts from before the holder asked.
     pub(crate) fn granted(&self, asked: Time, claim: &Claim, token: Token) {
-        let lease = Lease { term: claim.candidate.term, token, until: asked + claim.lease * 4 / 5 };
+        let until = asked + (claim.lease - lease_margin(claim.lease));
+        let lease = Lease { term: claim.candidate.term, token, until };
         self.groups().entry(claim.group.clone()).or_default().lease = Some(lease);
     }
 

@@ -23,7 +23,7 @@ mod warnings;
 
 use headcount::{Node, NodeError, Problem};
 
-use crate::api::{LEAVE_DEADLINE, TICKET_VARIABLE, default_paths};
+use crate::api::{TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
 use crate::output;
 use crate::signals::{self, Signals};
@@ -65,7 +65,7 @@ async fn serve(
     let contest = AgentArbiter::start(&node, &options).await?;
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
-    let mut endpoint = Endpoint::start(listeners, node.clone(), sessions.clone(), contest.clone())?;
+    let mut endpoint = Endpoint::start(listeners, node.clone(), sessions, contest)?;
     announce(&node, &endpoint);
     let (signal, left) = loop {
         tokio::select! {
@@ -76,11 +76,7 @@ async fn serve(
     };
     let stop = async {
         if let Some(signal) = signal {
-            tracing::info!("{signal}: this member leaves the cluster");
-            contest.arbiter().hand_over().await;
-            sessions.leave().await;
-            let acknowledged = node.leave(LEAVE_DEADLINE).await.acknowledged;
-            tracing::info!(acknowledged, "this member has left");
+            endpoint.leave(signal).await;
         }
         endpoint.stop().await;
         node.shutdown().await;

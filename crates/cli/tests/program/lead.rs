@@ -1,12 +1,14 @@
 //! `headcount lead`, `leaders` and `resign`: one agent is the only voter.
 
 use std::fs::read_to_string;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::support::{Agent, Running, assert_refused, eventually, headcount, program};
+use crate::support::{Agent, Running, assert_refused, eventually, headcount, program, spawn};
 
 pub(crate) struct Voter {
     pub(crate) agent: Agent,
@@ -152,4 +154,45 @@ fn what_cannot_work_is_refused_with_a_remedy() {
     let (status, body) = agent.send("POST", path, r#"{"term": 1, "lease_ms": 1000}"#);
     assert!(status == 409 && body.to_string().contains("--voter"), "{status} {body}");
     assert!(!Path::new("arbiter.redb").exists(), "nothing is written");
+}
+
+/// The whole answer to a request, from an agent that may have exited.
+fn try_request(agent: &Agent, request: &str, body: &str) -> io::Result<String> {
+    let (mut stream, mut answer) = (TcpStream::connect(&agent.http)?, String::new());
+    let headers = format!("Host: localhost\r\nContent-Length: {}\r\n", body.len());
+    write!(stream, "{request} HTTP/1.0\r\n{headers}\r\n{body}")?;
+    stream.read_to_string(&mut answer).map(|_| answer)
+}
+
+#[test]
+fn a_voter_hands_over_before_it_leaves_by_request_as_by_signal() {
+    for by_signal in [true, false] {
+        let voter = Voter::start();
+        let agent = &voter.agent;
+        let set = |value: &str| {
+            let order = format!(r#"{{"order": "Set", "with": ["k", "{value}"]}}"#);
+            try_request(agent, "POST /ledgers/g/order", &order).is_ok_and(|it| it.contains(" 200 "))
+        };
+        eventually("the voter decides", || set("before"));
+        // The agent waits for the acknowledgement of this member, and serves requests meanwhile.
+        let silent = Agent::start("b", &["--seed", &agent.gossip]);
+        eventually("b has joined", || agent.members().len() == 2);
+        silent.signal("STOP");
+        let _leave = (!by_signal).then(|| spawn(&[], &["leave", "--yes", "--agent", &agent.http]));
+        if by_signal {
+            agent.signal("TERM");
+        }
+        eventually("it is leaving", || {
+            try_request(agent, "GET /readyz", "").map_or(true, |it| it.contains("left"))
+        });
+        assert!(!set("after"), "a voter that has handed over decides nothing");
+    }
+}
+
+#[test]
+fn a_key_that_looks_like_the_notice_of_a_leader_names_no_leader() {
+    let agent = Agent::start("a", &[]);
+    let at = ["--agent", &agent.http];
+    headcount(&[&["state", "set", "leader/db", r#"{"token":9,"since_ms":1}"#][..], &at].concat());
+    assert_eq!(headcount(&[&["leaders"][..], &at].concat()).stdout, "no group has a leader\n");
 }

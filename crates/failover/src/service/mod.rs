@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use headcount_lead::ledger::Position;
-use headcount_lead::{Answer, ArbiterError, Campaign, Claim, Fitness, Token};
+use headcount_lead::{Answer, ArbiterError, Campaign, Claim, Fitness, Token, lease_margin};
 use headcount_state::Time;
 
 use crate::action::{Action, Hook, Leader, Reason, Rules};
@@ -35,9 +35,6 @@ const CHECKS_FAILED: u32 = 2;
 
 /// A leader that gave its seat back leaves others this many leases to take it.
 const LEASES_OFF: u32 = 2;
-
-/// A demotion has at least this part of a lease.
-const DEMOTION: u32 = 5;
 
 /// `--fence` runs when this part of a lease is left before the seat is free.
 const FENCE: u32 = 10;
@@ -203,7 +200,7 @@ impl Service {
             }
             Some(Record { token, free_at, .. }) => {
                 // Perhaps somebody has demoted the service since, so that it needs no fence. One attempt shows it.
-                let late = now + rules.lease / DEMOTION;
+                let late = now + lease_margin(rules.lease);
                 Role::Demoting { token, free_at: if now < free_at { free_at } else { late } }
             }
             None => Role::Candidate { stands_at: now },
@@ -211,7 +208,7 @@ impl Service {
         let leads = matches!(role, Role::Leader { .. });
         Service {
             duty: Duty::Active,
-            listens_until: seat.is_none().then(|| now + rules.lease / DEMOTION),
+            listens_until: seat.is_none().then(|| now + lease_margin(rules.lease)),
             reports: Reports::default(),
             gauge: Gauge::default(),
             failed_since_follow: 0,

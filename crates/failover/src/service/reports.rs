@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use headcount_lead::ledger::{Advice, Outlook, Report};
-use headcount_lead::{Campaign, Token};
+use headcount_lead::{Campaign, Token, lease_margin};
 use headcount_state::Time;
 
-use super::{CHECKS_FAILED, DEMOTION, Demotion, Gauge, Role, Service};
+use super::{CHECKS_FAILED, Demotion, Gauge, Role, Service};
 use crate::action::{Action, Hook, Leader};
 use crate::duty::Duty;
 use crate::retry::Retry;
@@ -156,7 +156,7 @@ impl Service {
             Role::Leader { token, .. } if !is_new => {
                 let lease = self.rules.lease;
                 let until = match advice.outlook == Outlook::Own(token) {
-                    true if advice.resumes => asked + (lease - lease / DEMOTION),
+                    true if advice.resumes => asked + (lease - lease_margin(lease)),
                     true => self.campaign.deadline().unwrap_or(now),
                     false => now,
                 };

@@ -11,7 +11,6 @@ use headcount::join::SeedReport;
 
 use super::App;
 use super::error::{JsonBody, Refusal};
-use crate::api::LEAVE_DEADLINE;
 use crate::api::change::{
     BanView, Evict, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
     ServingView, TagChanges, Unban,
@@ -133,12 +132,9 @@ pub(super) async fn join(
 pub(super) async fn leave(State(app): State<Arc<App>>) -> Result<Json<LeaveAnswer>, Refusal> {
     // A separate task, so that the leave finishes even if the client disconnects.
     let leaving = tokio::spawn(async move {
-        tracing::info!(reason = "HTTP request", "leaving");
-        app.sessions.leave().await;
-        let left = app.node.leave(LEAVE_DEADLINE).await;
-        tracing::info!(acknowledged = left.acknowledged, "left");
+        let acknowledged = app.leave("HTTP request").await;
         app.stop.send_replace(true);
-        left.acknowledged
+        acknowledged
     });
     let acknowledged = leaving.await.map_err(Refusal::unavailable)?;
     Ok(Json(LeaveAnswer { acknowledged }))

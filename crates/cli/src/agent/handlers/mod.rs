@@ -28,6 +28,7 @@ use utoipa_axum::routes;
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::leases::Leases;
 use crate::agent::sessions::{self, Sessions};
+use crate::api::LEAVE_DEADLINE;
 use crate::show::verdict::Doubt;
 use document::Routes;
 use error::{BODY_BYTES, Refusal};
@@ -73,6 +74,16 @@ impl App {
             map_changes: maps::MapChanges::default(),
             links: links::Links::default(),
         }
+    }
+
+    /// The graceful leave, after a signal and after a request. Returns the number of peers that acknowledged it.
+    pub(crate) async fn leave(&self, cause: &str) -> usize {
+        tracing::info!("{cause}: this member leaves the cluster");
+        self.contest.arbiter().hand_over().await;
+        self.sessions.leave().await;
+        let acknowledged = self.node.leave(LEAVE_DEADLINE).await.acknowledged;
+        tracing::info!(acknowledged, "this member has left");
+        acknowledged
     }
 
     fn view(&self) -> View {

@@ -148,6 +148,7 @@ impl Facts<'_> {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 let left = rough_duration(Duration::from_millis(until).saturating_sub(now));
                 let why = if why.is_empty() { why } else { format!(" ({why})") };
+                let name = text::shell_word(name.as_ref());
                 let text = format!(
                     "an operator evicted this node for another {left}{why}; `headcount unban {name}` lets it \
                      return"
@@ -240,7 +241,8 @@ impl Facts<'_> {
     fn of_failed(&self, member: &Member) -> Problem {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
-        let forget = format!("`headcount forget {name}` if it does not return");
+        let forget =
+            format!("`headcount forget {}` if it does not return", text::shell_word(name.as_str()));
         if let Some(host) = member.heard_from() {
             let text = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are \

@@ -77,6 +77,11 @@ impl Problem {
         "no_quorum",
         "voters",
         "no_follower",
+        "no_failover",
+        "no_leader",
+        "group_paused",
+        "hook_warning",
+        "setting_ignored",
         "configuration",
         "unknown_variables",
     ];

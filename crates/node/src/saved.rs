@@ -5,7 +5,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +32,9 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// At most this many live peers are kept, and as many lost ones.
 const PEERS_MAX: usize = 64;
+
+/// No state file is this large.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -75,10 +79,10 @@ struct SavedBan {
 }
 
 impl Saved {
-    /// Reads the file, if there is one. One that cannot be understood is reported and ignored.
+    /// Reads the file, if there is one. A damaged state file is reported and ignored.
     ///
     /// # Errors
-    /// The file cannot be read, or belongs to another node.
+    /// The file cannot be read, belongs to another node, or is not a state file. It must not be replaced then.
     pub(crate) async fn read(path: &Path, cluster: &str, name: &Name) -> Result<Saved, NodeError> {
         let fresh = Saved {
             version: VERSION,
@@ -88,7 +92,7 @@ impl Saved {
         };
         let problem = |problem: String| NodeError::setting("state_file", path.display(), problem);
         let file = path.to_owned();
-        let read = spawn_blocking(move || std::fs::read(file)).await;
+        let read = spawn_blocking(move || read_bounded(&file)).await;
         let text = match read.map_err(io::Error::other).flatten() {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(fresh),
@@ -113,6 +117,9 @@ impl Saved {
                 }
                 Ok(saved)
             }
+            Err(_) if !fresh.could_have_written(&text) => Err(problem(
+                "is not a state file, and would be overwritten; choose another path, or remove the file".to_owned(),
+            )),
             unreadable => {
                 let error = unreadable.err().map(|error| error.to_string());
                 // Not a `Problem`: the next write replaces the file.
@@ -125,6 +132,18 @@ impl Saved {
                 Ok(fresh)
             }
         }
+    }
+
+    /// Whether the text begins as a file of this node does, in any version. A crash may cut a file short or zero it.
+    fn could_have_written(&self, text: &[u8]) -> bool {
+        let Saved { cluster, name, .. } = self;
+        let [cluster, name] = [cluster, name].map(|it| serde_json::Value::from(it.as_str()));
+        let header = format!(r#"{{"version":,"cluster":{cluster},"name":{name}"#);
+        let counts =
+            |byte: &u8| !(byte.is_ascii_whitespace() || byte.is_ascii_digit() || *byte == 0);
+        let mut pairs = text.iter().copied().filter(counts).zip(header.bytes().filter(counts));
+        let is_blank = text.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace());
+        is_blank || text.starts_with(b"{") && pairs.all(|(found, expected)| found == expected)
     }
 
     pub(crate) fn bans(&self) -> Vec<Ban> {
@@ -213,6 +232,17 @@ impl Saved {
         let _ = std::fs::File::open(folder(path)).and_then(|folder| folder.sync_all());
         Ok(())
     }
+}
+
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would block, and the next write would replace a device.
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other("it is not a state file; choose another path"));
+    }
+    let mut text = Vec::new();
+    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(text)
 }
 
 fn folder(path: &Path) -> &Path {

@@ -78,6 +78,23 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
     items.map(clean).filter(|item| !item.is_empty())
 }
 
+/// A name as one word of a command that a message suggests.
+#[doc(hidden)]
+pub fn shell_word(name: &str) -> String {
+    match name.chars().all(|c| c.is_alphanumeric() || "-_.:/@+,".contains(c)) {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    }
+}
+
+/// A text that a terminal shows as it is, instead of obeying it.
+#[doc(hidden)]
+pub fn escape_controls(text: &str) -> String {
+    let escape =
+        |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
+    text.chars().map(escape).collect()
+}
+
 /// The address of a member as `host:port`. Without a port, it gets [`DEFAULT_PORT`].
 ///
 /// # Errors

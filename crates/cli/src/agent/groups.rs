@@ -1,5 +1,6 @@
 //! What all members know of groups with positions or a pause. Voters tell it by gossip. It decides nothing.
 
+use headcount::text::shell_word;
 use headcount::{Node, Problem};
 use headcount_arbiter::published_groups;
 use headcount_lead::ledger::{Member, Obstacle, Status};
@@ -51,9 +52,9 @@ impl GroupView {
 fn problem(group: &str, status: &Status) -> Option<Problem> {
     match status.leader.as_deref() {
         leader if status.is_paused => {
-            let leader = leader.unwrap_or("nobody");
+            let (leader, word) = (leader.unwrap_or("nobody"), shell_word(group));
             let text = format!(
-                "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {group}`"
+                "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {word}`"
             );
             Some(Problem::custom(PAUSED, text))
         }
@@ -94,7 +95,7 @@ fn why_no_failover(leader: &str, status: &Status) -> Option<String> {
 }
 
 fn why_no_leader(group: &str, status: &Status) -> Option<String> {
-    let hosts = list(&status.waits_for);
+    let (hosts, word) = (list(&status.waits_for), shell_word(group));
     let why = match status.obstacle? {
         Obstacle::NoFounder => format!(
             "it is new, and none of {hosts} is a healthy primary; start `headcount lead` on the primary"
@@ -110,6 +111,6 @@ fn why_no_leader(group: &str, status: &Status) -> Option<String> {
             .to_owned(),
     };
     Some(format!(
-        "nobody leads {group}: {why}, or risk lost writes with `headcount lead --group {group} --accept-loss`"
+        "nobody leads {group}: {why}, or risk lost writes with `headcount lead --group {word} --accept-loss`"
     ))
 }

@@ -1,5 +1,6 @@
 //! `headcount agent`: one node as a process, with an HTTP API.
 
+mod adopted;
 pub(crate) mod arbiter;
 mod connections;
 mod followers;
@@ -63,6 +64,7 @@ async fn serve(
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
+    tokio::spawn(adopted::watch(node.clone(), options.detection_time, options.detector));
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
     let mut endpoint = Endpoint::start(listeners, node.clone(), sessions, contest)?;

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use headcount::Problem;
+use headcount::text::shell_word;
 use headcount_lead::{Fitness, Leader, Token};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,10 +45,11 @@ impl LeaderView {
     /// The problem of a leader that nobody can replace.
     pub(crate) fn problem(&self) -> Option<Problem> {
         let LeaderView { group, member, .. } = self;
+        let word = shell_word(group);
         self.followers.as_ref().filter(|followers| followers.is_empty()).map(|_| {
             let text = format!(
                 "{member} leads {group}, and nobody takes over if it fails: no other host is a candidate; \
-                 start `headcount lead --group {group}` on another host, or see there why its check fails"
+                 start `headcount lead --group {word}` on another host, or see there why its check fails"
             );
             Problem::custom("no_follower", text)
         })

@@ -32,3 +32,6 @@ pub(crate) fn default_paths() -> Vec<PathBuf> {
     let directories = [Some(PathBuf::from("/run")), user].into_iter().flatten();
     directories.map(|directory| directory.join("headcount/agent.sock")).collect()
 }
+
+/// The tag of a session's member that holds the agent's name.
+pub(crate) const SESSION_TAG: &str = "session";

@@ -32,8 +32,9 @@ pub(crate) struct AgentConnection {
 }
 
 impl AgentAddress {
-    /// Parses `HOST:PORT` or `unix:PATH`.
+    /// Parses `HOST:PORT` or `unix:PATH`, or the URL of the web UI.
     pub(crate) fn parse(text: &str) -> Result<AgentAddress, String> {
+        let text = text.strip_prefix("http://").map_or(text, |url| url.trim_end_matches('/'));
         match text.strip_prefix("unix:") {
             Some("") => Err("has no path; write unix:PATH".to_owned()),
             Some(path) => Ok(AgentAddress::Unix(path.into())),

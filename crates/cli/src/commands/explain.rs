@@ -1,5 +1,6 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
+use headcount::text::shell_word;
 use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
@@ -70,7 +71,7 @@ fn banned(ban: &BanView) -> String {
     let BanView { name, until_ms, reason } = ban;
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
     let until = moment(*until_ms);
-    format!("evicted until {until}{reason}; `headcount unban {name}` lets it return")
+    format!("evicted until {until}{reason}; `headcount unban {}` lets it return", shell_word(name))
 }
 
 fn text(member: &MemberView, view: &View, terminal: &Terminal) -> String {
@@ -121,7 +122,7 @@ fn time_line(member: &MemberView) -> Vec<(f64, String)> {
         {
             events.push((claim.ago_s + last_ack_s, "answered its last ping".to_owned()));
         }
-        events.push((claim.ago_s, happened(claim, before)));
+        events.push((claim.ago_s, happened(member, claim, before)));
         before = Some(claim);
     }
     events

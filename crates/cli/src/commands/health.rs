@@ -252,6 +252,16 @@ mod tests {
     }
 
     #[test]
+    fn an_expired_session_is_not_called_a_dead_process() {
+        let (health, mut view) = critical();
+        view.members[2].tags.insert("session".to_owned(), "n1".to_owned());
+        view.members[2].accusation.as_mut().unwrap().reason = Some("refused".to_owned());
+        assert!(
+            shown(&health, &view).contains("12 min: its session expired, or its agent is gone")
+        );
+    }
+
+    #[test]
     fn bad_links_are_listed() {
         let (health, view) = critical();
         let contacts = vec![contact("n2", 0.0), contact("n3", 0.25)];

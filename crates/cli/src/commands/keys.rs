@@ -11,6 +11,7 @@ use crate::api::{DEFAULT_CLUSTER, TICKET_VARIABLE};
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::show::format::list_some;
+use crate::show::summary::doubt;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 use crate::{input, output};
@@ -30,20 +31,25 @@ pub(crate) struct KeygenArgs {
 #[derive(clap::Args)]
 pub(crate) struct TicketArgs {
     /// Generates a new key, for a new cluster
-    #[arg(long, required_unless_present = "key_file", conflicts_with = "key_file")]
+    #[arg(long, required_unless_present_any = ["key_file", "from"], conflicts_with = "key_file")]
     new: bool,
 
     /// Takes the keys from this file, for a cluster that has keys already
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
 
+    /// Starts from the ticket in this file, and changes what the other options name. Alone, it prints the contents of
+    /// the ticket as a key file
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+
     /// Address of a member to join through; may be repeated. Include the first member
-    #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',', value_parser = input::host_port)]
+    #[arg(long, value_name = "HOST:PORT", required_unless_present = "from", value_delimiter = ',', value_parser = input::host_port)]
     seed: Vec<String>,
 
-    /// Name of the cluster
-    #[arg(long, default_value = DEFAULT_CLUSTER)]
-    cluster: String,
+    /// Name of the cluster. Default: headcount
+    #[arg(long)]
+    cluster: Option<String>,
 }
 
 /// The flags of `headcount keys`.
@@ -70,21 +76,34 @@ pub(crate) fn generate(args: KeygenArgs) -> Result<(), Failure> {
     while known.contains(key.id()) {
         key = new_key()?;
     }
-    output::line(&format!("{} # {}", key.to_text(), key.id()))
+    output::line(&key_line(&key))
 }
 
 /// Prints a ticket. On a terminal, also how to use it.
 ///
 /// # Errors
-/// The key file is invalid.
+/// The key file or the earlier ticket is invalid.
 pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
-    let TicketArgs { key_file, seed, cluster, .. } = args;
+    let TicketArgs { new, key_file, from, seed, cluster } = args;
+    let earlier = match from {
+        Some(path) => read_ticket(&path)?,
+        None => Ticket {
+            cluster: DEFAULT_CLUSTER.to_owned(),
+            seeds: Vec::new(),
+            keys: KeyList::default(),
+        },
+    };
     let keys = match key_file {
         Some(path) => read(&path)?,
-        None => KeyList { keys: vec![new_key()?], ..KeyList::default() },
+        None if new => KeyList { keys: vec![new_key()?], ..KeyList::default() },
+        None if seed.is_empty() && cluster.is_none() => {
+            return output::line(&as_key_file(&earlier));
+        }
+        None => earlier.keys,
     };
-    let first = seed[0].clone();
-    let ticket = Ticket { cluster, seeds: seed, keys }.to_text();
+    let seeds = if seed.is_empty() { earlier.seeds } else { seed };
+    let first = seeds.first().cloned().unwrap_or_default();
+    let ticket = Ticket { cluster: cluster.unwrap_or(earlier.cluster), seeds, keys }.to_text();
     output::line(&ticket)?;
     if stdout().is_terminal() {
         output::note(&format!(
@@ -99,10 +118,35 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
 /// Prints which live members have which keys, and which key can be removed.
 ///
 /// # Errors
-/// No agent answers.
+/// No agent answers, or the agent cannot speak for its cluster.
 pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
+    let doubt = doubt(&args.agent.get("/v1/view").await?, &Terminal::now());
     let view: KeysView = args.agent.get("/v1/keys").await?;
-    if args.json { output::json(&view) } else { output::line(&describe(&view)) }
+    match &doubt {
+        _ if args.json => output::json(&view)?,
+        Some(doubt) => output::line(doubt)?,
+        None => output::line(&describe(&view))?,
+    }
+    if doubt.is_none() { Ok(()) } else { Err(Failure::Reported) }
+}
+
+fn read_ticket(path: &Path) -> Result<Ticket, Failure> {
+    let problem = |problem: String| Failure::input(path.display(), problem);
+    let text = text::read(path, FILE_BYTES_MAX);
+    let text = text.map_err(|error| problem(format!("cannot be read: {error}")))?;
+    text.parse::<Ticket>().map_err(|error| problem(error.to_string()))
+}
+
+/// The contents of a ticket, as a key file.
+fn as_key_file(Ticket { cluster, seeds, keys }: &Ticket) -> String {
+    let comments = [format!("# cluster: {cluster}"), format!("# seeds: {}", seeds.join(" "))];
+    let comments = comments.iter().map(|line| text::escape_controls(line));
+    let lines = comments.chain(keys.keys.iter().map(key_line));
+    lines.chain(keys.plain.then(|| "plain".to_owned())).collect::<Vec<_>>().join("\n")
+}
+
+fn key_line(key: &keys::Key) -> String {
+    format!("{} # {}", key.to_text(), key.id())
 }
 
 fn read(path: &Path) -> Result<KeyList, Failure> {

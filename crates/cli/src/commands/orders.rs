@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
+use headcount::text::shell_word;
 use headcount_lead::ledger::{Order, Position, Status};
 use hyper::Method;
 use tokio::time::{Instant, sleep};
@@ -156,7 +157,8 @@ pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
             list(&status.unconfirmed)
         )));
     }
-    output::line(&format!("{group} is PAUSED: nothing fails over until `headcount resume {group}`"))
+    let word = shell_word(group);
+    output::line(&format!("{group} is PAUSED: nothing fails over until `headcount resume {word}`"))
 }
 
 #[derive(clap::Args)]

@@ -3,6 +3,7 @@
 use headcount::view::{AccusationView, ClaimView, MemberView, View};
 use serde::Serialize;
 
+use crate::api::SESSION_TAG;
 use crate::show::format::{age, list};
 use crate::show::table::Cell;
 use crate::show::terminal::Colour;
@@ -102,6 +103,16 @@ pub(crate) fn reason(accusation: &AccusationView) -> String {
     }
 }
 
+/// As [`reason`]. The process behind a session may still run when its node is stopped.
+pub(crate) fn reason_of(member: &MemberView, accusation: &AccusationView) -> String {
+    match accusation.reason.as_deref() {
+        Some("refused") if member.tags.contains_key(SESSION_TAG) => {
+            "its session expired, or its agent is gone".to_owned()
+        }
+        _ => reason(accusation),
+    }
+}
+
 /// The members that accuse another.
 pub(crate) fn accusers(accusation: &AccusationView) -> Vec<String> {
     let mut names = accusation.confirmed_by.clone();
@@ -111,10 +122,14 @@ pub(crate) fn accusers(accusation: &AccusationView) -> Vec<String> {
 }
 
 /// What a claim in the history of a member says. `before` is the previous claim.
-pub(crate) fn happened(claim: &ClaimView, before: Option<&ClaimView>) -> String {
+pub(crate) fn happened(
+    member: &MemberView,
+    claim: &ClaimView,
+    before: Option<&ClaimView>,
+) -> String {
     match claim.status.as_str() {
-        "suspect" => format!("suspected{}", accused(claim.accusation.as_ref())),
-        "failed" => format!("declared down{}", accused(claim.accusation.as_ref())),
+        "suspect" => format!("suspected{}", accused(member, claim.accusation.as_ref())),
+        "failed" => format!("declared down{}", accused(member, claim.accusation.as_ref())),
         _ => match before.map(|before| before.status.as_str()) {
             Some("failed") => "returned".to_owned(),
             _ => "refuted the suspicion".to_owned(),
@@ -122,13 +137,13 @@ pub(crate) fn happened(claim: &ClaimView, before: Option<&ClaimView>) -> String 
     }
 }
 
-fn accused(accusation: Option<&AccusationView>) -> String {
+fn accused(member: &MemberView, accusation: Option<&AccusationView>) -> String {
     let Some(accusation) = accusation else {
         return String::new();
     };
     let names = accusers(accusation);
     let by = if names.is_empty() { String::new() } else { format!(" by {}", list(&names)) };
-    format!("{by}: {}", reason(accusation))
+    format!("{by}: {}", reason_of(member, accusation))
 }
 
 /// What is special about a live member: where it is, and what limits it.
@@ -153,7 +168,7 @@ pub(crate) fn sentence(member: &MemberView) -> String {
                 [] => String::new(),
                 names => format!(", reported by {}", list(names)),
             };
-            format!(": {}{who}", reason(accusation))
+            format!(": {}{who}", reason_of(member, accusation))
         }
         (State::Impaired, _) => format!(": {}", member.conditions().join(", ")),
         _ => String::new(),

@@ -2,6 +2,7 @@
 //! it, and what to do next.
 
 use headcount::Problem;
+use headcount::text::escape_controls;
 use headcount::view::View;
 
 use crate::failure::split_remedy;
@@ -24,7 +25,7 @@ fn headline(view: &View, terminal: &Terminal) -> String {
         Cell { text: format!("{count} {}", state.word()), colour }
     };
     let cells = vec![
-        view.cluster.as_str().into(),
+        escape_controls(&view.cluster).into(),
         plural(all as u64, "member").into(),
         part(up, State::Up),
         part(suspect, State::Suspect),

@@ -2,6 +2,7 @@
 //!
 //! It depends on nothing but the view, so that a command can judge the view of an older agent.
 
+use headcount::text::{escape_controls, shell_word};
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
@@ -49,7 +50,7 @@ impl Doubt {
             Doubt::Isolated => "has no contact with any other member of",
             Doubt::NotReached => "is reached by no member of",
         };
-        format!("{} {what} the cluster {}", view.node, view.cluster)
+        format!("{} {what} the cluster {}", view.node, escape_controls(&view.cluster))
     }
 }
 
@@ -104,7 +105,7 @@ impl Verdict {
         let parts = parts.filter(|(_, count)| *count > 0);
         let parts: Vec<_> = parts.map(|(state, count)| who_is(view, state, count)).collect();
         let next = match having(view, tone).next() {
-            Some(member) if down <= 1 => format!("headcount explain {}", member.name),
+            Some(member) if down <= 1 => format!("headcount explain {}", shell_word(&member.name)),
             _ => "headcount health".to_owned(),
         };
         Verdict { tone, text: parts.join("; "), next: Some(next) }
@@ -122,7 +123,10 @@ impl Verdict {
             (format!("with {}", plural(view.problems.len() as u64, "problem")), "doctor".to_owned())
         } else if let Some(member) = having(view, State::Impaired).next() {
             let (name, conditions) = (&member.name, member.conditions().join(", "));
-            (format!("but {name} needs attention: {conditions}"), format!("explain {name}"))
+            (
+                format!("but {name} needs attention: {conditions}"),
+                format!("explain {}", shell_word(name)),
+            )
         } else {
             return Verdict { tone: State::Up, text, next: None };
         };

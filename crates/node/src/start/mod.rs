@@ -44,7 +44,8 @@ impl Builder {
         process: NewProcess,
     ) -> Result<Node, NodeError> {
         let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
-        let span = tracing::info_span!("headcount", cluster = %self.cluster, node = %name);
+        let cluster = crate::text::escape_controls(&self.cluster);
+        let span = tracing::info_span!("headcount", %cluster, node = %name);
         let facts = prepare::TransportFacts::of(&transport);
         let prepared = self.prepare(name, facts, process).instrument(span.clone()).await?;
         Ok(span.in_scope(|| prepared.launch(transport)))

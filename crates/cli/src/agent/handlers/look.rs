@@ -20,6 +20,7 @@ use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
 use crate::show::state;
+use crate::show::verdict::is_sure;
 
 /// Maximum duration of a census.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(9);
@@ -123,7 +124,12 @@ pub(super) async fn quorum(State(app): State<Arc<App>>) -> Json<QuorumView> {
 /// Which members have which keys
 #[utoipa::path(get, path = "/v1/keys", responses((status = 200, body = KeysView)))]
 pub(super) async fn keys(State(app): State<Arc<App>>) -> Json<KeysView> {
-    Json(KeysView::of(&app.node.members()))
+    let mut view = KeysView::of(&app.node.members());
+    if !is_sure(&app.fresh_view().await) {
+        // Members that this agent does not know may need any key.
+        view.keys.iter_mut().for_each(|key| key.removable = false);
+    }
+    Json(view)
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]

@@ -44,8 +44,18 @@ fn parse(text: &str) -> Result<Options, String> {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let number = before.matches('\n').count();
         let line = text.lines().nth(number).unwrap_or_default().trim();
-        format!("line {}, `{line}`: {}", number + 1, without_list(error.message()))
+        let (line, problem) = (excerpt(line, 80), excerpt(&without_list(error.message()), 1_000));
+        format!("line {}, `{line}`: {problem}", number + 1)
     })
+}
+
+/// At most about this many characters of a text, from its beginning and its end, without terminal escapes.
+fn excerpt(text: &str, chars_max: usize) -> String {
+    let mut chars: Vec<char> = text.chars().collect();
+    if chars.len() > chars_max {
+        chars.splice(chars_max / 2..chars.len() - chars_max / 2, "...".chars());
+    }
+    text::escape_controls(&String::from_iter(chars))
 }
 
 /// For an unknown key, names the one that was meant instead of all.

@@ -131,7 +131,7 @@ pub(crate) struct Options {
     /// `headcount set` changes that. Default: 5s
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
-    detection_time: Option<Duration>,
+    pub(super) detection_time: Option<Duration>,
 
     /// Protocol period (probe interval) of a new cluster. Default: a fifth of the detection time
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
@@ -147,7 +147,7 @@ pub(crate) struct Options {
     /// Failure detector: observers, lifeguard or swim. Default: observers
     #[arg(long, value_name = "DETECTOR", value_parser = input::detector)]
     #[serde(deserialize_with = "file::detector")]
-    detector: Option<Detector>,
+    pub(super) detector: Option<Detector>,
 
     /// Anti-entropy mode, how nodes synchronise their member tables: auto, full (whole tables),
     /// sketch (set reconciliation) or stream (whole tables over TCP). Default: auto

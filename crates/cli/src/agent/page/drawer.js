@@ -100,10 +100,10 @@ function incoming({ name }) {
   return rows.length > 0 && [h("h3", null, `Who measures ${name}`), measurements(rows)];
 }
 
-function facts({ address, serving, zone, tags, generation, incarnation }) {
+function facts({ address, status, serving, zone, tags, generation, incarnation }) {
   const rows = [
     ["Address", address],
-    ["Serving", serving.replace("_", " ")],
+    ["Serving", status === "alive" && serving.replace("_", " ")],
     ["Zone", zone],
     ["Tags", Object.entries(tags).map(([key, value]) => h("div", null, `${key}=${value}`))],
     ["Generation", generation],

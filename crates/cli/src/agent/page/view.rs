@@ -4,7 +4,7 @@ use headcount::view::{MemberView, View};
 use serde::Serialize;
 
 use crate::api::groups::GroupView;
-use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason};
+use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason_of};
 use crate::show::summary::agreement;
 use crate::show::verdict::{Counts, Verdict, is_sure};
 
@@ -75,10 +75,10 @@ impl Words {
         Words {
             look,
             conditions: member.conditions(),
-            reason: accusation.map(reason),
+            reason: accusation.map(|it| reason_of(member, it)),
             accusers: accusation.map(accusers).unwrap_or_default(),
             advice: (look == State::Suspect).then_some(SUSPECT_ADVICE),
-            history: claims.map(|(claim, before)| happened(claim, before)).collect(),
+            history: claims.map(|(claim, before)| happened(member, claim, before)).collect(),
         }
     }
 }

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::agent::handlers::error::Refusal;
-use crate::api::LEAVE_DEADLINE;
 use crate::api::error::Code;
+use crate::api::{LEAVE_DEADLINE, SESSION_TAG};
 pub(crate) use routes::routes;
 
 /// How long an expired session stays listed.
@@ -32,9 +32,6 @@ const EXPIRED_TTL: Duration = Duration::from_secs(600);
 
 /// At most this many expired sessions are listed.
 const EXPIRED_MAX: usize = 256;
-
-/// The tag of a session's member that holds the agent's name.
-pub(crate) const TAG: &str = "session";
 
 /// Small, because nothing reads the events of a session's node.
 const EVENT_BUFFER: usize = 16;
@@ -255,7 +252,7 @@ impl Sessions {
         if !member.is_live() || previous == Some(member.life().instance) {
             return Ok(());
         }
-        let fix = match member.tags().get(TAG) {
+        let fix = match member.tags().get(SESSION_TAG) {
             Some(agent) => format!("is a session of the agent {agent}; renew or DELETE it there"),
             None => format!("is a live member at {}; choose another id", member.address()),
         };
@@ -263,7 +260,7 @@ impl Sessions {
     }
 
     fn with_agent_tag(&self, mut tags: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        tags.insert(TAG.to_owned(), self.inner.agent.name().to_owned());
+        tags.insert(SESSION_TAG.to_owned(), self.inner.agent.name().to_owned());
         tags
     }
 
@@ -387,7 +384,12 @@ impl Live {
             )));
         }
         if let Some(mut tags) = settings.tags {
-            tags.extend(self.published.tags.get(TAG).map(|agent| (TAG.to_owned(), agent.clone())));
+            tags.extend(
+                self.published
+                    .tags
+                    .get(SESSION_TAG)
+                    .map(|agent| (SESSION_TAG.to_owned(), agent.clone())),
+            );
             if tags != self.published.tags {
                 self.node.set_tags(tags.clone()).await?;
                 self.published.tags = tags;

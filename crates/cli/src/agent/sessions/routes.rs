@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{SessionInfo, Sessions, Settings, TAG};
+use super::{SessionInfo, Sessions, Settings};
 use crate::agent::handlers::document::Routes;
 use crate::agent::handlers::error::{Refusal, object};
+use crate::api::SESSION_TAG;
 use crate::api::change::LeaveAnswer;
 use crate::input;
 
@@ -156,9 +157,9 @@ fn settings(query: PutQuery, body: &[u8]) -> Result<Settings, Refusal> {
     if let Some(load) = load.filter(|load| *load > 100) {
         return Err(Refusal::invalid(format!("load: {load} is out of range; use 0 to 100")));
     }
-    if body.tags.as_ref().is_some_and(|tags| tags.contains_key(TAG)) {
+    if body.tags.as_ref().is_some_and(|tags| tags.contains_key(SESSION_TAG)) {
         return Err(Refusal::invalid(format!(
-            "tags: {TAG} is reserved for the agent's name; use another key"
+            "tags: {SESSION_TAG} is reserved for the agent's name; use another key"
         )));
     }
     let zone = body.zone.or(query.zone);

@@ -5,7 +5,7 @@ use headcount::view::{MemberView, View};
 use super::Filter;
 use crate::failure::split_remedy;
 use crate::show::format::{age, plural};
-use crate::show::state::{State, accusers, reason, remarks};
+use crate::show::state::{State, accusers, reason_of, remarks};
 use crate::show::table::{Cell, drop_columns, fit_cells};
 use crate::show::terminal::Terminal;
 use crate::show::verdict::is_sure;
@@ -144,7 +144,7 @@ fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (Stri
                 _ if joined.len() <= NAMES_WIDTH => format!("reported by {joined}"),
                 count => format!("reported by {}", plural(count as u64, "member")),
             };
-            (reason(accusation), who)
+            (reason_of(member, accusation), who)
         }
         _ if !is_sure(view) => (remarks(member), "last known".to_owned()),
         _ => {

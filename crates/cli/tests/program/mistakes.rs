@@ -1,0 +1,94 @@
+//! Plausible mistakes of an operator, and unusual names. Nothing is lost, and no status looks better than it is.
+
+use std::fs;
+use std::net::UdpSocket;
+
+use crate::doctor::problem;
+use crate::support::{Agent, assert_refused, eventually, headcount};
+
+const AGENT: [&str; 5] = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+
+#[test]
+fn another_file_at_the_path_of_the_state_file_is_refused_and_kept() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = format!("{}/file", folder.path().display());
+    let agent = [&AGENT[..], &["--state", &path]].concat();
+    for text in ["hc1_AAAA\n", "4711\n", r#"{"version": 1, "services": []}"#] {
+        fs::write(&path, text).expect("a file");
+        assert_refused(&agent, &["not a state file"]);
+        assert_eq!(fs::read_to_string(&path).expect("a file"), text);
+    }
+    fs::File::create(&path).and_then(|file| file.set_len(1 << 32)).expect("a sparse file");
+    assert_refused(&agent, &["not a state file"]);
+    for damaged in ["", "\0\0\0", r#"{"version":1,"cluster":"headcount","name":"a","gener"#] {
+        fs::write(&path, damaged).expect("a file");
+        Agent::start("a", &["--state", &path]);
+    }
+}
+
+#[test]
+fn an_agent_that_has_not_joined_calls_no_key_safe_to_remove() {
+    let keys = headcount(&["keygen"]).stdout + "plain";
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let seed = silent.local_addr().expect("bound").to_string();
+    let agent = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &["--seed", &seed]);
+    let text = headcount(&["keys", "--agent", &agent.http]);
+    assert!(text.code == Some(1) && text.stdout.starts_with("NOT JOINED"), "{}", text.stdout);
+    let json = headcount(&["keys", "--json", "--agent", &agent.http]);
+    assert!(json.code == Some(1) && !json.stdout.contains("true"), "{}", json.stdout);
+}
+
+#[test]
+fn a_detection_time_that_the_cluster_overrides_is_a_problem_until_it_is_set() {
+    let a = Agent::start("a", &["--detection-time", "2s"]);
+    let b = Agent::start("b", &["--detection-time", "3s", "--seed", &a.gossip]);
+    let text = problem(&b, "setting_ignored");
+    for hint in ["uses --detection-time 2s", "`headcount set --detection-time 3s`"] {
+        assert!(text.contains(hint), "{text}");
+    }
+    let doctor = |agent: &Agent| headcount(&["doctor", "--json", "--agent", &agent.http]).stdout;
+    assert!(!doctor(&a).contains("setting_ignored"));
+    assert_eq!(headcount(&["set", "--detection-time", "3s", "--agent", &a.http]).code, Some(0));
+    eventually("it is solved", || !doctor(&b).contains("setting_ignored"));
+}
+
+#[test]
+fn a_name_is_quoted_in_commands_and_never_taken_for_a_remedy() {
+    let agent = Agent::start("a", &[]);
+    let session = "/v1/sessions/it's;%20x";
+    let (_, answer) = agent.request("GET", "/v1/members/it's;%20x", "");
+    assert!(answer.contains(r#""message":"no member is called it's; x""#), "{answer}");
+    let is = |status: &str| agent.members().iter().any(|it| it.0 == "it's; x" && it.1 == status);
+    eventually("the session has joined", || {
+        agent.send("PUT", session, r#"{"ttl": "1s"}"#).0 < 300 && is("alive")
+    });
+    eventually("the session has expired", || is("failed"));
+    let run = |command: &str| {
+        let text = headcount(&[command, "--agent", &agent.http]).stdout;
+        text.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    eventually("doctor names the member", || run("doctor").contains("it's; x has been down"));
+    assert!(run("doctor").contains(r"`headcount forget 'it'\''s; x'`"), "{}", run("doctor"));
+    assert!(run("members").contains(r"headcount explain 'it'\''s; x'"), "{}", run("members"));
+}
+
+#[test]
+fn terminal_escapes_and_long_lines_are_not_echoed() {
+    let agent = Agent::start("a", &["--cluster", "x\x1b[2J"]);
+    eventually("it logs", || agent.log().contains("cluster=x"));
+    let members = headcount(&["members", "--agent", &agent.http]).stdout;
+    assert!(!agent.log().contains('\x1b') && !members.contains('\x1b'), "{members:?}");
+
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, format!("period = \"{}\"", "x".repeat(400_000))).expect("a file");
+    let error = headcount(&["agent", "--config", &file.path().display().to_string()]).stderr;
+    assert!(error.len() < 2_000 && error.contains("200ms"), "{} bytes", error.len());
+}
+
+#[test]
+fn the_url_of_an_agent_and_a_byte_order_mark_are_accepted() {
+    let agent = Agent::start("a", &[]);
+    let url = format!("http://{}/", agent.http);
+    assert!(headcount(&["members", "--agent", &url]).stdout.contains("1 member"));
+    assert_eq!(agent.send("PUT", "/v1/tags", "\u{feff}{\"role\": \"api\"}").0, 200);
+}

@@ -1,0 +1,42 @@
+//! `headcount ticket --from`, and the key rotation of the manual.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::{Agent, assert_refused, eventually, headcount};
+
+/// The commands of a page of the manual that contain one of these texts.
+fn commands(page: &str, texts: &[&str]) -> String {
+    let path = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let page = fs::read_to_string(path).expect("the page");
+    let commands = page.lines().filter_map(|line| line.trim().strip_prefix("$ "));
+    let commands = commands.filter(|command| texts.iter().any(|text| command.contains(text)));
+    commands.flat_map(|command| [command, "\n"]).collect()
+}
+
+#[test]
+fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let script = commands("run.md", &["ticket --new"]) + &commands("security.md", &[".key"]);
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("headcount() {{ \"$0\" \"$@\"; }}\n{script}")]);
+    let status = shell.arg(env!("CARGO_BIN_EXE_headcount")).current_dir(&folder).status();
+    assert!(status.expect("a shell").success(), "{script}");
+
+    let path = |name: &str| format!("{}/{name}", folder.path().display());
+    let contents = |name| headcount(&["ticket", "--from", &path(name)]).stdout;
+    let [old, both, new] = ["ticket", "first-ticket", "second-ticket"].map(contents);
+    let header = "# cluster: headcount\n# seeds: 10.0.0.5:7946 10.0.0.6:7946\n";
+    let [old, both, new] = [&old, &both, &new].map(|it| it.strip_prefix(header).expect(it));
+    assert!(old != new && both == format!("{new}{old}"));
+
+    // Each step of the rotation joins the step before, here through a seed on loopback.
+    for [before, after] in [["ticket", "first-ticket"], ["first-ticket", "second-ticket"]] {
+        let keys = headcount(&["ticket", "--from", &path(before)]).stdout;
+        let a = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &[]);
+        let ticket = headcount(&["ticket", "--from", &path(after), "--seed", &a.gossip]).stdout;
+        let _b = Agent::start_with(&[("HEADCOUNT_TICKET", &ticket)], "b", &[]);
+        eventually("it joins", || a.members().len() == 2);
+    }
+    assert_refused(&["ticket", "--from", &path("old.key")], &["is not a ticket"]);
+}

@@ -65,6 +65,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     println!("another service, for {duration:?}      calls  failed   p50, µs   p99, µs");
     let idle_p99 = measure("idle", leader, duration).await;
+    if seat.token().is_err() {
+        return Err("the lease was lost before any call was stuck; use an idle machine".into());
+    }
     let mut stuck = JoinSet::new();
     for member in VOTERS.into_iter().cycle().take(CALLS) {
         let leader = leader.clone();

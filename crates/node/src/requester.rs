@@ -28,7 +28,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// Waiting for room for this long is a problem.
+/// Waiting for room for this long is a problem, and a request that ends without an answer after this long was stuck.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// How a request is sent.
@@ -122,6 +122,11 @@ impl Requester {
         let mut slot = self.slots[class].request(lane);
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
+            // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
+            if slot.is_stuck() {
+                let now = self.now();
+                pending.wait_for_room(self.sleep(slot.next_retry(now) - now)).await?;
+            }
         }
         // Only now, so that waiting calls hold no copy of their bodies.
         let bytes = Bytes::from(encode_request_with(self.cluster, &header, &request));
@@ -130,7 +135,11 @@ impl Requester {
         }
         let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
         loop {
-            match pending.send(&bytes, class, is_call, delivery.is_repeatable).await? {
+            let sent = pending.elapsed();
+            let reply = pending.send(&bytes, class, is_call, delivery.is_repeatable).await;
+            let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed));
+            slot.set_stuck(is_unanswered && pending.elapsed() >= sent + LONG_WAIT);
+            match reply? {
                 Reply::Body(body) => return Ok(body),
                 Reply::Failure(failure) => {
                     let (member, service) = (name.to_owned(), service.to_owned());

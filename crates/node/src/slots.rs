@@ -24,7 +24,7 @@ const SLOTS_PER_DEPTH: usize = 4;
 /// Deeper levels get no further slots.
 const DEPTH_MAX: u8 = 8;
 
-/// The requests of one lane that its peer has refused are sent again at least this far apart.
+/// The requests of a lane that is stuck, or that its peer has refused, are sent at least this far apart.
 const RETRY_SPACING: Duration = Duration::from_millis(10);
 
 /// `None` stands for all callers that do not give their name.
@@ -77,6 +77,8 @@ struct LaneState {
     held: usize,
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
     last_retry: Option<Instant>,
+    /// The last request that ended has timed out.
+    is_stuck: bool,
 }
 
 /// Weighs the slots that are held by a request's lane, service and peer.
@@ -131,7 +133,17 @@ impl Slot {
         }
     }
 
-    /// The earliest time to repeat a request that the peer has refused.
+    /// Records whether the request has timed out.
+    pub(crate) fn set_stuck(&self, is_stuck: bool) {
+        self.slots.lock().change_lane(&self.lane, |lane| lane.is_stuck = is_stuck);
+    }
+
+    /// Whether the last request of this lane that ended has timed out.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.slots.lock().change_lane(&self.lane, |lane| lane.is_stuck)
+    }
+
+    /// The earliest time to send a request that the peer has refused, or whose lane is stuck.
     pub(crate) fn next_retry(&self, now: Instant) -> Instant {
         self.slots.lock().change_lane(&self.lane, |lane| {
             *lane.last_retry.insert(lane.last_retry.map_or(now, |at| at.max(now)) + RETRY_SPACING)

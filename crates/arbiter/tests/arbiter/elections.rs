@@ -59,6 +59,21 @@ async fn a_lease_ends_on_the_paused_clock_before_the_next_one_begins() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_keeps_its_lease_while_a_thousand_calls_are_stuck() {
+    let (cluster, _disk, _elections) = start().await;
+    let leader = cluster.node("n3");
+    let group = Elections::client(leader, Voters::new(VOTERS).unwrap()).group("g");
+    let seat = group.lease(LEASE).campaign().await;
+    cluster.nodes().for_each(|node| node.serve("stuck", |_| std::future::pending()));
+    for voter in VOTERS.into_iter().cycle().take(1_000) {
+        let leader = leader.clone();
+        tokio::spawn(async move { while leader.call(voter, "stuck", "").await.is_err() {} });
+    }
+    assert!(timeout(Duration::from_secs(25), seat.lost()).await.is_err(), "the lease is lost");
+    assert!(leader.stats().calls.overloaded > 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_voter_restarts_within_one_process() {
     let (mut cluster, disk, elections) = start().await;
     elections[0].order("g", &Order::Set("k".to_owned(), "v".to_owned())).await.unwrap();

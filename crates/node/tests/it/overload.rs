@@ -138,6 +138,21 @@ async fn stuck_calls_do_not_delay_another_service() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_successors_of_stuck_calls_do_not_all_connect_at_once() {
+    let cluster = Cluster::start(2).await;
+    let (runs, mut calls) =
+        (serve_after(cluster.node("n0"), "stuck", SECOND * 3_600), Calls::new());
+    for _ in 0..2 {
+        start_calls(&mut calls, 128, cluster.node("n1"), "n0", "stuck");
+        sleep(SECOND * 5).await;
+    }
+    sleep(PROMPT * 10).await;
+    assert!(runs.load(Ordering::Relaxed) <= 128 + 10, "{runs:?}");
+    sleep(SECOND * 2).await;
+    assert_eq!(runs.load(Ordering::Relaxed), 256);
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_to_dead_members_do_not_delay_the_same_service_of_another_member() {
     let cluster = Cluster::start(4).await;
     serve_after(cluster.node("n1"), "cache", Duration::ZERO);

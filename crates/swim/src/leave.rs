@@ -67,7 +67,7 @@ impl Leaving {
             return;
         }
         let joins = latest(cx, JOINS_CARRIED, |record| record.is_live());
-        let leaves = latest(cx, LEAVES_CARRIED, |record| record.claim.status() == Status::Left);
+        let leaves = latest_leaves(cx);
         self.asked.retain(|peer, attempts| *attempts < ATTEMPTS && cx.peers.contains(*peer));
         if !self.is_in_view(cx) {
             // Newcomers are the members most likely to stay.
@@ -137,6 +137,20 @@ impl Leaving {
     fn is_in_view(&self, cx: &Context<'_>) -> bool {
         self.view.is_some_and(|(id, _)| id == cx.table.summary().view_id)
     }
+}
+
+/// Sends this node's leave to the members that left just before, without waiting for an ack. They may still be running,
+/// and would otherwise introduce this node to newcomers as alive.
+pub(crate) fn notify_leaving_members(cx: &mut Context<'_>) {
+    for id in latest_leaves(cx) {
+        if let Some(address) = cx.table.get(id).map(|record| record.attributes.address) {
+            cx.send_news(address, id, vec![cx.table.own_id()]);
+        }
+    }
+}
+
+fn latest_leaves(cx: &Context<'_>) -> Vec<MemberId> {
+    latest(cx, LEAVES_CARRIED, |record| record.claim.status() == Status::Left)
 }
 
 /// Up to `count` other members that match and whose claims are younger than the detection time, the latest first.

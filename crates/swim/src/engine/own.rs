@@ -14,7 +14,7 @@ use crate::config::{Config, ConfigError};
 use crate::detector::FailureDetector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
 use crate::event::Event;
-use crate::leave::Leaving;
+use crate::leave::{Leaving, notify_leaving_members};
 use crate::spread::dissemination::Priority;
 
 /// What a node says of itself when its engine starts.
@@ -159,6 +159,9 @@ impl Engine {
         self.follow_wills(now);
         self.leaving = Leaving::new(if was_member { self.ground.peers.len() } else { 0 });
         self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
+        if was_member {
+            notify_leaving_members(&mut self.ground.at(now));
+        }
         self.ask_for_acks(now);
         self.update_timers(now);
     }

@@ -336,3 +336,16 @@ fn a_life_that_ended_in_an_earlier_run_does_not_return() {
     let shown = net.engine(0).member(id(1)).expect("its process runs, with a new generation");
     assert!(shown.is_live() && shown.life().generation > ended.generation, "{:?}", shown.life());
 }
+
+/// Otherwise that member would introduce this one as alive to newcomers, which would then declare it failed.
+#[test]
+fn a_leave_reaches_a_member_that_is_still_leaving() {
+    let mut net = Net::converged(2, &config());
+    for node in [0, 1] {
+        let now = net.now;
+        net.engine(node).leave(now);
+        net.pump(node);
+        net.deliver();
+        assert_eq!(net.status(1 - node, node), Some(Status::Left), "node {node}");
+    }
+}

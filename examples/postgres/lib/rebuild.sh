@@ -20,6 +20,7 @@ rewind() {
     [[ ! $(configured restore_command) ]] || command+=(--restore-target-wal)
     write "$STATE/rewinding"
     if output=$("${command[@]}" 2>&1) && [[ -e $DATA/backup_label ]]; then
+        remove_later_segments
         write "$STATE/recovering" "$LEADER_TIMELINE"
         rm -f "$STATE/rewinding" "$STATE/by-hand"
         say "has rewound the data to $(lsn "$1")"
@@ -31,6 +32,16 @@ rewind() {
         fail "$output"
     fi
     copy "the rewind has failed (${output//$'\n'/; })"
+}
+
+# pg_rewind keeps the file in which the timelines fork. After a promotion by hand, that file has a later timeline than
+# the leader's, and would pass for this server's timeline.
+remove_later_segments() {
+    local file
+    for file in "$DATA"/pg_wal/0???????????????????????; do
+        if ((16#${file: -24:8} > LEADER_TIMELINE)); then rm "$file"; fi
+    done
+    sync "$DATA/pg_wal/"
 }
 
 # keep_wal FORK END. A second attempt uses the same folder.

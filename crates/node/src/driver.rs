@@ -461,7 +461,7 @@ impl<T: Transport> Driver<T> {
         let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
         let ready = is_member && self.join_attempts.has_joined();
         if ready != self.publisher.is_ready() {
-            // Whoever finds the node ready must find the members that it has learned of.
+            // Publish the members first, so that `members()` is complete once `ready()` returns.
             if ready && self.publisher.due().is_some() {
                 self.publisher.flush(&self.engine, instant, now);
             }

@@ -9,6 +9,7 @@ mod api;
 mod client;
 mod commands;
 pub mod failure;
+mod filter;
 pub mod input;
 mod lead;
 mod local;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, headcount};
 
 fn json(answer: (u16, String)) -> (u16, Value) {
     let (status, body) = answer;
@@ -25,6 +25,8 @@ fn every_error_has_a_code_and_a_message() {
         ("GET", "/v1/members/x", "", 404, "unknown_member"),
         ("GET", "/v1/members/x/view", "", 404, "unknown_member"),
         ("GET", "/v1/view?censsus=true", "", 400, "invalid_request"),
+        ("GET", "/v1/members?status=ill", "", 400, "invalid_request"),
+        ("GET", "/v1/members?serving=maybe", "", 400, "invalid_request"),
         ("GET", "/v1/sessions/x", "", 404, "unknown_session"),
         ("PUT", "/v1/serving", "draining", 400, "invalid_request"),
         ("PUT", "/v1/serving", r#"["draining"]"#, 400, "invalid_request"),
@@ -78,6 +80,32 @@ fn an_agent_tells_what_another_member_sees_and_who_sees_whom() {
         seen["members"].as_array().into_iter().flatten().map(|m| &m["name"]).collect();
     assert_eq!((&seen["node"], names), (&json!("a"), vec![&json!("a"), &json!("b")]));
     assert_eq!(get(&b, "/v1/members/a")["status"], "alive");
+}
+
+#[test]
+fn the_route_and_the_command_select_the_same_members() {
+    let a = Agent::start("a", &["--tag", "role=api", "--tag", "rack=1", "--zone", "east"]);
+    let b = Agent::start("b", &["--tag", "role=api", "--zone", "west", "--seed", &a.gossip]);
+    eventually("b serves", || get(&a, "/v1/members?serving=true")[1]["name"] == "b");
+    assert_eq!(b.send("PUT", "/v1/serving", r#"{"serving": "draining"}"#).0, 200);
+    eventually("b drains", || get(&a, "/v1/members?serving=false")[0]["name"] == "b");
+    let names = |members: &Value| -> String {
+        members.as_array().expect("a list").iter().filter_map(|it| it["name"].as_str()).collect()
+    };
+    for (query, selected) in [
+        ("tag=role=api", "ab"),
+        ("tag=role=api&tag=rack", "a"),
+        ("zone=west", "b"),
+        ("zone=west&zone=east", "ab"),
+        ("status=failed&status=left", ""),
+        ("serving&tag=role", "a"),
+    ] {
+        assert_eq!(names(&get(&a, &format!("/v1/members?{query}&unknown=1"))), selected, "{query}");
+        let flags: Vec<_> = query.split('&').map(|flag| format!("--{flag}")).collect();
+        let mut args = vec!["members", "--json", "--agent", &a.http];
+        args.extend(flags.iter().map(String::as_str));
+        assert_eq!(names(&headcount(&args).json()["members"]), selected, "{flags:?}");
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ use crate::api::error::Code;
 use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
+use crate::filter::Filter;
 use crate::show::state;
 use crate::show::verdict::is_sure;
 
@@ -58,9 +59,25 @@ pub(super) async fn view(
 }
 
 /// The members, sorted by name
-#[utoipa::path(get, path = "/v1/members", responses((status = 200, body = Vec<MemberView>)))]
-pub(super) async fn members(State(app): State<Arc<App>>) -> Json<Vec<MemberView>> {
-    Json(View::of(&app.node).members)
+#[utoipa::path(
+    get,
+    path = "/v1/members",
+    params(
+        ("status" = Option<Vec<String>>, Query, description = "Any of `alive`, `suspect`, `failed` and `left`"),
+        ("tag" = Option<Vec<String>>, Query, description = "All of these tags, each as `KEY` or `KEY=VALUE`"),
+        ("zone" = Option<Vec<String>>, Query, description = "Any of these zones"),
+        ("serving" = Option<bool>, Query, description = "Whether the member may get work from this agent's host"),
+    ),
+    responses((status = 200, body = Vec<MemberView>))
+)]
+pub(super) async fn members(
+    State(app): State<Arc<App>>,
+    Query(parameters): Query<Vec<(String, String)>>,
+) -> Result<Json<Vec<MemberView>>, Refusal> {
+    let filter = Filter::from_query(parameters).map_err(Refusal::invalid)?;
+    let mut members = View::of(&app.node).members;
+    members.retain(|member| filter.matches(member));
+    Ok(Json(members))
 }
 
 /// One member

@@ -4,14 +4,14 @@ mod table;
 
 use std::time::Duration;
 
-use headcount::view::{MemberView, View};
+use headcount::view::View;
 use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
 use crate::client::Agent;
 use crate::failure::Failure;
+use crate::filter::Filter;
 use crate::output;
-use crate::show::state::State;
 use crate::show::summary;
 use crate::show::terminal::Terminal;
 use crate::show::verdict::{Verdict, is_sure};
@@ -48,55 +48,6 @@ pub(crate) struct Args {
     /// Prints one JSON document instead of a table
     #[arg(long)]
     json: bool,
-}
-
-/// Which members to list.
-#[derive(clap::Args)]
-pub(crate) struct Filter {
-    /// Lists only members with this status
-    #[arg(long, value_name = "STATUS")]
-    status: Option<Status>,
-
-    /// Lists only members with this tag
-    #[arg(long, value_name = "KEY[=VALUE]")]
-    tag: Option<String>,
-}
-
-/// The statuses that `--status` takes.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Status {
-    #[value(alias = "alive")]
-    Up,
-    Suspect,
-    #[value(alias = "failed")]
-    Down,
-    Left,
-}
-
-impl Filter {
-    fn is_empty(&self) -> bool {
-        self.status.is_none() && self.tag.is_none()
-    }
-
-    /// Whether it lists missing members that an older agent only names. Their tags are unknown.
-    fn wants_gone(&self) -> bool {
-        matches!(self.status, Some(Status::Down)) && self.tag.is_none()
-    }
-
-    fn matches(&self, member: &MemberView) -> bool {
-        let state = State::of(member);
-        let status = self.status.is_none_or(|status| match status {
-            Status::Up => matches!(state, State::Up | State::Impaired),
-            Status::Suspect => state == State::Suspect,
-            Status::Down => state == State::Down,
-            Status::Left => state == State::Left,
-        });
-        let tag = self.tag.as_deref().is_none_or(|tag| match tag.split_once('=') {
-            Some((key, value)) => member.tags.get(key).is_some_and(|it| it == value),
-            None => member.tags.contains_key(tag),
-        });
-        status && tag
-    }
 }
 
 /// Prints the members in the agent's view.
@@ -185,23 +136,5 @@ mod tests {
         let long = frame("a\nb\nc\nd", &terminal);
         assert_eq!(long, "\x1b[Ha\x1b[K\n  …\x1b[K\nd\x1b[K\x1b[J");
         assert_eq!(frame("a\nb", &Terminal::PLAIN), "a\nb\n\n");
-    }
-
-    #[test]
-    fn a_filter_matches_status_and_tag() {
-        let member = crate::show::summary::tests::member("a", "alive");
-        let filter = |status, tag: Option<&str>| Filter { status, tag: tag.map(str::to_owned) };
-        let matching = [
-            filter(None, None),
-            filter(Some(Status::Up), Some("role")),
-            filter(None, Some("role=api")),
-        ];
-        assert!(matching.iter().all(|filter| filter.matches(&member)));
-        let others = [
-            filter(Some(Status::Down), None),
-            filter(None, Some("role=db")),
-            filter(None, Some("rol")),
-        ];
-        assert!(!others.iter().any(|filter| filter.matches(&member)));
     }
 }

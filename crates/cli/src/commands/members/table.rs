@@ -2,8 +2,8 @@
 
 use headcount::view::{MemberView, View};
 
-use super::Filter;
 use crate::failure::split_remedy;
+use crate::filter::Filter;
 use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason_of, remarks};
 use crate::show::table::{Cell, drop_columns, fit_cells};

@@ -1,0 +1,151 @@
+//! The member filter of `headcount members`, `headcount watch` and `GET /v1/members`.
+
+use clap::ValueEnum;
+use headcount::view::MemberView;
+
+use crate::input;
+use crate::show::state::State;
+
+/// Which members to select. A member must meet every condition.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct Filter {
+    /// Selects members with this status; if repeated, with any of them
+    #[arg(long = "status", value_name = "STATUS")]
+    statuses: Vec<Status>,
+
+    /// Selects members with this tag; if repeated, with all of them
+    #[arg(long = "tag", value_name = "KEY[=VALUE]")]
+    tags: Vec<String>,
+
+    /// Selects members in this zone; if repeated, in any of them
+    #[arg(long = "zone", value_name = "ZONE")]
+    zones: Vec<String>,
+
+    /// Selects members that may get work: up or suspect, serving, reachable and not recovering
+    #[arg(long, num_args = 0, default_missing_value = "true")]
+    serving: Option<bool>,
+}
+
+/// The statuses that `--status` takes.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Status {
+    #[value(alias = "alive")]
+    Up,
+    Suspect,
+    #[value(alias = "failed")]
+    Down,
+    Left,
+}
+
+impl Filter {
+    /// The filter in the parameters of a URL. Other parameters are ignored.
+    pub(crate) fn from_query(parameters: Vec<(String, String)>) -> Result<Filter, String> {
+        let mut filter = Filter::default();
+        for (name, value) in parameters {
+            match name.as_str() {
+                "status" => filter
+                    .statuses
+                    .push(Status::from_str(&value, false).map_err(
+                        |_| "the status is unknown; use alive, suspect, failed or left",
+                    )?),
+                "tag" => filter.tags.push(value),
+                "zone" => filter.zones.push(value),
+                "serving" if value.is_empty() => filter.serving = Some(true),
+                "serving" => {
+                    let serving = input::boolean(&value);
+                    filter.serving = Some(serving.map_err(|problem| format!("serving {problem}"))?);
+                }
+                _ => {}
+            }
+        }
+        Ok(filter)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.has_status() && !self.needs_attributes()
+    }
+
+    pub(crate) fn has_status(&self) -> bool {
+        !self.statuses.is_empty()
+    }
+
+    /// Whether it selects missing members that an older agent only names. Their tags and zones are unknown.
+    pub(crate) fn wants_gone(&self) -> bool {
+        self.statuses.contains(&Status::Down) && !self.needs_attributes()
+    }
+
+    fn needs_attributes(&self) -> bool {
+        !self.tags.is_empty() || !self.zones.is_empty() || self.serving.is_some()
+    }
+
+    pub(crate) fn matches(&self, member: &MemberView) -> bool {
+        let status = match State::of(member) {
+            State::Up | State::Impaired => Status::Up,
+            State::Suspect => Status::Suspect,
+            State::Down => Status::Down,
+            State::Left => Status::Left,
+        };
+        let has_tag = |tag: &String| match tag.split_once('=') {
+            Some((key, value)) => member.tags.get(key).is_some_and(|it| it == value),
+            None => member.tags.contains_key(tag),
+        };
+        (self.statuses.is_empty() || self.statuses.contains(&status))
+            && (self.zones.is_empty() || self.zones.contains(&member.zone))
+            && self.tags.iter().all(has_tag)
+            && self.serving.is_none_or(|serving| serving == is_serving(member))
+    }
+}
+
+/// The rule of [`headcount::Member::is_serving`], for a member in a document.
+fn is_serving(member: &MemberView) -> bool {
+    let is_ready = State::of(member).is_live() && member.serving == "serving";
+    is_ready && !member.recovering && !member.unreachable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::member;
+
+    fn filter(query: &str) -> Result<Filter, String> {
+        let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        Filter::from_query(pairs.map(|(name, value)| (name.into(), value.into())).collect())
+    }
+
+    #[test]
+    fn a_member_needs_all_tags_and_any_status_and_zone() {
+        let mut member = member("a", "alive");
+        member.tags.insert("rack".into(), "3".into());
+        for (query, matches) in [
+            ("other=1", true),
+            ("tag=role&status=up", true),
+            ("tag=role=api&tag=rack=3", true),
+            ("tag=role=api&tag=rack=4", false),
+            ("tag=rol", false),
+            ("status=failed", false),
+            ("status=failed&status=alive", true),
+            ("zone=eu-2", false),
+            ("zone=eu-2&zone=eu-1", true),
+            ("zone=eu-1&serving=false", false),
+        ] {
+            assert_eq!(filter(query).unwrap().matches(&member), matches, "{query}");
+        }
+    }
+
+    #[test]
+    fn only_members_that_may_get_work_are_serving() {
+        let up = || member("a", "alive");
+        for (member, is_serving) in [
+            (up(), true),
+            (member("a", "suspect"), true),
+            (member("a", "failed"), false),
+            (member("a", "left"), false),
+            (MemberView { serving: "draining".into(), ..up() }, false),
+            (MemberView { recovering: true, ..up() }, false),
+            (MemberView { unreachable: true, ..up() }, false),
+        ] {
+            assert_eq!(filter("serving").unwrap().matches(&member), is_serving, "{member:?}");
+            assert_ne!(filter("serving=false").unwrap().matches(&member), is_serving);
+        }
+    }
+}

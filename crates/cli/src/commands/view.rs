@@ -2,23 +2,31 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use headcount::view::{CensusView, View};
 use hyper::Method;
+use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Agent, DEADLINE};
 use crate::commands::diff;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list_some, plural};
+use crate::show::state::State;
 use crate::show::summary::heading;
 use crate::show::terminal::Terminal;
 use crate::show::verdict::is_sure;
+use crate::show::views::{Seen, Views};
 
 /// Deadline for a census. Longer than the agent's own deadline for it.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(15);
 
-/// At most this many other views are compared with that of the agent.
-const COMPARED_MAX: usize = 3;
+/// This many members are asked for their views at a time.
+const ASKED_AT_ONCE: usize = 16;
+
+/// Members that have not told their views after this time count as silent.
+const COLLECT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The flags of `headcount view`.
 #[derive(clap::Args)]
@@ -26,13 +34,23 @@ pub(crate) struct Args {
     #[command(flatten)]
     agent: Agent,
 
-    /// Asks every live member for its view, instead of comparing only with recently contacted peers
+    /// Asks every live member for its view and shows who sees whom, instead of comparing only with recently
+    /// contacted peers
     #[arg(long)]
     census: bool,
 
     /// Prints one JSON document, with the members
     #[arg(long)]
     json: bool,
+}
+
+/// The output of `--json`.
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    view: &'a View,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    views: Option<&'a Views>,
 }
 
 /// Prints how many members hold the same view as the agent.
@@ -45,29 +63,39 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         false => ("/v1/view", DEADLINE),
     };
     let view: View = args.agent.ask(Method::GET, path, deadline).await?;
+    let views = if args.census { Some(collect(&args.agent, &view).await) } else { None };
     let terminal = Terminal::now();
     if args.json {
-        output::json(&view)?;
+        output::json(&Document { view: &view, views: views.as_ref() })?;
     } else {
         let heading = heading(&view, &terminal);
         let id = view.joined.then(|| format!("view {} of {}", view.view_id, view.node));
+        let table = views.map(|views| format!("\n{}\n", views.text(&terminal)));
         let census = view.census.as_ref().map(|census| terminal.wrap(&describe(census), 2));
-        let lines = [Some(heading), id, census].into_iter().flatten();
+        let lines = [Some(heading), id, table, census].into_iter().flatten();
         output::line(&lines.collect::<Vec<_>>().join("\n"))?;
-        let differing = view.census.iter().flat_map(|census| &census.differing);
-        for name in differing.take(COMPARED_MAX) {
-            // The member may answer no longer.
-            let views = tokio::try_join!(
-                diff::view_of(&args.agent, &view.node),
-                diff::view_of(&args.agent, name)
-            );
-            if let Ok((own, other)) = views {
-                output::line(&diff::text(&own, &other, &terminal))?;
-            }
-        }
     }
     let differ = view.census.as_ref().is_some_and(|census| census.differ > 0);
     if is_sure(&view) && !differ { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// Asks every other member that is live in `view` for its view.
+pub(crate) async fn collect(agent: &Agent, view: &View) -> Views {
+    let mut views = Views::default();
+    views.add(&view.node, view.members.iter().map(Seen::from));
+    let deadline = Instant::now() + COLLECT_DEADLINE;
+    let others = view.members.iter().filter(|it| it.name != view.node && State::of(it).is_live());
+    let asked = others.map(|member| async move {
+        (&member.name, timeout_at(deadline, diff::view_of(agent, &member.name)).await)
+    });
+    let mut answers = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
+    while let Some((name, answer)) = answers.next().await {
+        match answer {
+            Ok(Ok(other)) => views.add(name, other.members.iter().map(Seen::from)),
+            _ => views.add_silent(name, "no answer"),
+        }
+    }
+    views
 }
 
 /// The result of a census.

@@ -2,8 +2,10 @@
 
 pub(crate) mod format;
 pub mod html;
+pub(crate) mod names;
 pub(crate) mod state;
 pub(crate) mod summary;
 pub mod table;
 pub(crate) mod terminal;
 pub(crate) mod verdict;
+pub(crate) mod views;

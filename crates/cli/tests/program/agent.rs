@@ -105,6 +105,7 @@ fn census_counts_all_members_and_names_silent_ones() {
     let id = b.view()["view_id"].as_str().expect("text").to_owned();
     let text = census(&a);
     assert!(text.contains(&format!("\nview {id} of a\n")), "{text}");
+    assert!(text.contains("\n1 view among 3 nodes: converged\nseen by  a, b, c\n"), "{text}");
     assert!(text.ends_with("\ncensus: all 3 members hold this view\n"), "{text}");
     c.kill();
     // The census asks c until c is declared failed, which may happen before or after the view is taken.

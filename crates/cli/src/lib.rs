@@ -100,9 +100,9 @@ enum Command {
     /// Makes a running agent leave its cluster gracefully and exit
     Leave(operate::LeaveArgs),
     /// Tells all members to send the agent's member no new work
-    Drain(operate::ServingArgs),
+    Drain(operate::DrainArgs),
     /// Ends a drain
-    Undrain(operate::ServingArgs),
+    Undrain(operate::UndrainArgs),
     /// Sets and removes tags of the agent's member
     #[command(subcommand)]
     Tag(operate::Tag),

@@ -6,8 +6,14 @@ use std::process::Command;
 use headcount_tests::{Agent, skip};
 
 /// Paths that end the agent, never end themselves, or ask a member that another request may just have ended.
-const LEFT_OUT: [&str; 5] =
-    ["/v1/leave", "/v1/events", "/v1/state-changes", "/v1/map-changes", "/v1/members/{name}/view"];
+const LEFT_OUT: [&str; 6] = [
+    "/v1/leave",
+    "/v1/events",
+    "/v1/state-changes",
+    "/v1/map-changes",
+    "/v1/members/{name}/view",
+    "/v1/members/{name}/checks",
+];
 
 #[test]
 fn random_requests_get_documented_answers_and_never_an_internal_error() {

@@ -19,6 +19,7 @@ use crate::agent::connections::{Connections, SharedActivity, track_requests};
 use crate::agent::handlers::{self, App};
 use crate::agent::listen::listen;
 use crate::agent::metrics::Metrics;
+use crate::agent::serving::ServingControl;
 use crate::agent::sessions::Sessions;
 use crate::agent::socket::{Socket, SocketFile};
 use crate::agent::{HttpAddress, hosts, page, probes};
@@ -82,6 +83,7 @@ impl Endpoint {
         node: Node,
         sessions: Sessions,
         contest: Contest<AgentArbiter>,
+        serving: ServingControl,
     ) -> Result<Endpoint, Failure> {
         let Listeners { control, socket, observe } = listeners;
         let local = |listener: &TcpListener| {
@@ -89,9 +91,9 @@ impl Endpoint {
         };
         let address = control.as_ref().map(local).transpose()?;
         let observed_at = observe.as_ref().map(local).transpose()?;
-        let metrics = Arc::new(Metrics::of(&node, &sessions));
+        let metrics = Arc::new(Metrics::of(&node, &sessions, &serving));
         let stop = watch::Sender::new(false);
-        let app = Arc::new(App::new(node.clone(), sessions, contest, stop.clone()));
+        let app = Arc::new(App::new(node.clone(), sessions, contest, serving, stop.clone()));
         let probes = probes::routes(node.clone(), metrics, app.leases.clone());
         let control_routes =
             handlers::routes(&app).merge(page::routes(app.clone())).merge(probes.clone());

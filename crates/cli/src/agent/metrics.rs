@@ -16,6 +16,7 @@ use prometheus_client::registry::Registry;
 
 #[cfg(target_os = "linux")]
 use crate::agent::process::ProcessCollector;
+use crate::agent::serving::ServingControl;
 use crate::agent::sessions::Sessions;
 use crate::api::groups::{CandidateView, GroupView};
 use crate::version;
@@ -31,8 +32,8 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// The metrics of the node, its sessions, the program and its process.
-    pub(crate) fn of(node: &Node, sessions: &Sessions) -> Metrics {
+    /// The metrics of the node, its sessions and checks, the program and its process.
+    pub(crate) fn of(node: &Node, sessions: &Sessions, serving: &ServingControl) -> Metrics {
         let mut registry = Registry::default();
         #[cfg(target_os = "linux")]
         registry.register_collector(Box::new(ProcessCollector));
@@ -42,6 +43,7 @@ impl Metrics {
         own.register("build_info", "The version and the commit of the binary; always 1", build);
         headcount::metrics::register(node, own);
         sessions.counts().register(own);
+        serving.register(own);
         own.register_collector(Box::new(Leaders(node.clone())));
         Metrics { registry }
     }

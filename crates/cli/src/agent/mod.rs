@@ -2,7 +2,9 @@
 
 mod adopted;
 pub(crate) mod arbiter;
+mod checks;
 mod connections;
+mod drain_file;
 mod followers;
 mod groups;
 mod handlers;
@@ -18,21 +20,25 @@ mod probes;
 #[cfg(target_os = "linux")]
 mod process;
 mod reload;
+mod serving;
 mod sessions;
 mod socket;
 mod warnings;
 
-use headcount::{Node, NodeError, Problem};
+use headcount::{Node, NodeError, Problem, Serving};
 
 use crate::api::{TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
 use crate::output;
 use crate::signals::{self, Signals};
 use arbiter::AgentArbiter;
+use drain_file::DrainFile;
 use http::{Endpoint, Listeners};
 use log::Log;
 pub(crate) use options::{Args, DEFAULT_SESSIONS, HttpAddress};
 use options::{Configuration, Options};
+pub(crate) use serving::ServingControl;
+use serving::Startup;
 pub(crate) use sessions::Sessions;
 use socket::Socket;
 
@@ -59,7 +65,10 @@ async fn serve(
     let mut listeners = Listeners::bind(http, options.observe())?;
     listeners.socket = Socket::open(options.socket(), http, &default_paths()).await?;
     let (template, sessions_max) = (options.session_template(), options.sessions());
-    let Some(node) = start(&options, &configuration, &mut signals).await? else { return Ok(()) };
+    let startup = Startup::read(options.checks(), options.state().map(DrainFile::beside));
+    let node = start(&options, startup.serving(), &configuration, &mut signals).await?;
+    let Some(node) = node else { return Ok(()) };
+    let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
@@ -67,13 +76,16 @@ async fn serve(
     tokio::spawn(adopted::watch(node.clone(), options.detection_time, options.detector));
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
-    let mut endpoint = Endpoint::start(listeners, node.clone(), sessions, contest)?;
+    let mut endpoint =
+        Endpoint::start(listeners, node.clone(), sessions, contest, serving.clone())?;
     announce(&node, &endpoint);
     let (signal, left) = loop {
         tokio::select! {
             signal = signals.next() => break (Some(signal), true),
             left = endpoint.left() => break (None, left),
-            _ = hangups.recv() => reload::reload(&mut configuration, &node, log, &reloads).await,
+            _ = hangups.recv() => {
+                reload::reload(&mut configuration, &node, &serving, log, &reloads).await;
+            }
         }
     };
     let stop = async {
@@ -106,11 +118,12 @@ async fn serve(
 /// Starts the node. `None`: a signal came first.
 async fn start(
     options: &Options,
+    serving: Serving,
     configuration: &Configuration,
     signals: &mut Signals,
 ) -> Result<Option<Node>, Failure> {
     let started = tokio::select! {
-        started = options.clone().builder().start() => started,
+        started = options.clone().builder().serving(serving).start() => started,
         signal = signals.next() => {
             tracing::info!("{signal}: stopped before the node had started");
             return Ok(None);

@@ -4,16 +4,18 @@ use headcount::{Node, NodeError, Problem, ProblemReporter};
 
 use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
+use crate::agent::serving::ServingControl;
 use crate::failure::split_remedy;
 
 /// Reads the file and applies what can change while the agent runs. The rest waits for a restart.
 pub(crate) async fn reload(
     configuration: &mut Configuration,
     node: &Node,
+    serving: &ServingControl,
     log: &Log,
     reporter: &ProblemReporter,
 ) {
-    let problem = apply(configuration, node, log).await.err().map(|refusal| {
+    let problem = apply(configuration, node, serving, log).await.err().map(|refusal| {
         let remedy = if split_remedy(&refusal).1.is_some() { "," } else { "; correct the file," };
         let text = format!("SIGHUP: the agent keeps its {refusal}{remedy} and send SIGHUP again");
         Problem::custom("configuration", text)
@@ -26,7 +28,12 @@ pub(crate) async fn reload(
 }
 
 /// The error says what stays as it was, and why.
-async fn apply(configuration: &mut Configuration, node: &Node, log: &Log) -> Result<(), String> {
+async fn apply(
+    configuration: &mut Configuration,
+    node: &Node,
+    serving: &ServingControl,
+    log: &Log,
+) -> Result<(), String> {
     let update = match configuration.read_again() {
         Ok(Some(update)) => update,
         Ok(None) => {
@@ -44,6 +51,11 @@ async fn apply(configuration: &mut Configuration, node: &Node, log: &Log) -> Res
             "tag" => change_tags(node, &before, after).await,
             // Without seeds, a node that starts begins a cluster.
             "seed" if !after.seeds().is_empty() => node.set_seeds(after.seeds()).await,
+            "check"
+            | "check_interval"
+            | "check_timeout"
+            | "check_success_threshold"
+            | "check_failure_threshold" => serving.set_checks(after.checks()).await,
             "log_level" => {
                 log.set_filter(after.log_level());
                 Ok(())

@@ -5,6 +5,7 @@ use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
 use crate::client::Agent;
+use crate::commands::explain_checks::{Checks, Explained};
 use crate::failure::{Failure, split_remedy};
 use crate::output;
 use crate::show::format::{list, moment, span};
@@ -37,16 +38,20 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let member = view.members.iter().find(|member| member.name == name);
     // Once the record of a missing member has expired, an older agent names it only in its problems.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
+    let checks = match member.filter(|member| State::of(member).is_live()) {
+        Some(_) => Some(Checks::ask(&agent, &name).await),
+        None => None,
+    };
     if json {
         match (member, problem) {
-            (Some(member), _) => output::json(member)?,
+            (Some(member), _) => output::json(&Explained { member, checks })?,
             (None, Some(problem)) => output::json(problem)?,
             (None, None) => return Err(unknown(&name)),
         }
     } else {
         let terminal = Terminal::now();
         let known = match member {
-            Some(member) => Some(text(member, &view, &terminal)),
+            Some(member) => Some(text(member, checks.as_ref(), &view, &terminal)),
             None => problem.map(|problem| summary::explain(problem, &terminal)),
         };
         let bans: Vec<BanView> = agent.get("/v1/bans").await?;
@@ -74,7 +79,7 @@ fn banned(ban: &BanView) -> String {
     format!("evicted until {until}{reason}; `headcount unban {}` lets it return", shell_word(name))
 }
 
-fn text(member: &MemberView, view: &View, terminal: &Terminal) -> String {
+fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Terminal) -> String {
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;
     let mut lines: Vec<String> = summary::doubt(view, terminal).into_iter().collect();
@@ -91,6 +96,7 @@ fn text(member: &MemberView, view: &View, terminal: &Terminal) -> String {
         let from = list(&member.unreachable_from);
         lines.push(terminal.wrap(&format!("  not reached from {from}"), 2));
     }
+    lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));
     for (ago_s, event) in time_line(member) {
         let entry = format!("{:>12} ago  {event}", span(ago_s));
         lines.push(terminal.wrap(&entry, 18));
@@ -166,14 +172,15 @@ mod tests {
                         12 min 10 s ago  suspected by n1, n2 and n3: silent for 4.7 s\n      \
                         12 min ago  declared down by n1, n2 and n3: silent for 4.7 s\n\
                         next: restart it";
-        assert_eq!(text(&failed, &view, &Terminal::PLAIN), expected);
+        assert_eq!(text(&failed, None, &view, &Terminal::PLAIN), expected);
     }
 
     #[test]
     fn a_node_outside_its_cluster_is_not_up_for_itself() {
         let members = vec![member("n1", "alive"), member("n2", "alive")];
         let outside = View { joined: false, ..view(members) };
-        let shown = |number: usize| text(&outside.members[number], &outside, &Terminal::PLAIN);
+        let shown =
+            |number: usize| text(&outside.members[number], None, &outside, &Terminal::PLAIN);
         assert!(shown(0).starts_with("NOT JOINED") && !shown(0).contains("up"), "{}", shown(0));
         assert!(shown(1).contains("\n? n2 has been up"), "{}", shown(1));
     }
@@ -189,7 +196,7 @@ mod tests {
             (9.0, "alive", &back),
         ];
         back.history = history.map(|(ago_s, status, from)| claim(ago_s, status, from)).to_vec();
-        let shown = text(&back, &view(vec![back.clone()]), &Terminal::PLAIN);
+        let shown = text(&back, None, &view(vec![back.clone()]), &Terminal::PLAIN);
         assert!(shown.starts_with("● n5 has been up for 12 min\n"), "{shown}");
         assert!(shown.contains("39 s ago  refuted the suspicion\n"), "{shown}");
         assert!(shown.ends_with("9.0 s ago  returned"), "{shown}");

@@ -5,6 +5,7 @@ mod confirm;
 pub(crate) mod diff;
 pub(crate) mod events;
 pub(crate) mod explain;
+mod explain_checks;
 pub(crate) mod health;
 pub(crate) mod keys;
 pub(crate) mod leaders;

@@ -11,6 +11,7 @@ use crate::api::LEAVE_DEADLINE;
 use crate::api::change::{
     JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView, ServingView, TagChanges,
 };
+use crate::api::checks::PersistentDrainView;
 use crate::client::{Agent, DEADLINE};
 use crate::commands::confirm::Consent;
 use crate::failure::Failure;
@@ -18,9 +19,22 @@ use crate::input;
 use crate::show::format::plural;
 use crate::show::terminal::say;
 
-/// The flags of `headcount drain` and `undrain`.
+const PERSISTENT_DRAIN: &str = "/v1/persistent-drain";
+
+/// The flags of `headcount drain`.
 #[derive(clap::Args)]
-pub(crate) struct ServingArgs {
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    /// Keeps the member drained across restarts and reboots, until `headcount undrain`. The agent needs --state
+    #[arg(long)]
+    persist: bool,
+}
+
+/// The flags of `headcount undrain`.
+#[derive(clap::Args)]
+pub(crate) struct UndrainArgs {
     #[command(flatten)]
     agent: Agent,
 }
@@ -125,19 +139,41 @@ pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
 /// Tells all members to send this one no new work.
 ///
 /// # Errors
-/// No agent answers.
-pub(crate) async fn drain(args: ServingArgs) -> Result<(), Failure> {
-    set_serving(&args.agent, "draining").await?;
-    say("this member gets no new work until `headcount undrain`, or until its agent restarts")
+/// No agent answers, or it cannot make the drain persistent.
+pub(crate) async fn drain(args: DrainArgs) -> Result<(), Failure> {
+    let DrainArgs { agent, persist } = args;
+    let before: Option<PersistentDrainView> = agent.get_if_known(PERSISTENT_DRAIN).await?;
+    if !persist {
+        set_serving(&agent, "draining").await?;
+    } else if before.is_some() {
+        let _: PersistentDrainView = agent.ask(Method::PUT, PERSISTENT_DRAIN, DEADLINE).await?;
+    } else {
+        let problem = "the agent runs an earlier release; upgrade it, or drain without --persist";
+        return Err(Failure::input("--persist", problem));
+    }
+    say(if persist || before.is_some_and(|drain| drain.active) {
+        "this member gets no new work until `headcount undrain`, even if its agent restarts"
+    } else {
+        "this member gets no new work until `headcount undrain`, or until its agent restarts"
+    })
 }
 
-/// Ends a drain.
+/// Ends a drain, whether it is persistent or not.
 ///
 /// # Errors
-/// No agent answers.
-pub(crate) async fn undrain(args: ServingArgs) -> Result<(), Failure> {
-    set_serving(&args.agent, "serving").await?;
-    say("this member gets work again")
+/// No agent answers, or it cannot remove the file of the persistent drain.
+pub(crate) async fn undrain(args: UndrainArgs) -> Result<(), Failure> {
+    let UndrainArgs { agent } = args;
+    let persistent: Option<PersistentDrainView> = agent.get_if_known(PERSISTENT_DRAIN).await?;
+    if persistent.is_some_and(|drain| drain.active) {
+        let _: PersistentDrainView = agent.ask(Method::DELETE, PERSISTENT_DRAIN, DEADLINE).await?;
+    }
+    say(match set_serving(&agent, "serving").await?.serving.as_str() {
+        "serving" => "this member gets work again",
+        _ => {
+            "the drain has ended, but this member gets no work until all its checks pass; `headcount explain NAME` lists them"
+        }
+    })
 }
 
 async fn set_serving(agent: &Agent, serving: &str) -> Result<ServingView, Failure> {

@@ -118,7 +118,9 @@ async fn keep(cluster: &Cluster, json: bool) -> Result<(), Failure> {
         Sessions::start(node.clone(), cluster.template(), false, DEFAULT_SESSIONS.into());
     let contest =
         AgentArbiter::none(node, "the demo has no leader election; start agents".to_owned());
-    let mut endpoint = Endpoint::start(listeners, node.clone(), sessions.clone(), contest)?;
+    let serving = crate::agent::ServingControl::without_checks(node);
+    let mut endpoint =
+        Endpoint::start(listeners, node.clone(), sessions.clone(), contest, serving)?;
     let address = endpoint.address();
     let text = format!(
         "\n{} nodes keep running until Ctrl-C. Open http://{address} in a browser, or ask {} from another \

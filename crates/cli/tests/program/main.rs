@@ -3,6 +3,7 @@
 mod agent;
 mod api;
 mod bad_input;
+mod checks;
 mod compare;
 mod configuration;
 mod doctor;

@@ -60,6 +60,9 @@ pub(super) async fn serving(State(app): State<Arc<App>>) -> Result<Json<ServingV
 }
 
 /// Sets whether this member takes work, for example before and after maintenance
+///
+/// The answer is the state that results. It differs from the request during a persistent drain, and while a service
+/// check does not pass.
 #[utoipa::path(
     put,
     path = "/v1/serving",
@@ -71,7 +74,7 @@ pub(super) async fn set_serving(
     JsonBody(new): JsonBody<ServingView>,
 ) -> Result<Json<ServingView>, Refusal> {
     let serving: Serving = new.serving.parse().map_err(Refusal::invalid)?;
-    app.node.set_serving(serving).await?;
+    let serving = app.serving.request(serving).await?;
     Ok(Json(ServingView { serving: serving.as_str().to_owned() }))
 }
 

@@ -1,6 +1,7 @@
 //! The handlers of the HTTP API. Its OpenAPI document is generated from this code; `docs/http.md` explains it.
 
 mod change;
+mod checks;
 pub(crate) mod document;
 pub(crate) mod error;
 mod events;
@@ -27,6 +28,7 @@ use utoipa_axum::routes;
 
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::leases::Leases;
+use crate::agent::serving::ServingControl;
 use crate::agent::sessions::{self, Sessions};
 use crate::api::LEAVE_DEADLINE;
 use crate::show::verdict::Doubt;
@@ -45,6 +47,7 @@ pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) sessions: Sessions,
     contest: Contest<AgentArbiter>,
+    serving: ServingControl,
     pub(crate) leases: Leases,
     /// True once the agent is to stop.
     pub(crate) stop: watch::Sender<bool>,
@@ -60,12 +63,14 @@ impl App {
         node: Node,
         sessions: Sessions,
         contest: Contest<AgentArbiter>,
+        serving: ServingControl,
         stop: watch::Sender<bool>,
     ) -> App {
         App {
             node,
             sessions,
             contest,
+            serving,
             leases: Leases::default(),
             stop,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
@@ -116,6 +121,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(look::members))
         .routes(|| routes!(look::member))
         .routes(|| routes!(look::view_of))
+        .routes(|| routes!(checks::checks_of))
         .routes(|| routes!(links::links))
         .routes(|| routes!(events::events))
         .routes(|| routes!(state_changes::state_changes))
@@ -125,6 +131,13 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(look::report))
         .routes(|| routes!(change::parameters, change::set_parameters))
         .routes(|| routes!(change::serving, change::set_serving))
+        .routes(|| {
+            routes!(
+                checks::persistent_drain,
+                checks::begin_persistent_drain,
+                checks::end_persistent_drain
+            )
+        })
         .routes(|| routes!(change::tags, change::set_tags, change::change_tags))
         .routes(|| routes!(change::join))
         .routes(|| routes!(change::leave))

@@ -56,11 +56,13 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             _ => vec![text],
         };
         for value in values {
+            // The URL of a check may hold a password.
+            let shown = if flag == "check" { "an entry".to_owned() } else { format!("{value:?}") };
             let flag = format!("--{flag}={value}");
             // One flag at a time, so that the error can name its variable.
             command.clone().try_get_matches_from([&flag]).map_err(|error| {
                 let problem = error.source().map_or("is not valid".to_owned(), ToString::to_string);
-                Failure::input(&name, format!("{value:?} {problem}"))
+                Failure::input(&name, format!("{shown} {problem}"))
             })?;
             flags.push(flag);
         }

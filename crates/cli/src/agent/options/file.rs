@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use serde::de::{Deserialize, Deserializer, Error};
 use toml::{Table, Value};
 use tracing_subscriber::filter::Targets;
 
+use crate::agent::checks::{self, Target};
 use crate::agent::log;
 use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX};
 use crate::failure::Failure;
@@ -44,9 +46,20 @@ fn parse(text: &str) -> Result<Options, String> {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let number = before.matches('\n').count();
         let line = text.lines().nth(number).unwrap_or_default().trim();
+        let line = &without_secrets(line);
         let (line, problem) = (excerpt(line, 80), excerpt(&without_list(error.message()), 1_000));
         format!("line {}, `{line}`: {problem}", number + 1)
     })
+}
+
+/// Cuts a line short before a URL that may have credentials or a query. `doctor` and the log show the error.
+fn without_secrets(line: &str) -> String {
+    let may_have_secrets = line.contains(['@', '?']);
+    let url = line.find("://").or_else(|| line.find('=').filter(|_| line.starts_with("check")));
+    match url.filter(|_| may_have_secrets) {
+        Some(at) => format!("{}...", &line[..at]),
+        None => line.to_owned(),
+    }
 }
 
 /// At most about this many characters of a text, from its beginning and its end, without terminal escapes.
@@ -118,6 +131,28 @@ fn list<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
 
 pub(super) fn seeds<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
     list(value)?.iter().map(|seed| parsed(seed, input::host_port)).collect()
+}
+
+/// The errors name a check by its position, because its URL may hold a password.
+pub(super) fn checks<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<Target>, D::Error> {
+    let urls = list(value)
+        .map_err(|_| D::Error::custom("is not a list of URLs; put each URL in quotes"))?;
+    let parse = |(url, number): (&String, usize)| {
+        Target::parse(url).map_err(|problem| D::Error::custom(format!("check {number} {problem}")))
+    };
+    urls.iter().zip(1..).map(parse).collect()
+}
+
+pub(super) fn check_duration<'de, D: Deserializer<'de>>(
+    value: D,
+) -> Result<Option<Duration>, D::Error> {
+    parsed(&String::deserialize(value)?, checks::duration).map(Some)
+}
+
+pub(super) fn threshold<'de, D: Deserializer<'de>>(
+    value: D,
+) -> Result<Option<NonZeroU32>, D::Error> {
+    parsed(&i64::deserialize(value)?.to_string(), checks::threshold).map(Some)
 }
 
 pub(super) fn voters<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
@@ -210,6 +245,20 @@ mod tests {
     }
 
     #[test]
+    fn an_error_in_a_file_repeats_no_credentials_of_a_check() {
+        for text in [
+            "check = \"https://me:secret@db/\"",
+            "check = \"me:secret@db\"",
+            "checks = [\"http://db/?token=secret\"]",
+            "check = { url = \"http://me:secret@db/\" }",
+            "check = [\n\"http://me:secret@db/\n]",
+        ] {
+            let error = parse(text).expect_err(text);
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
     fn an_error_in_a_file_names_the_line_and_the_fix() {
         for (text, hints) in [
             ("name = \"a\"\nport = 1", ["line 2", "unknown field `port`", "bind"]),
@@ -226,6 +275,9 @@ mod tests {
             ("detector = \"phi\"", ["line 1", "detector", "lifeguard"]),
             ("exchange = \"merkle\"", ["line 1", "exchange", "sketch"]),
             ("voter = [\"a\", \"\"]", ["line 1", "voter", "1 to 255 bytes"]),
+            ("check = [\"tcp://a:1\", \"tcp://a\"]", ["line 1", "check 2", "needs a port"]),
+            ("check_interval = \"0s\"", ["line 1", "check_interval", "10ms to 1h"]),
+            ("check_failure_threshold = 0", ["line 1", "threshold", "1 or more"]),
             ("voter = []", ["line 1", "is empty", "1 to 101 voters"]),
         ] {
             let error = parse(text).expect_err(text);

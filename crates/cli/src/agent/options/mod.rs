@@ -8,12 +8,14 @@ mod node;
 mod sources;
 
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use headcount::config::{Detector, Exchange};
 use tracing_subscriber::filter::Targets;
 
+use crate::agent::checks::{self, Target};
 use crate::agent::log;
 use crate::api::DEFAULT_HTTP;
 use crate::failure::Failure;
@@ -104,6 +106,32 @@ pub(crate) struct Options {
     #[arg(long)]
     zone: Option<String>,
 
+    /// Service that must work for this member to serve: `http://HOST:PORT/PATH`, which must answer with a status from 200
+    /// to 399, or `tcp://HOST:PORT`, which must accept a connection; may be repeated
+    #[arg(long, value_name = "URL", value_parser = Target::parse)]
+    #[serde(deserialize_with = "file::checks")]
+    check: Vec<Target>,
+
+    /// Time between the attempts of a check. Default: 10s
+    #[arg(long, value_name = "DURATION", value_parser = checks::duration)]
+    #[serde(deserialize_with = "file::check_duration")]
+    check_interval: Option<Duration>,
+
+    /// Time after which an attempt of a check fails. Default: 1s
+    #[arg(long, value_name = "DURATION", value_parser = checks::duration)]
+    #[serde(deserialize_with = "file::check_duration")]
+    check_timeout: Option<Duration>,
+
+    /// Consecutive successful attempts after which a check passes. Default: 1
+    #[arg(long, value_name = "COUNT", value_parser = checks::threshold)]
+    #[serde(deserialize_with = "file::threshold")]
+    check_success_threshold: Option<NonZeroU32>,
+
+    /// Consecutive failed attempts after which a check fails. Default: 3
+    #[arg(long, value_name = "COUNT", value_parser = checks::threshold)]
+    #[serde(deserialize_with = "file::threshold")]
+    check_failure_threshold: Option<NonZeroU32>,
+
     /// Loopback address of the HTTP API; port 0 picks a free port, off leaves only the socket.
     /// Default: 127.0.0.1:7947
     #[arg(long, value_name = "IP:PORT|off", value_parser = HttpAddress::parse)]
@@ -184,8 +212,8 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::duration")]
     missing_ttl: Option<Duration>,
 
-    /// File with which a restarted agent finds its cluster again without seeds; one file per agent. Default:
-    /// none
+    /// File with which a restarted agent finds its cluster again without seeds; one file per agent.
+    /// `headcount drain --persist` needs it. Default: none
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 
@@ -244,6 +272,27 @@ impl Options {
     /// The tags.
     pub(crate) fn tags(&self) -> &[(String, String)] {
         &self.tag
+    }
+
+    /// The service checks.
+    pub(crate) fn checks(&self) -> checks::Settings {
+        let default = checks::Settings::default();
+        checks::Settings {
+            targets: self.check.clone(),
+            interval: self.check_interval.unwrap_or(default.interval),
+            timeout: self.check_timeout.unwrap_or(default.timeout),
+            success_threshold: self
+                .check_success_threshold
+                .map_or(default.success_threshold, u32::from),
+            failure_threshold: self
+                .check_failure_threshold
+                .map_or(default.failure_threshold, u32::from),
+        }
+    }
+
+    /// The state file.
+    pub(crate) fn state(&self) -> Option<&Path> {
+        self.state.as_deref()
     }
 
     /// The path of the unix socket, if one was chosen.

@@ -1,0 +1,140 @@
+//! Service checks: their settings, and how the results of single attempts become the state of a check.
+
+mod probe;
+mod target;
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use crate::input;
+pub(crate) use probe::probe;
+pub(crate) use target::Target;
+
+const DURATION_MIN: Duration = Duration::from_millis(10);
+const DURATION_MAX: Duration = Duration::from_secs(3_600);
+
+/// What to check, and how.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Settings {
+    pub(crate) targets: Vec<Target>,
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) success_threshold: u32,
+    pub(crate) failure_threshold: u32,
+}
+
+/// The defaults of Kubernetes probes.
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            targets: Vec::new(),
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(1),
+            success_threshold: 1,
+            failure_threshold: 3,
+        }
+    }
+}
+
+/// Parses an interval or a timeout.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    Some(input::duration(text)?)
+        .filter(|duration| (DURATION_MIN..=DURATION_MAX).contains(duration))
+        .ok_or_else(|| "is out of range; use 10ms to 1h".to_owned())
+}
+
+/// Parses a threshold.
+pub(crate) fn threshold(text: &str) -> Result<NonZeroU32, String> {
+    text.parse().map_err(|_| "is not a number of attempts; write 1 or more".to_owned())
+}
+
+/// The state of a check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CheckState {
+    /// No threshold has been reached yet.
+    #[default]
+    Pending,
+    Passing,
+    Failing,
+}
+
+impl CheckState {
+    pub(crate) const ALL: [CheckState; 3] =
+        [CheckState::Pending, CheckState::Passing, CheckState::Failing];
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            CheckState::Pending => "pending",
+            CheckState::Passing => "passing",
+            CheckState::Failing => "failing",
+        }
+    }
+}
+
+/// The recent attempts of one check.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    pub(crate) state: CheckState,
+    /// Why the last failed attempt failed, until the check passes.
+    pub(crate) error: Option<String>,
+    successes: u32,
+    failures: u32,
+}
+
+impl Attempts {
+    /// Counts one attempt. Returns whether the state has changed.
+    pub(crate) fn record(&mut self, result: Result<(), String>, settings: &Settings) -> bool {
+        let before = self.state;
+        match result {
+            Ok(()) => {
+                self.successes = self.successes.saturating_add(1);
+                if self.successes >= settings.success_threshold {
+                    self.state = CheckState::Passing;
+                }
+                // A pending check keeps its failures. Otherwise a flapping service would never be reported.
+                if self.state == CheckState::Passing {
+                    (self.failures, self.error) = (0, None);
+                }
+            }
+            Err(error) => {
+                (self.successes, self.error) = (0, Some(error));
+                self.failures = self.failures.saturating_add(1);
+                if self.failures >= settings.failure_threshold {
+                    self.state = CheckState::Failing;
+                }
+            }
+        }
+        self.state != before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The state after each attempt, with thresholds of two successes and three failures.
+    fn states(results: &str) -> String {
+        let settings = Settings { success_threshold: 2, ..Settings::default() };
+        let mut attempts = Attempts::default();
+        let state = |result| {
+            attempts.record(if result == '+' { Ok(()) } else { Err(String::new()) }, &settings);
+            match attempts.state {
+                CheckState::Pending => '?',
+                CheckState::Passing => 'P',
+                CheckState::Failing => 'F',
+            }
+        };
+        results.chars().map(state).collect()
+    }
+
+    #[test]
+    fn only_consecutive_results_reach_a_threshold() {
+        assert_eq!(states("++--+---+-++-"), "?PPPPPPFFFFPP");
+    }
+
+    #[test]
+    fn a_check_that_never_passes_ends_up_failing() {
+        assert_eq!(states("---"), "??F");
+        assert_eq!(states("+-+-+-+"), "?????FF");
+    }
+}

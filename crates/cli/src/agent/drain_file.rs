@@ -1,0 +1,51 @@
+//! The file whose presence keeps a member drained across restarts.
+//!
+//! It lies beside the state file and is not a field of it. So it is on disk before the command returns, and it survives
+//! a damaged state file as well as an earlier release, which rewrites the state file without the fields it does not know.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The path of the state file, with `.drained` appended. The contents do not matter.
+#[derive(Clone, Debug)]
+pub(crate) struct DrainFile(PathBuf);
+
+impl DrainFile {
+    pub(crate) fn beside(state_file: &Path) -> DrainFile {
+        DrainFile(state_file.with_added_extension("drained"))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// In doubt it exists, because a member under maintenance must not get work.
+    pub(crate) fn exists(&self) -> bool {
+        !fs::symlink_metadata(&self.0).is_err_and(|error| {
+            use ErrorKind::{InvalidFilename, NotADirectory, NotFound};
+            matches!(error.kind(), NotFound | NotADirectory | InvalidFilename)
+        })
+    }
+
+    /// Creates or removes the file, durably. Blocks.
+    pub(crate) fn set(&self, exists: bool) -> io::Result<()> {
+        match (self.exists(), exists) {
+            (false, true) => File::create_new(&self.0)?.sync_all()?,
+            (true, false) => fs::remove_file(&self.0)?,
+            (false, false) => return Ok(()),
+            // An earlier attempt may have failed before the folder was synced.
+            (true, true) => {}
+        }
+        let folder = self.0.parent().filter(|folder| !folder.as_os_str().is_empty());
+        match File::open(folder.unwrap_or(Path::new(".")))?.sync_all() {
+            // Not every file system can sync a folder.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Decides the serving state of the agent's member.
+//!
+//! Three inputs can each keep the member from serving, and none changes another. In the order of precedence: the
+//! persistent drain, the state that a client has requested, and the service checks.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use headcount::{Node, NodeError, Problem, ProblemReporter, Serving};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::agent::checks::{Attempts, CheckState, Settings, Target, probe};
+use crate::agent::drain_file::DrainFile;
+use crate::api::checks::{CheckView, ChecksView};
+
+/// The service with which an agent answers other members' questions about its checks. The reply is a [`ChecksView`].
+pub(crate) const CHECKS_SERVICE: &str = "headcount.checks";
+
+/// The inputs that are known before the node starts.
+#[derive(Default)]
+pub(crate) struct Startup {
+    checks: Settings,
+    drain_file: Option<DrainFile>,
+    is_drained: bool,
+}
+
+impl Startup {
+    pub(crate) fn read(checks: Settings, drain_file: Option<DrainFile>) -> Startup {
+        let is_drained = drain_file.as_ref().is_some_and(DrainFile::exists);
+        Startup { checks, drain_file, is_drained }
+    }
+
+    /// The state with which the node must start, so that its first message does not claim that it serves.
+    pub(crate) fn serving(&self) -> Serving {
+        let checks = self.checks.targets.iter().map(|_| CheckState::Pending);
+        decide(self.is_drained, Serving::Serving, checks)
+    }
+}
+
+fn decide(
+    is_drained: bool,
+    requested: Serving,
+    checks: impl Iterator<Item = CheckState>,
+) -> Serving {
+    let checks: Vec<CheckState> = checks.collect();
+    match requested {
+        _ if is_drained => Serving::Draining,
+        Serving::Serving if checks.contains(&CheckState::Failing) => Serving::NotServing,
+        Serving::Serving if checks.contains(&CheckState::Pending) => Serving::Starting,
+        requested => requested,
+    }
+}
+
+/// The only writer of the member's serving state. Clones are the same.
+#[derive(Clone)]
+pub(crate) struct ServingControl(Arc<Shared>);
+
+struct Shared {
+    node: Node,
+    inputs: Mutex<Inputs>,
+    /// Held from reading the inputs until the node has the result, so that an older result never comes last.
+    publishing: tokio::sync::Mutex<()>,
+    /// Held while the file changes, so that the inputs agree with it.
+    drain_file: tokio::sync::Mutex<Option<DrainFile>>,
+    drain_reporter: ProblemReporter,
+    checks_by_state: Family<[(&'static str, &'static str); 1], Gauge>,
+    failed_attempts: Counter,
+}
+
+#[derive(Default)]
+struct Inputs {
+    is_drained: bool,
+    requested: Serving,
+    settings: Settings,
+    checks: Vec<Check>,
+    /// One task for each check. Dropping the set ends them.
+    tasks: JoinSet<()>,
+}
+
+struct Check {
+    target: Target,
+    attempts: Attempts,
+    since: Instant,
+    reporter: ProblemReporter,
+}
+
+impl ServingControl {
+    /// Starts the checks. The node must have started with [`Startup::serving`].
+    pub(crate) fn start(node: &Node, startup: Startup) -> ServingControl {
+        let control = ServingControl(Arc::new(Shared {
+            node: node.clone(),
+            inputs: Mutex::default(),
+            publishing: tokio::sync::Mutex::default(),
+            drain_file: tokio::sync::Mutex::new(startup.drain_file),
+            drain_reporter: node.problem_reporter(),
+            checks_by_state: Family::default(),
+            failed_attempts: Counter::default(),
+        }));
+        control.note_drain(startup.is_drained);
+        control.replace_checks(startup.checks);
+        let own = control.clone();
+        node.try_serve(CHECKS_SERVICE, move |_| {
+            std::future::ready(serde_json::to_vec(&own.view()).map(Into::into))
+        });
+        control
+    }
+
+    /// For a node that has neither checks nor a state file.
+    pub(crate) fn without_checks(node: &Node) -> ServingControl {
+        ServingControl::start(node, Startup::default())
+    }
+
+    /// Adds the metrics of the checks.
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        let help = "Service checks of this agent, by state";
+        registry.register("checks", help, self.0.checks_by_state.clone());
+        let help = "Attempts of service checks that failed, also below the failure threshold";
+        registry.register("check_failures", help, self.0.failed_attempts.clone());
+    }
+
+    /// Sets the state that a client asks for. Returns the state that results.
+    pub(crate) async fn request(&self, serving: Serving) -> Result<Serving, NodeError> {
+        self.inputs().requested = serving;
+        self.publish().await
+    }
+
+    /// Applies new settings. A check that stays keeps its state.
+    pub(crate) async fn set_checks(&self, settings: Settings) -> Result<(), NodeError> {
+        if self.inputs().settings != settings {
+            self.replace_checks(settings);
+        }
+        self.publish().await.map(drop)
+    }
+
+    /// Begins or ends the persistent drain.
+    ///
+    /// # Errors
+    /// The file cannot be changed. The text has a remedy.
+    pub(crate) async fn set_persistent_drain(&self, is_drained: bool) -> Result<(), String> {
+        let control = self.clone();
+        // A separate task, so that the member follows the file even if the client disconnects.
+        let change = tokio::spawn(async move {
+            let held = control.0.drain_file.lock().await;
+            let Some(file) = held.clone() else {
+                let text = "this agent has no state file, so a drain cannot survive its restart; start it with \
+                            --state FILE, or drain without --persist";
+                return if is_drained { Err(text.to_owned()) } else { Ok(()) };
+            };
+            let path = file.path().display().to_string();
+            let written = spawn_blocking(move || file.set(is_drained)).await;
+            written.map_err(io::Error::other).flatten().map_err(|error| {
+                let verb = if is_drained { "create" } else { "remove" };
+                format!("cannot {verb} {path}: {error}; make sure that its folder exists and is writable")
+            })?;
+            control.note_drain(is_drained);
+            control.publish().await.map(drop).map_err(|error| error.to_string())
+        });
+        change.await.map_err(|error| error.to_string())?
+    }
+
+    pub(crate) fn view(&self) -> ChecksView {
+        let inputs = self.inputs();
+        let view = |check: &Check| CheckView {
+            target: check.target.to_string(),
+            state: check.attempts.state.as_str().to_owned(),
+            since_s: check.since.elapsed().as_secs_f64(),
+            error: check.attempts.error.clone(),
+        };
+        ChecksView {
+            checks: inputs.checks.iter().map(view).collect(),
+            persistent_drain: inputs.is_drained,
+            requested: inputs.requested.as_str().to_owned(),
+        }
+    }
+
+    fn note_drain(&self, is_drained: bool) {
+        self.inputs().is_drained = is_drained;
+        let text = "this member is drained, also after a restart; run `headcount undrain` when it may get work again";
+        self.0.drain_reporter.set(is_drained.then(|| Problem::custom("persistent_drain", text)));
+    }
+
+    fn replace_checks(&self, settings: Settings) {
+        let mut inputs = self.inputs();
+        let mut before = std::mem::take(&mut inputs.checks);
+        inputs.tasks = JoinSet::new();
+        for target in &settings.targets {
+            if inputs.checks.iter().any(|check| check.target == *target) {
+                continue;
+            }
+            let kept = before.extract_if(.., |check| check.target == *target).next();
+            inputs.checks.push(kept.unwrap_or_else(|| Check {
+                target: target.clone(),
+                attempts: Attempts::default(),
+                since: Instant::now(),
+                reporter: self.0.node.problem_reporter(),
+            }));
+            inputs.tasks.spawn(self.clone().run_check(target.clone(), settings.clone()));
+        }
+        inputs.settings = settings;
+        self.count_checks(&inputs);
+    }
+
+    async fn run_check(self, target: Target, settings: Settings) {
+        let mut ticks = tokio::time::interval(settings.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => {}
+                () = self.0.node.stopped() => return,
+            }
+            let result = probe(&target, settings.timeout).await;
+            if self.record(&target, result) && self.publish().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the state of the check has changed.
+    fn record(&self, target: &Target, result: Result<(), String>) -> bool {
+        self.0.failed_attempts.inc_by(result.is_err().into());
+        let inputs = &mut *self.inputs();
+        let Some(check) = inputs.checks.iter_mut().find(|check| check.target == *target) else {
+            return false;
+        };
+        let has_changed = check.attempts.record(result, &inputs.settings);
+        let Attempts { state, error, .. } = &check.attempts;
+        check.reporter.set(error.as_ref().filter(|_| *state == CheckState::Failing).map(|error| {
+            let text = format!(
+                "this member gets no work, because its check {target} fails: {error}; repair the service, or \
+                 correct the check"
+            );
+            Problem::custom("check_failing", text)
+        }));
+        if has_changed {
+            if *state == CheckState::Passing {
+                tracing::info!("the check {target} passes");
+            }
+            check.since = Instant::now();
+            self.count_checks(inputs);
+        }
+        has_changed
+    }
+
+    fn count_checks(&self, inputs: &Inputs) {
+        for state in CheckState::ALL {
+            let count = inputs.checks.iter().filter(|check| check.attempts.state == state).count();
+            self.0.checks_by_state.get_or_create(&[("state", state.as_str())]).set(count as i64);
+        }
+    }
+
+    /// Gives the node the state that follows from the inputs, and returns it.
+    async fn publish(&self) -> Result<Serving, NodeError> {
+        let control = self.clone();
+        // A separate task, so that a change of the inputs takes effect even if the caller is cancelled.
+        let task = tokio::spawn(async move {
+            let _turn = control.0.publishing.lock().await;
+            let serving = {
+                let inputs = control.inputs();
+                let checks = inputs.checks.iter().map(|check| check.attempts.state);
+                decide(inputs.is_drained, inputs.requested, checks)
+            };
+            control.0.node.set_serving(serving).await.map(|()| serving)
+        });
+        task.await.unwrap_or(Err(NodeError::Stopped))
+    }
+
+    fn inputs(&self) -> MutexGuard<'_, Inputs> {
+        // No code panics while it holds the lock.
+        self.0.inputs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,72 @@
+//! The part of `headcount explain` that says why a live member serves or does not.
+
+use headcount::text::escape_controls;
+use headcount::view::MemberView;
+use serde::Serialize;
+
+use crate::api::checks::{CheckView, ChecksView};
+use crate::client::{Agent, member_path};
+use crate::show::format::age;
+
+/// The JSON document of a member: its fields, and those of its checks if it is live.
+#[derive(Serialize)]
+pub(super) struct Explained<'a> {
+    #[serde(flatten)]
+    pub(super) member: &'a MemberView,
+    #[serde(flatten)]
+    pub(super) checks: Option<Checks>,
+}
+
+/// What a member reports about its checks.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Checks {
+    Known(ChecksView),
+    Unknown { checks_error: String },
+}
+
+impl Checks {
+    /// Lets the agent ask the member. If that fails, the rest of the explanation is still of use.
+    pub(super) async fn ask(agent: &Agent, name: &str) -> Checks {
+        let checks_error = match agent.get_if_known(&format!("{}/checks", member_path(name))).await
+        {
+            Ok(Some(view)) => return Checks::Known(view),
+            Ok(None) => "this agent runs a release that cannot ask for them".to_owned(),
+            Err(failure) => failure.message().unwrap_or_default().to_owned(),
+        };
+        Checks::Unknown { checks_error }
+    }
+
+    /// One indented line for each fact.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let lines = match self {
+            Checks::Unknown { checks_error } => vec![format!("checks unknown: {checks_error}")],
+            Checks::Known(view) => {
+                drain(view).into_iter().chain(view.checks.iter().map(check)).collect()
+            }
+        };
+        lines.iter().map(|line| format!("  {}", escape_controls(line))).collect()
+    }
+}
+
+fn drain(view: &ChecksView) -> Option<String> {
+    let until = "until `headcount undrain` on its host";
+    match view.requested.as_str() {
+        _ if view.persistent_drain => Some(format!("drained {until}, also after a restart")),
+        "serving" => None,
+        "draining" => Some(format!("drained {until}, or until its agent restarts")),
+        other => Some(format!("set to {other} by PUT /v1/serving on its host")),
+    }
+}
+
+fn check(check: &CheckView) -> String {
+    let CheckView { target, state, since_s, error } = check;
+    let since = age(*since_s);
+    match (state.as_str(), error) {
+        ("failing", Some(error)) => format!("check {target} has been failing for {since}: {error}"),
+        (_, Some(error)) => {
+            format!("check {target} has been {state} for {since}, but an attempt failed: {error}")
+        }
+        (_, None) => format!("check {target} has been {state} for {since}"),
+    }
+}

@@ -127,6 +127,15 @@ test("the drawer explains the dead member, and the keyboard reaches it", () =>
     assert.doesNotMatch(page.url(), /member/);
   }));
 
+test("a dead member is not shown or found as serving", () =>
+  visit({ path: "/#member=n5" }, async (page) => {
+    await page.getByRole("dialog").getByText("Generation", { exact: true }).waitFor();
+    assert.doesNotMatch(await page.getByRole("dialog").innerText(), /serving/i);
+    assert.equal(await page.locator('#list [data-key="n5"] .serving').textContent(), "");
+    await page.getByLabel("Filter members").fill("serving");
+    await becomes(() => page.locator("#list tbody a").allInnerTexts(), ["n1", "n2", "n3", "n4"]);
+  }));
+
 test("events are sentences", () =>
   visit({}, async (page) => {
     assert.match(await page.locator("#events").innerText(), /n5 declared down by n\d.*: /);
@@ -170,7 +179,7 @@ test("a lost agent is never shown as well", async () => {
   await page.goto(PAGE);
   await page.getByText("n5 is down").waitFor();
   await context.setOffline(true);
-  await page.getByRole("status").getByText("The agent does not answer").waitFor();
+  await page.getByRole("status").getByText("The node does not answer").waitFor();
   await context.setOffline(false);
   await page.getByRole("status").getByText("n5 is down").waitFor();
   await context.close();

@@ -1,9 +1,11 @@
-//! The page of an agent in a real browser. `tests/browser` has the checks.
+//! The web UI in a real browser. `tests/browser` has the checks.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
+use std::sync::Once;
 
-use headcount_tests::{Agent, eventually, skip};
+use headcount_tests::{Agent, eventually, program, skip};
 
 /// Path of the first of these programs that is installed.
 fn find(programs: &str) -> Option<String> {
@@ -20,20 +22,52 @@ fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) {
     assert!(command.status().expect("it is installed").success(), "{command:?} failed");
 }
 
-#[test]
-fn the_page_shows_a_cluster_whose_fifth_member_was_killed() {
+/// The paths of Node.js and Chromium, once the packages of the tests are installed. `None`: the test is skipped.
+fn tools() -> Option<(String, String)> {
+    static INSTALL: Once = Once::new();
     let tools = [find("node"), find("npm"), find("chromium chromium-browser google-chrome")];
     let [Some(node), Some(npm), Some(browser)] = tools else {
-        return skip("Node.js and Chromium (apt install nodejs npm chromium)");
+        skip("Node.js and Chromium (apt install nodejs npm chromium)");
+        return None;
     };
     let version = Command::new(&node).args(["-p", "process.versions.node"]).output();
     let version = String::from_utf8(version.expect("node runs").stdout).expect("text");
     let version = version.trim();
     if version.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(20) {
-        return skip(format!("Node.js 20 or later, not {version}"));
+        skip(format!("Node.js 20 or later, not {version}"));
+        return None;
     }
-    run(&npm, &["ci", "--prefer-offline", "--no-audit", "--no-fund"], &[]);
+    INSTALL.call_once(|| run(&npm, &["ci", "--prefer-offline", "--no-audit", "--no-fund"], &[]));
+    Some((node, browser))
+}
 
+/// A process that is killed when its test ends.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // Fails if the process has already exited.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn the_buttons_break_and_repair_a_local_cluster() {
+    let Some((node, browser)) = tools() else { return };
+    let mut command = Command::new(program());
+    command.args(["local", "--steps", "converge", "--period", "300ms", "--keep"]);
+    let mut local = Running(command.stdout(Stdio::piped()).spawn().expect("it is built"));
+    let stdout = BufReader::new(local.0.stdout.as_mut().expect("piped"));
+    let mut lines = stdout.lines().map_while(Result::ok);
+    let http = lines.find_map(|line| Some(line.split_once("HEADCOUNT_AGENT=")?.1.to_owned()));
+    let page = format!("http://{}", http.expect("the export line"));
+    run(&node, &["--test", "local.test.mjs"], &[("PAGE", &page), ("CHROMIUM", &browser)]);
+}
+
+#[test]
+fn the_page_shows_a_cluster_whose_fifth_member_was_killed() {
+    let Some((node, browser)) = tools() else { return };
     let start = |name, seeds: &[&str]| Agent::start_with(name, seeds, &["--cluster", "shop"]);
     let first = start("n1", &[]);
     let others = ["n2", "n3", "n4"].map(|name| start(name, &[&first.gossip]));

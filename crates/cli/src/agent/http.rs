@@ -26,7 +26,7 @@ use crate::agent::{HttpAddress, hosts, page, probes};
 use crate::failure::Failure;
 
 /// How long a shutdown waits for unfinished requests.
-const STOP_DEADLINE: Duration = Duration::from_secs(1);
+pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The ports and the socket of an agent's HTTP API.
 pub(crate) struct Listeners {
@@ -69,7 +69,7 @@ impl Listeners {
     }
 }
 
-fn bind(option: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
+pub(crate) fn bind(option: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
     listen(address).map_err(|error| {
         let problem = format!("{error}; free the port, or choose another one with --{option}");
         Failure::input(format!("{option}: cannot listen on {address}"), problem)
@@ -153,8 +153,23 @@ impl Endpoint {
     }
 }
 
+/// All that an agent's control port serves, for a program that has several nodes behind one port. `stop` ends the
+/// event streams, and becomes true when the node has left.
+pub(crate) fn routes_of(
+    node: &Node,
+    sessions: Sessions,
+    contest: Contest<AgentArbiter>,
+    stop: watch::Sender<bool>,
+) -> Router {
+    let serving = ServingControl::without_checks(node);
+    let metrics = Arc::new(Metrics::of(node, &sessions, &serving));
+    let app = Arc::new(App::new(node.clone(), sessions, contest, serving, stop));
+    let probes = probes::routes(node.clone(), metrics, app.leases.clone());
+    handlers::routes(&app).merge(page::routes(app)).merge(probes)
+}
+
 /// Serves `router` until `stop` is true.
-fn serve<L>(
+pub(crate) fn serve<L>(
     listener: L,
     router: Router,
     stop: &watch::Sender<bool>,

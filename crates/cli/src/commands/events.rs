@@ -11,7 +11,7 @@ use crate::client::stream::follow;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{moment, plural};
-use crate::show::state::{State, reason};
+use crate::show::state::{State, reason_of};
 use crate::show::summary::heading;
 use crate::show::table;
 use crate::show::terminal::Terminal;
@@ -80,8 +80,8 @@ impl<'a> Past<'a> {
     }
 
     fn text(&self) -> String {
-        match self.down.and_then(|member| member.accusation.as_ref()) {
-            Some(accusation) => format!("{}: {}", self.event, reason(accusation)),
+        match self.down.and_then(|member| Some(reason_of(member, member.accusation.as_ref()?))) {
+            Some(reason) => format!("{}: {reason}", self.event),
             // Unlike after `headcount forget`, the member may still be missing.
             None if self.event == "forgotten" => "no longer gossiped".to_owned(),
             None => self.event.clone(),

@@ -1,51 +1,122 @@
-//! The nodes of a demo cluster, on loopback sockets in this process.
+//! The nodes of a local cluster, on loopback sockets in this process.
 
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use headcount::config::Detector;
 use headcount::member::Life;
-use headcount::{Builder, Leave, Members, Node};
+use headcount::{Builder, Leave, Node, NodeError};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::time::Instant;
 
-use crate::agent::not_started;
-use crate::failure::Failure;
+use crate::local::network::{HostId, Network, Power};
 use crate::local::observations::Observations;
 use crate::local::snapshot::Snapshot;
+use crate::local::transport::FaultyTransport;
+use crate::show::views::{Seen, Views};
 
-/// Larger clusters do without wills. Those take six file descriptors a node, and a process often has only 1,024.
-const WILLS_UP_TO: usize = 50;
+pub(crate) const CLUSTER: &str = "local";
 
-const CLUSTER: &str = "local";
+/// Each node needs three file descriptors, and many systems allow 1,024 per process.
+pub(crate) const NODES_MAX: usize = 256;
+
+/// File descriptors that a node with fast crash detection needs: nine for good, and some for short connections.
+const FILES_PER_NODE: u64 = 20;
+
+/// Number of peers that watch each node for fast crash detection.
+const WATCHERS: usize = 3;
+
+/// Number of seeds of a node that starts after the demo. One of them may be stopped at the same moment.
+const SEEDS: usize = 3;
+
+const FREE_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Real nodes. The first one is the seed of the others.
 pub(crate) struct Cluster {
     slots: Vec<Slot>,
     period: Duration,
     detector: Detector,
+    files_max: u64,
+    /// Names are padded to this many digits, so that they sort.
+    digits: usize,
+    network: Network,
     observations: Observations,
 }
 
-/// A member name, and its node if it is running.
-struct Slot {
-    name: String,
+/// A member name, and its process.
+pub(crate) struct Slot {
+    pub(crate) name: String,
+    pub(crate) state: State,
+    /// When the state was set.
+    pub(crate) since: Instant,
+    /// The gossip address of its latest process.
+    pub(crate) address: SocketAddr,
+    /// Present while the process has its sockets: it runs, is paused, or is powered off.
     node: Option<Node>,
+}
+
+/// What has been done to a node. Its peers may not know yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    NotStarted,
+    Running,
+    Paused,
+    PoweredOff,
+    Killed,
+    Left,
+}
+
+impl State {
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            State::NotStarted => "not started",
+            State::Running => "running",
+            State::Paused => "paused",
+            State::PoweredOff => "powered off",
+            State::Killed => "killed",
+            State::Left => "stopped after a leave",
+        }
+    }
+}
+
+impl Slot {
+    /// The node, if it runs.
+    pub(crate) fn running(&self) -> Option<&Node> {
+        self.node.as_ref().filter(|_| self.state == State::Running)
+    }
+
+    /// The node, if it runs or is paused.
+    pub(crate) fn process(&self) -> Option<&Node> {
+        self.node.as_ref().filter(|_| self.state != State::PoweredOff)
+    }
+
+    fn set(&mut self, state: State) {
+        (self.state, self.since) = (state, Instant::now());
+    }
 }
 
 impl Cluster {
     /// Creates slots for `len` nodes without starting them.
     pub(crate) fn new(len: usize, period: Duration, detector: Detector) -> Cluster {
-        let digits = len.to_string().len();
-        let slot = |number| Slot { name: format!("n{number:0digits$}"), node: None };
-        let observations = Observations::default();
-        Cluster { slots: (1..=len).map(slot).collect(), period, detector, observations }
+        let mut cluster = Cluster {
+            slots: Vec::new(),
+            period,
+            detector,
+            files_max: raise_file_limit(),
+            digits: len.to_string().len(),
+            network: Network::default(),
+            observations: Observations::default(),
+        };
+        (0..len).for_each(|_| cluster.add_slot());
+        cluster
     }
 
-    /// Starts the first node that is not running.
-    pub(crate) async fn start_next(&mut self) -> Result<(), Failure> {
-        match self.slots.iter().position(|slot| slot.node.is_none()) {
-            Some(slot) => self.start(slot).await,
-            None => Ok(()),
-        }
+    fn add_slot(&mut self) {
+        let name = format!("n{:01$}", self.slots.len() + 1, self.digits);
+        let (state, since) = (State::NotStarted, Instant::now());
+        self.slots.push(Slot { name, state, since, address: FREE_PORT, node: None });
     }
 
     /// Options for a node of this cluster. Name and address are still missing.
@@ -53,23 +124,121 @@ impl Cluster {
         Node::builder(CLUSTER).period(self.period).detector(self.detector)
     }
 
-    async fn start(&mut self, slot: usize) -> Result<(), Failure> {
-        let seed = self.first().map(Node::address);
-        let name = self.slots[slot].name.clone();
-        let node = self.template().name(&name).bind("127.0.0.1:0").seeds(seed);
-        let node = node.will(self.slots.len() <= WILLS_UP_TO).start().await.map_err(not_started)?;
-        tokio::spawn(self.observations.clone().record(name, node.events()));
-        self.slots[slot].node = Some(node);
+    pub(crate) fn period(&self) -> Duration {
+        self.period
+    }
+
+    pub(crate) fn detector(&self) -> Detector {
+        self.detector
+    }
+
+    /// Why the nodes have no fast crash detection. `None` if they have it.
+    pub(crate) fn why_no_fast_detection(&self) -> Option<&'static str> {
+        if self.detector != Detector::Observers {
+            Some("it needs the detector observers")
+        } else if self.slots.len() as u64 * FILES_PER_NODE > self.files_max {
+            Some("this process may open too few files (ulimit -n)")
+        } else {
+            None
+        }
+    }
+
+    /// Whether the nodes have opened as many connections for fast crash detection as they need.
+    pub(crate) fn has_watchers(&self) -> bool {
+        let nodes = self.running().count();
+        let taken: u64 = self.running().map(|node| node.stats().protocol.wills_taken).sum();
+        taken >= (nodes * WATCHERS.min(nodes.saturating_sub(1))) as u64
+    }
+
+    /// Starts the first node that is not running, on a free port.
+    pub(crate) async fn start_next(&mut self) -> Result<(), NodeError> {
+        let Some(host) = self.slots.iter().position(|slot| slot.node.is_none()) else {
+            return Ok(());
+        };
+        let transport = FaultyTransport::bind(&self.network, host, FREE_PORT).await?;
+        self.start(host, transport, 1).await
+    }
+
+    /// Starts a node with a new name.
+    pub(crate) async fn add(&mut self) -> Result<HostId, NodeError> {
+        let host = self.slots.len();
+        let transport = FaultyTransport::bind(&self.network, host, FREE_PORT).await?;
+        self.add_slot();
+        self.start(host, transport, SEEDS).await.map(|()| host)
+    }
+
+    /// Kills a node if it has a process, and starts a new one. It keeps its port, unless another program has taken it.
+    pub(crate) async fn restart(&mut self, host: HostId) -> Result<(), NodeError> {
+        self.kill(host).await;
+        let bind = |address| FaultyTransport::bind(&self.network, host, address);
+        let transport = match bind(self.slots[host].address).await {
+            Ok(transport) => transport,
+            Err(_) => bind(FREE_PORT).await?,
+        };
+        self.start(host, transport, SEEDS).await
+    }
+
+    async fn start(
+        &mut self,
+        host: HostId,
+        transport: FaultyTransport,
+        seeds: usize,
+    ) -> Result<(), NodeError> {
+        let builder = self.template().name(&self.slots[host].name).seeds(self.seeds(host, seeds));
+        // With another detector it has no effect, until `headcount set` changes the detector.
+        let will = self.slots.len() as u64 * FILES_PER_NODE <= self.files_max;
+        let node = builder.will(will).start_on(transport).await?;
+        let slot = &mut self.slots[host];
+        tokio::spawn(self.observations.clone().record(slot.name.clone(), node.events()));
+        slot.address = node.address();
+        slot.node = Some(node);
+        slot.set(State::Running);
         Ok(())
+    }
+
+    /// The addresses of up to `count` running nodes. Those on the side of `host` come first.
+    fn seeds(&self, host: HostId, count: usize) -> Vec<SocketAddr> {
+        let hosts = self.network.hosts();
+        let mut running: Vec<HostId> =
+            (0..self.slots.len()).filter(|other| self.slots[*other].running().is_some()).collect();
+        running.sort_by_key(|other| hosts.side(*other) != hosts.side(host));
+        running.into_iter().take(count).map(|other| self.slots[other].address).collect()
+    }
+
+    /// Stops a node without a leave, and closes its sockets. Returns its life, if it had a process.
+    pub(crate) async fn kill(&mut self, host: HostId) -> Option<Life> {
+        let node = self.slots[host].node.take()?;
+        let life = node.own().map(|own| own.life());
+        self.network.set_power(host, Power::Stopping);
+        node.shutdown().await;
+        self.network.set_power(host, Power::On);
+        self.slots[host].set(State::Killed);
+        life
+    }
+
+    /// Stops a node, and keeps its sockets open and silent.
+    pub(crate) fn power_off(&mut self, host: HostId) {
+        self.network.set_power(host, Power::Off);
+        self.slots[host].set(State::PoweredOff);
+    }
+
+    /// Stops a node as SIGSTOP does.
+    pub(crate) fn pause(&mut self, host: HostId) {
+        self.network.set_power(host, Power::Paused);
+        self.slots[host].set(State::Paused);
+    }
+
+    /// Lets a paused node continue.
+    pub(crate) fn resume(&mut self, host: HostId) {
+        self.network.set_power(host, Power::On);
+        self.slots[host].set(State::Running);
     }
 
     /// Stops the last node without a leave. Returns its name and life.
     pub(crate) async fn kill_last(&mut self) -> Option<(String, Life)> {
-        let slot = self.slots.last_mut()?;
-        let node = slot.node.take()?;
-        let life = node.own()?.life();
-        node.shutdown().await;
-        Some((slot.name.clone(), life))
+        let host = self.slots.len().checked_sub(1)?;
+        let life = self.kill(host).await?;
+        Some((self.slots[host].name.clone(), life))
     }
 
     /// Makes one node leave and stops it: not the seed, and the last one only if there is no other.
@@ -81,25 +250,36 @@ impl Cluster {
         let life = node.own()?.life();
         let left = node.leave(deadline).await;
         node.shutdown().await;
+        slot.set(State::Left);
         Some((slot.name.clone(), life, left))
     }
 
     /// Stops all nodes.
-    pub(crate) async fn stop(self) {
-        for node in self.slots.into_iter().filter_map(|slot| slot.node) {
-            node.shutdown().await;
+    pub(crate) async fn stop(&mut self) {
+        for host in 0..self.slots.len() {
+            self.kill(host).await;
         }
     }
 
-    /// The first node, which is the seed of the others.
-    pub(crate) fn first(&self) -> Option<&Node> {
-        self.slots.first()?.node.as_ref()
+    /// All nodes, by the number of their host.
+    pub(crate) fn slots(&self) -> &[Slot] {
+        &self.slots
     }
 
-    /// The name of every slot, with the view of its node if it is running.
-    pub(crate) fn views(&self) -> Vec<(&str, Option<Members>)> {
-        let view = |slot: &Slot| slot.node.as_ref().map(Node::members);
-        self.slots.iter().map(|slot| (slot.name.as_str(), view(slot))).collect()
+    pub(crate) fn network(&self) -> &Network {
+        &self.network
+    }
+
+    /// Who sees whom. The views are read from memory, so a partition hides none of them.
+    pub(crate) fn views(&self) -> Views {
+        let mut views = Views::default();
+        for slot in self.slots.iter().filter(|slot| slot.state != State::NotStarted) {
+            match slot.running() {
+                Some(node) => views.add(&slot.name, node.members().iter().map(Seen::from)),
+                None => views.add_silent(&slot.name, slot.state.words()),
+            }
+        }
+        views
     }
 
     /// The events that the nodes have reported.
@@ -109,7 +289,7 @@ impl Cluster {
 
     /// The running nodes.
     pub(crate) fn running(&self) -> impl Iterator<Item = &Node> {
-        self.slots.iter().filter_map(|slot| slot.node.as_ref())
+        self.slots.iter().filter_map(Slot::running)
     }
 
     /// The names of the running nodes.
@@ -121,4 +301,13 @@ impl Cluster {
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot::new(self.running())
     }
+}
+
+/// Lets this process open as many files as the largest cluster needs, if the system allows it. Returns the limit.
+fn raise_file_limit() -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let current = current.unwrap_or(u64::MAX);
+    let raised = maximum.unwrap_or(u64::MAX).min(NODES_MAX as u64 * FILES_PER_NODE).max(current);
+    let limit = Rlimit { current: Some(raised), maximum };
+    setrlimit(Resource::Nofile, limit).map_or(current, |()| raised)
 }

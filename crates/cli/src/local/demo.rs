@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use headcount::Node;
 use headcount::member::Life;
 use tokio::time::{Instant, sleep};
 
+use crate::agent::not_started;
 use crate::api::LEAVE_DEADLINE;
 use crate::failure::Failure;
 use crate::local::Args;
@@ -13,11 +15,21 @@ use crate::local::cluster::Cluster;
 use crate::local::observations::Change;
 use crate::local::outcome::{Outcome, millis};
 use crate::local::screen::Screen;
-use crate::local::status_table::{self, DETAILED_MAX};
 use crate::local::steps::Step;
+use crate::show::terminal::Terminal;
 
 /// Interval between two checks of the cluster.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
+
+/// In a larger cluster, only the first report of each change is printed.
+const DETAILED_MAX: usize = 12;
+
+/// Fast crash detection is set up within this many periods after the views are equal: one to choose the watchers, one
+/// if a watcher declines at first, and one for the watchers to test the node's port.
+const SET_UP_PERIODS: u32 = 3;
+
+/// On a busy machine, the demo waits at most this many periods for it.
+const SET_UP_PERIODS_MAX: u32 = 10;
 
 /// A running demo.
 pub(crate) struct Demo {
@@ -110,7 +122,14 @@ impl Demo {
     async fn run_steps(&mut self, args: &Args) -> Result<(), Failure> {
         for step in args.steps.iter() {
             match step {
-                Step::Converge => self.converge().await?,
+                Step::Converge => {
+                    self.converge().await?;
+                    let equal_since = Instant::now();
+                    self.end_step().await?;
+                    if args.keep || args.steps.iter().any(|step| step == Step::Kill) {
+                        self.set_up_fast_detection(equal_since).await?;
+                    }
+                }
                 Step::Kill => self.kill().await?,
                 Step::Restart => self.restart().await?,
                 Step::Leave => self.leave().await?,
@@ -129,25 +148,43 @@ impl Demo {
         })
         .await?;
         self.outcome.views = views;
-        self.screen.end_step(status_table::render(&self.cluster))
+        self.screen.end_step(table(&self.cluster))
     }
 
     async fn converge(&mut self) -> Result<(), Failure> {
         self.started = Instant::now();
         // Invalid settings are refused before anything is printed.
-        self.cluster.start_next().await?;
+        self.cluster.start_next().await.map_err(not_started)?;
         let Outcome { nodes, period_ms, detector, .. } = self.outcome;
         self.screen.line(&format!(
             "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}"
         ))?;
+        self.screen.line(
+            "  in the table, a row is the view of some nodes, and a column is their status of some members",
+        )?;
         for _ in 1..nodes {
             self.pause(self.pace.between_starts(nodes)).await?;
-            self.cluster.start_next().await?;
+            self.cluster.start_next().await.map_err(not_started)?;
         }
         let all_started = Instant::now();
         self.until("equal views", |c| c.snapshot().is_converged()).await?;
         self.outcome.converged_ms = Some(millis(all_started.elapsed()));
-        self.end_step().await
+        Ok(())
+    }
+
+    /// Waits until a kill is detected as in a cluster that has been running for a while.
+    async fn set_up_fast_detection(&mut self, equal_since: Instant) -> Result<(), Failure> {
+        if let Some(reason) = self.cluster.why_no_fast_detection() {
+            return self.screen.line(&format!("fast crash detection is off: {reason}"));
+        }
+        self.screen
+            .line("wait: each node opens connections to its watchers, for fast crash detection")?;
+        let period = self.cluster.period();
+        self.until("fast crash detection to be set up", |cluster| {
+            let periods = if cluster.has_watchers() { SET_UP_PERIODS } else { SET_UP_PERIODS_MAX };
+            equal_since.elapsed() >= period * periods
+        })
+        .await
     }
 
     async fn kill(&mut self) -> Result<(), Failure> {
@@ -169,12 +206,14 @@ impl Demo {
         self.outcome.first_failed_ms = after(observations.first(Change::Failed, &name, life));
         self.outcome.all_failed_ms = after(all(&self.cluster));
         waited?;
+        let has_proof = |node: &Node| node.member(&name).is_some_and(|it| it.is_proven_dead());
+        self.outcome.fast_crash_detection = Some(self.cluster.running().any(has_proof));
         self.end_step().await
     }
 
     async fn restart(&mut self) -> Result<(), Failure> {
         let restarted_at = Instant::now();
-        self.cluster.start_next().await?;
+        self.cluster.start_next().await.map_err(not_started)?;
         let name = self.outcome.killed.clone().unwrap_or_default();
         self.screen.line(&format!("restart: {name} starts again on another port"))?;
         self.until("all nodes to see it return", |c| c.snapshot().is_converged()).await?;
@@ -203,7 +242,7 @@ impl Demo {
 
     /// Shows the table after a step, and gives a reader time for it.
     async fn end_step(&mut self) -> Result<(), Failure> {
-        self.screen.end_step(status_table::render(&self.cluster))?;
+        self.screen.end_step(table(&self.cluster))?;
         self.pause(self.pace.after_step()).await
     }
 
@@ -220,7 +259,7 @@ impl Demo {
     fn show_changes(&mut self) -> Result<(), Failure> {
         self.print_observations()?;
         let cluster = &self.cluster;
-        self.screen.redraw(|| status_table::render(cluster))
+        self.screen.redraw(|| table(cluster))
     }
 
     /// Waits until `done`. Meanwhile prints the observations and redraws the table.
@@ -231,7 +270,7 @@ impl Demo {
     ) -> Result<(), Failure> {
         while !done(&self.cluster) {
             if self.started.elapsed() > self.timeout {
-                self.screen.end_step(status_table::render(&self.cluster))?;
+                self.screen.end_step(table(&self.cluster))?;
                 let timeout = humantime::format_duration(self.timeout);
                 let text = format!(
                     "timed out after {timeout} waiting for {goal}; raise --timeout, or use a longer \
@@ -253,11 +292,13 @@ impl Demo {
             if self.outcome.nodes > DETAILED_MAX && !first {
                 continue;
             }
-            let at = observation.at.duration_since(self.started).as_secs_f64();
-            let (observer, member) = (observation.observer, observation.member);
-            let change = observation.change.as_str();
-            self.screen.line(&format!("  {at:7.3} s  {observer}: {member} {change}"))?;
+            self.screen.line(&observation.line(self.started))?;
         }
         Ok(())
     }
+}
+
+/// Who sees whom.
+fn table(cluster: &Cluster) -> String {
+    cluster.views().text(&Terminal::now())
 }

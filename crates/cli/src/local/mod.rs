@@ -1,33 +1,34 @@
-//! `headcount local`: a demo cluster of real nodes in this process. One node is killed, restarted
-//! or leaves, and the program shows how the others react.
+//! `headcount local`: a cluster of real nodes in this process. In a short demo one node is killed, restarted or
+//! leaves, and the program shows how the others react. With `--keep`, the user then injects faults.
 
+mod action;
 mod cluster;
+mod commentary;
 mod demo;
+mod keep;
+mod keyboard;
+mod network;
 mod observations;
 mod outcome;
+mod prompt;
 mod screen;
+mod server;
+mod shared;
 mod snapshot;
-mod status_table;
 mod steps;
+mod transport;
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use headcount::config::Detector;
 
-use crate::agent::arbiter::AgentArbiter;
-use crate::agent::http::{Endpoint, Listeners};
-use crate::agent::{DEFAULT_SESSIONS, HttpAddress, Sessions};
 use crate::failure::Failure;
-use crate::signals::Signals;
-use crate::{input, output};
-use cluster::Cluster;
+use crate::{agent, input, output};
+use cluster::NODES_MAX;
 use demo::{Demo, Pace};
 use screen::Screen;
 use steps::Steps;
-
-/// Each node needs two sockets, and many systems allow 1,024 per process.
-const NODES_MAX: usize = 256;
 
 /// The flags of `headcount local`.
 #[derive(clap::Args)]
@@ -52,9 +53,13 @@ pub(crate) struct Args {
     #[arg(long)]
     fast: bool,
 
-    /// Keeps the nodes running after the demo until Ctrl-C, the first one with an HTTP API
+    /// Keeps the nodes running until Ctrl-C. Kill, pause or partition them at a prompt, in the web UI or over HTTP
     #[arg(long)]
     keep: bool,
+
+    /// Loopback address of the web UI and the HTTP API, with --keep. Default: a free port
+    #[arg(long, value_name = "IP:PORT", requires = "keep", value_parser = http)]
+    http: Option<SocketAddr>,
 
     /// Prints one JSON document instead of the demo
     #[arg(long)]
@@ -75,6 +80,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let problem = format!("these steps need at least {nodes_min} nodes; raise --nodes");
         return Err(Failure::input(format!("--nodes {}", args.nodes), problem));
     }
+    // A port in use is reported before the demo.
+    let address = args.http.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+    let listener = args.keep.then(|| agent::http::bind("http", address)).transpose()?;
     let screen = Screen::new(args.json);
     let pace = if args.fast || !screen.is_live() { Pace::Fast } else { Pace::ForReaders };
     let mut demo = Demo::new(&args, pace, screen);
@@ -86,60 +94,37 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         (false, _) => output::raw(&outcome.summary()),
     };
     result.and(printed)?;
-    if args.keep {
-        keep(&demo.cluster, args.json).await?;
+    if let Some(listener) = listener {
+        return keep::run(demo.cluster, listener, program(), args.json).await;
     }
     demo.cluster.stop().await;
     Ok(())
 }
 
-/// What to try after the demo, as commands for the way in which this process was started.
-fn next_steps() -> String {
-    let program = match std::env::var_os("CARGO") {
+/// The command that starts this program, in the way in which this process was started.
+fn program() -> &'static str {
+    match std::env::var_os("CARGO") {
         Some(_) if cfg!(debug_assertions) => "cargo run --",
         Some(_) => "cargo run --release --",
         None => "headcount",
-    };
+    }
+}
+
+/// What to try after the demo.
+fn next_steps() -> String {
+    let program = program();
     format!(
         "\ntry next\n  \
          {program} local --nodes 50                 a larger cluster\n  \
-         {program} local --steps converge --keep    query a running cluster from another terminal\n  \
+         {program} local --steps converge --keep    kill, pause and partition the nodes yourself\n  \
          {program} agent --help                     one member per process\n  \
          {program} sim swarm --seeds 1..101         a hundred simulated clusters with random faults\n"
     )
 }
 
-/// Serves the HTTP API of the first node until a signal or a leave request.
-async fn keep(cluster: &Cluster, json: bool) -> Result<(), Failure> {
-    let Some(node) = cluster.first() else { return Ok(()) };
-    let listeners = Listeners::bind(HttpAddress::At((Ipv4Addr::LOCALHOST, 0).into()), None)?;
-    let mut signals = Signals::listen()?;
-    let sessions =
-        Sessions::start(node.clone(), cluster.template(), false, DEFAULT_SESSIONS.into());
-    let contest =
-        AgentArbiter::none(node, "the demo has no leader election; start agents".to_owned());
-    let serving = crate::agent::ServingControl::without_checks(node);
-    let mut endpoint =
-        Endpoint::start(listeners, node.clone(), sessions.clone(), contest, serving)?;
-    let address = endpoint.address();
-    let text = format!(
-        "\n{} nodes keep running until Ctrl-C. Open http://{address} in a browser, or ask {} from another \
-         terminal:\n  headcount members --agent {address}",
-        cluster.running().count(),
-        node.name(),
-    );
-    if json {
-        output::note(&text)
-    } else {
-        output::line(&text)?
-    }
-    tokio::select! {
-        _ = signals.next() => {}
-        _ = endpoint.left() => {}
-    }
-    endpoint.stop().await;
-    sessions.leave().await;
-    Ok(())
+fn http(text: &str) -> Result<SocketAddr, String> {
+    let problem = "is not a loopback address, and every client that reaches it could stop the nodes; use 127.0.0.1";
+    Some(input::address(text)?).filter(|it| it.ip().is_loopback()).ok_or_else(|| problem.to_owned())
 }
 
 fn nodes(text: &str) -> Result<usize, String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headcount::member::Life;
-use headcount::{Event, Events, Member, Status};
+use headcount::{Event, Events, Status};
 use tokio::time::Instant;
 
 /// The kind of a membership event.
@@ -18,20 +18,6 @@ pub(crate) enum Change {
     Left,
 }
 
-impl Change {
-    /// The event in words, to follow the member's name.
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Change::Suspected => "is suspect",
-            Change::Refuted => "refuted the suspicion",
-            Change::Failed => "failed",
-            Change::Recovered => "recovered",
-            Change::Restarted => "restarted",
-            Change::Left => "left",
-        }
-    }
-}
-
 /// One event, as one node reported it.
 #[derive(Clone, Debug)]
 pub(crate) struct Observation {
@@ -40,9 +26,17 @@ pub(crate) struct Observation {
     pub(crate) change: Change,
     pub(crate) member: String,
     pub(crate) life: Life,
+    /// The event as a sentence, with its cause.
+    text: String,
 }
 
 impl Observation {
+    /// A line of output, with the time since `origin`.
+    pub(crate) fn line(&self, origin: Instant) -> String {
+        let at = self.at.duration_since(origin).as_secs_f64();
+        format!("  {at:7.3} s  {}: {}", self.observer, self.text)
+    }
+
     fn matches(&self, change: Change, member: &str, life: Life) -> bool {
         self.change == change && self.member == member && self.life == life
     }
@@ -56,35 +50,41 @@ impl Observations {
     /// Records the events of one node until it stops.
     pub(crate) async fn record(self, observer: String, mut events: Events) {
         while let Some(event) = events.next().await {
-            match event {
-                Event::Suspected(m) => self.add(&observer, Change::Suspected, &m),
-                Event::Refuted(m) => self.add(&observer, Change::Refuted, &m),
-                Event::Failed(m) => self.add(&observer, Change::Failed, &m),
-                Event::Recovered(m) => self.add(&observer, Change::Recovered, &m),
-                Event::Restarted(m) => self.add(&observer, Change::Restarted, &m),
-                Event::Left(m) => self.add(&observer, Change::Left, &m),
+            match &event {
                 Event::Snapshot(members) | Event::Gap { members, .. } => {
-                    for member in &members {
+                    for member in members {
                         match member.status() {
-                            Status::Suspect => self.add(&observer, Change::Suspected, member),
-                            Status::Failed => self.add(&observer, Change::Failed, member),
-                            Status::Left => self.add(&observer, Change::Left, member),
+                            Status::Suspect => {
+                                self.add(&observer, &Event::Suspected(member.clone()))
+                            }
+                            Status::Failed => self.add(&observer, &Event::Failed(member.clone())),
+                            Status::Left => self.add(&observer, &Event::Left(member.clone())),
                             _ => {}
                         }
                     }
                 }
-                _ => {}
+                event => self.add(&observer, event),
             }
         }
     }
 
-    fn add(&self, observer: &str, change: Change, member: &Member) {
+    fn add(&self, observer: &str, event: &Event) {
+        let (change, member) = match event {
+            Event::Suspected(member) => (Change::Suspected, member),
+            Event::Refuted(member) => (Change::Refuted, member),
+            Event::Failed(member) => (Change::Failed, member),
+            Event::Recovered(member) => (Change::Recovered, member),
+            Event::Restarted(member) => (Change::Restarted, member),
+            Event::Left(member) => (Change::Left, member),
+            _ => return,
+        };
         self.list().push(Observation {
             at: Instant::now(),
             observer: observer.to_owned(),
             change,
             member: member.name().to_string(),
             life: member.life(),
+            text: event.to_string(),
         });
     }
 
@@ -119,6 +119,11 @@ impl Observations {
     /// The events after the first `skip`.
     pub(crate) fn after(&self, skip: usize) -> Vec<Observation> {
         self.list().iter().skip(skip).cloned().collect()
+    }
+
+    /// Empties the log, and returns its events.
+    pub(crate) fn take(&self) -> Vec<Observation> {
+        std::mem::take(&mut self.list())
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<Observation>> {

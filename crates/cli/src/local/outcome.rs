@@ -30,6 +30,8 @@ pub(crate) struct Outcome {
     pub(crate) first_failed_ms: Option<u64>,
     /// Time from the kill until all other nodes saw it as failed.
     pub(crate) all_failed_ms: Option<u64>,
+    /// Whether fast crash detection found the kill. Otherwise the failure detector found it by unanswered pings.
+    pub(crate) fast_crash_detection: Option<bool>,
     /// Time from the restart until all views were equal and contained the node.
     pub(crate) returned_ms: Option<u64>,
     /// Name of the node that left.
@@ -74,6 +76,13 @@ impl Outcome {
                 "killed",
                 format!("{name}: {suspected}failed after {failed}, known to all nodes after {all}"),
             );
+        }
+        if let Some(is_fast) = self.fast_crash_detection {
+            let how = match is_fast {
+                true => "its closed ports (fast crash detection); a silent host takes 5 periods",
+                false => "unanswered pings, without fast crash detection",
+            };
+            add("detected by", how.to_owned());
         }
         if let Some(ms) = self.returned_ms {
             add("returned", format!("in all views {} after the restart", seconds(Some(ms))));

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::terminal::{Colour, Terminal};
 
 /// Interval between two redraws of the table.
 const REDRAW_EVERY: Duration = Duration::from_millis(100);
@@ -47,7 +48,7 @@ impl Screen {
         if self.mode == Mode::Silent {
             return Ok(());
         }
-        let text = format!("{}{}\n", self.erase(), self.paint(text));
+        let text = format!("{}{}\n", self.erase(), paint(text));
         self.drawn_at = None;
         self.write(&text)
     }
@@ -60,7 +61,7 @@ impl Screen {
         }
         let table = table();
         // Disables line wrap, so that each row of the table takes one line of the terminal.
-        let text = format!("{}\x1b[?7l{}\x1b[?7h\n", self.erase(), self.paint(&table));
+        let text = format!("{}\x1b[?7l{table}\x1b[?7h\n", self.erase());
         self.drawn_lines = table.lines().count();
         self.drawn_at = Some(Instant::now());
         self.write(&text)
@@ -83,17 +84,6 @@ impl Screen {
         }
     }
 
-    /// Colours the statuses, for a terminal whose user has not set `NO_COLOR`.
-    fn paint(&self, text: &str) -> String {
-        let mut text = text.to_owned();
-        if self.is_live() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) {
-            for (status, colour) in [("alive", 32), ("suspect", 33), ("failed", 31), ("left", 35)] {
-                text = text.replace(status, &format!("\x1b[{colour}m{status}\x1b[0m"));
-            }
-        }
-        text
-    }
-
     /// Writes `text`. If the reader has closed the output, the demo continues silently, because its
     /// result determines the exit code.
     fn write(&mut self, text: &str) -> Result<(), Failure> {
@@ -113,4 +103,13 @@ impl Screen {
             lines => format!("\x1b[{lines}A\x1b[J"),
         }
     }
+}
+
+/// Colours the statuses in a line, if the standard output shows colours.
+pub(crate) fn paint(line: &str) -> String {
+    let terminal = Terminal::now();
+    let colours = [("suspect", Colour::Yellow), ("failed", Colour::Red), ("left", Colour::Grey)];
+    colours.into_iter().fold(line.to_owned(), |line, (status, colour)| {
+        line.replace(status, &terminal.paint(status, Some(colour)))
+    })
 }

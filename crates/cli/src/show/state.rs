@@ -90,7 +90,7 @@ impl State {
 }
 
 /// Why a member is suspect or failed, in the words of events and the log.
-pub(crate) fn reason(accusation: &AccusationView) -> String {
+fn reason(accusation: &AccusationView) -> String {
     match accusation.reason.as_deref() {
         Some("refused") => "its process is gone".to_owned(),
         Some("silent") => accusation
@@ -103,7 +103,7 @@ pub(crate) fn reason(accusation: &AccusationView) -> String {
     }
 }
 
-/// As [`reason`]. The process behind a session may still run when its node is stopped.
+/// Why this member is suspect or failed. The process behind a session may still run when its node is stopped.
 pub(crate) fn reason_of(member: &MemberView, accusation: &AccusationView) -> String {
     match accusation.reason.as_deref() {
         Some("refused") if member.tags.contains_key(SESSION_TAG) => {

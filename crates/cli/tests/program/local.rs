@@ -4,13 +4,14 @@ use serde_json::Value;
 
 use crate::support::{VIEW_FIELDS, headcount, headcount_without_reader, keys};
 
-const FIELDS: [&str; 15] = [
+const FIELDS: [&str; 16] = [
     "all_failed_ms",
     "all_left_ms",
     "converged",
     "converged_ms",
     "detector",
     "false_failures",
+    "fast_crash_detection",
     "first_failed_ms",
     "first_suspect_ms",
     "killed",
@@ -74,6 +75,22 @@ fn five_nodes_converge_and_a_killed_one_returns() {
         "zone",
     ];
     assert_eq!(keys(member), fields);
+}
+
+#[test]
+fn the_demo_waits_for_fast_crash_detection_and_says_what_found_the_kill() {
+    let demo = |more: &[&str]| {
+        headcount(&[&["local", "--nodes", "3", "--steps", "converge,kill"], more].concat()).stdout
+    };
+    // On a busy machine, a node may doubt its own health and leave the verdict to the timeouts.
+    let is_fast = || demo(&[]).contains("detected by     its closed ports");
+    assert!((0..5).any(|_| is_fast()));
+    let text = demo(&["--detector", "swim"]);
+    assert!(
+        text.contains("fast crash detection is off: it needs the detector observers"),
+        "{text}"
+    );
+    assert!(text.contains("detected by     unanswered pings"), "{text}");
 }
 
 #[test]

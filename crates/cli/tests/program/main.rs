@@ -14,6 +14,7 @@ mod lead_commands;
 mod lead_positions;
 mod lead_processes;
 mod local;
+mod local_keep;
 mod logs;
 mod metrics;
 mod missing;

@@ -266,18 +266,30 @@ impl Agent {
         header: &str,
         body: &str,
     ) -> (u16, String, String) {
-        let address: SocketAddr = self.http.parse().expect("an address");
-        let mut stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");
-        let head = format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n");
-        let length = body.len();
-        write!(stream, "{head}{header}Content-Length: {length}\r\n\r\n{body}").expect("it reads");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("text");
-        let status = answer.split(' ').nth(1).and_then(|code| code.parse().ok());
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
-        (status.expect("a status"), head.to_owned(), body.to_owned())
+        exchange(&self.http, host, method, path, header, body)
     }
+}
+
+/// Sends an HTTP request to `address`. Returns the status, the headers and the body.
+pub(crate) fn exchange(
+    address: &str,
+    host: &str,
+    method: &str,
+    path: &str,
+    header: &str,
+    body: &str,
+) -> (u16, String, String) {
+    let address: SocketAddr = address.parse().expect("an address");
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");
+    let head = format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n");
+    let length = body.len();
+    write!(stream, "{head}{header}Content-Length: {length}\r\n\r\n{body}").expect("it reads");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("text");
+    let status = answer.split(' ').nth(1).and_then(|code| code.parse().ok());
+    let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
+    (status.expect("a status"), head.to_owned(), body.to_owned())
 }
 
 /// The log of an agent. Printed if its test fails.

@@ -118,7 +118,7 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
 const SEE_DOCUMENT: &str = "GET /v1/openapi.json describes it";
 
 /// Gives the errors of the HTTP library, which are plain text, the form of all others.
-pub(super) async fn as_json(response: Response) -> Response {
+pub(crate) async fn as_json(response: Response) -> Response {
     let (status, headers) = (response.status(), response.headers());
     let is_json = headers.get(CONTENT_TYPE).is_some_and(|value| value == JSON);
     if is_json || !(status.is_client_error() || status.is_server_error()) {

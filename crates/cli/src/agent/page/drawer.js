@@ -4,7 +4,7 @@ import { $, h, patch } from "./dom.js";
 import { logItem } from "./events.js";
 import { quality } from "./ring.js";
 import { contactsOf, member as find, set, state } from "./store.js";
-import { STATUS, capitalised, count, milliseconds } from "./words.js";
+import { STATUS, capitalised, count, milliseconds, servingOf } from "./words.js";
 import { addressed, memberLink, memberLinks, percent, sentence, since, time } from "./words.js";
 
 /** More members are counted. */
@@ -100,10 +100,11 @@ function incoming({ name }) {
   return rows.length > 0 && [h("h3", null, `Who measures ${name}`), measurements(rows)];
 }
 
-function facts({ address, status, serving, zone, tags, generation, incarnation }) {
+function facts(member) {
+  const { address, zone, tags, generation, incarnation } = member;
   const rows = [
     ["Address", address],
-    ["Serving", status === "alive" && serving.replace("_", " ")],
+    ["Serving", servingOf(member)],
     ["Zone", zone],
     ["Tags", Object.entries(tags).map(([key, value]) => h("div", null, `${key}=${value}`))],
     ["Generation", generation],
@@ -157,7 +158,7 @@ export function listenToAddress() {
   const read = () => set({ selected: addressed() });
   const close = () => {
     if (!state.selected) return;
-    history.pushState(null, "", location.pathname);
+    history.pushState(null, "", location.pathname + location.search);
     read();
   };
   addEventListener("hashchange", read);

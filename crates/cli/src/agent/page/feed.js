@@ -22,8 +22,13 @@ const held = new Map();
 const collator = new Intl.Collator("en", { numeric: true });
 const inOrder = (a, b) => collator.compare(a.zone, b.zone) || collator.compare(a.name, b.name);
 
+/** What the paths of the followed node begin with. Only a local cluster serves several nodes. */
+let base = "";
+/** The `base` of the view that the page shows. */
+let shownBase = null;
+
 async function get(path, timeout) {
-  const answer = await fetch(path, { signal: AbortSignal.timeout(timeout), cache: "no-store" });
+  const answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store" });
   const body = await answer.json();
   if (!answer.ok) throw new Error(body.error?.message ?? `the agent answered ${answer.status}`);
   return body;
@@ -32,7 +37,8 @@ async function get(path, timeout) {
 function receive(view) {
   for (const [index, member] of view.members.entries()) member.words = view.words[index];
   view.members.sort(inOrder);
-  const events = state.view ? state.events : past(view).slice(0, EVENTS_MAX);
+  const events = shownBase === base ? state.events : past(view).slice(0, EVENTS_MAX);
+  shownBase = base;
   set({ view, events, at: Date.now(), lost: false });
 }
 
@@ -59,12 +65,14 @@ async function ask() {
   changed = false;
   due = Infinity;
   const started = performance.now();
+  const asked = base;
   try {
     const view = await get("/page/view", 3_000);
     // However many members die in a row, the view waits only once.
-    if (held.size === 0 || Date.now() - state.at > VIEW_EVERY + RESTART_GRACE) receive(view);
+    const waits = held.size > 0 && Date.now() - state.at <= VIEW_EVERY + RESTART_GRACE;
+    if (asked === base && !waits) receive(view);
   } catch {
-    set({ lost: true });
+    if (asked === base) set({ lost: true });
   }
   asking = false;
   // Large views take longer, and are requested less often.
@@ -99,8 +107,11 @@ function showOrHold(event, reason) {
 /** The clock of this browser less that of the agent, in milliseconds. */
 let ahead = 0;
 
+let source;
+
 function listen() {
-  const source = new EventSource("/v1/events");
+  source?.close();
+  source = new EventSource(`${base}/v1/events`);
   source.addEventListener("snapshot", ({ data }) => {
     const { missed, at_ms } = JSON.parse(data);
     ahead = Date.now() - at_ms;
@@ -125,16 +136,26 @@ function listen() {
 
 let linksVisible = false;
 let linksAt = 0;
+/** The latest `/v1/links`, and what turns it into the links of the page. */
+let links = null;
+let amended = (links) => links;
+
+/** From now on, the page shows what `amend` makes of the links. */
+export function amendLinks(amend) {
+  amended = amend;
+  set({ links: amended(links) });
+}
 
 async function askLinks() {
   const wanted = linksVisible || state.selected;
-  const old = !state.links || state.links.at < state.events[0]?.at;
+  const old = !links || links.at < state.events[0]?.at;
   const every = old ? OLD_LINKS_EVERY : LINKS_EVERY;
   if (document.hidden || !wanted || Date.now() - linksAt < every) return;
   linksAt = Date.now();
   try {
-    const links = await get("/v1/links", 9_000);
-    set({ links: { ...links, at: Date.now() - links.age_s * 1_000 } });
+    const answer = await get("/v1/links", 9_000);
+    links = { ...answer, at: Date.now() - answer.age_s * 1_000 };
+    set({ links: amended(links) });
   } catch {
     // The matrix shows the age of what it has.
   }
@@ -163,6 +184,17 @@ async function askPeer() {
 export function askMore() {
   askLinks();
   askPeer();
+}
+
+/** Follows another node, whose paths begin with `path`. */
+export function followNode(path) {
+  base = path;
+  for (const { timer } of held.values()) clearTimeout(timer);
+  held.clear();
+  linksAt = 0;
+  peerAt = 0;
+  listen();
+  refresh(0);
 }
 
 /** Starts to follow the agent. `matrix` is the element that needs the links. */

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { state } from "./store.js";
-import { STATUS, count, memberLink, since } from "./words.js";
+import { STATUS, count, memberLink, servingOf, since } from "./words.js";
 
 /** At most this many rows are drawn. The filter finds the others. */
 const ROWS_MAX = 200;
@@ -12,8 +12,8 @@ const RANK = ["failed", "suspect", "strained", "alive", "left"];
 const tagsOf = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key}=${value}`);
 
 const searchable = (member) => {
-  const { name, status, zone, serving, address } = member;
-  return [name, STATUS[status], zone, serving, address, ...member.words.conditions, ...tagsOf(member)]
+  const { name, status, zone, address } = member;
+  return [name, STATUS[status], zone, servingOf(member), address, ...member.words.conditions, ...tagsOf(member)]
     .join(" ")
     .toLowerCase();
 };
@@ -31,7 +31,7 @@ const COLUMNS = [
   ],
   ["For", "since", since],
   ["Zone", "zone", ({ zone }) => zone],
-  ["Serving", "serving", ({ status, serving }) => status === "alive" && serving.replace("_", " ")],
+  ["Serving", "serving", servingOf],
   ["Address", "address", ({ address }) => address],
   ["Tags", "tags", (member) => tagsOf(member).join(" ")],
 ];

@@ -2,7 +2,7 @@
 
 mod view;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -23,8 +23,10 @@ const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ICON: &str = "image/svg+xml";
 
-/// Path, content type and text of each file.
-const FILES: &[(&str, &str, &str)] = &[
+/// Path, content type and text of a file.
+type File = (&'static str, &'static str, &'static str);
+
+const FILES: &[File] = &[
     ("/", HTML, include_str!("index.html")),
     ("/page/page.css", STYLE, include_str!("page.css")),
     ("/page/panels.css", STYLE, include_str!("panels.css")),
@@ -44,24 +46,50 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/zones.js", SCRIPT, include_str!("zones.js")),
 ];
 
+/// What only a local cluster serves.
+const LOCAL_FILES: &[File] = &[
+    ("/page/local.css", STYLE, include_str!("local.css")),
+    ("/page/local.js", SCRIPT, include_str!("local.js")),
+    ("/page/local-views.js", SCRIPT, include_str!("local-views.js")),
+];
+
+/// The end of the page's head in a local cluster.
+const LOCAL_HEAD: &str = r#"<link rel="stylesheet" href="/page/local.css">
+<script type="module" src="/page/local.js"></script>
+</head>"#;
+
 /// The page at `/`, its files, and the view that it shows.
 pub(crate) fn routes(app: Arc<App>) -> Router {
     let view =
         get(async move || Json(PageView::new(app.fresh_view().await, &GroupView::all(&app.node))));
-    FILES.iter().fold(
-        Router::new().route("/page/view", view),
-        |router, &(path, content_type, text)| {
-            let headers = [
-                (CONTENT_TYPE, content_type),
-                // The next version of the agent serves other files under the same paths.
-                (CACHE_CONTROL, "no-cache"),
-                (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-                (REFERRER_POLICY, "no-referrer"),
-                (CONTENT_SECURITY_POLICY, POLICY),
-            ];
-            router.route(path, get(move || async move { (headers, text) }))
-        },
-    )
+    files().route("/page/view", view)
+}
+
+/// The page at `/`, and its files.
+pub(crate) fn files() -> Router {
+    serve(FILES.iter().copied())
+}
+
+/// As [`files`], with the controls of a local cluster.
+pub(crate) fn local_files() -> Router {
+    static PAGE: LazyLock<String> =
+        LazyLock::new(|| include_str!("index.html").replace("</head>", LOCAL_HEAD));
+    let others = FILES.iter().chain(LOCAL_FILES).copied().filter(|(path, ..)| *path != "/");
+    serve(others.chain([("/", HTML, PAGE.as_str())]))
+}
+
+fn serve(files: impl Iterator<Item = File>) -> Router {
+    files.fold(Router::new(), |router, (path, content_type, text)| {
+        let headers = [
+            (CONTENT_TYPE, content_type),
+            // The next version of the agent serves other files under the same paths.
+            (CACHE_CONTROL, "no-cache"),
+            (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (REFERRER_POLICY, "no-referrer"),
+            (CONTENT_SECURITY_POLICY, POLICY),
+        ];
+        router.route(path, get(move || async move { (headers, text) }))
+    })
 }
 
 #[cfg(test)]

@@ -67,13 +67,13 @@ function drawVerdict() {
   const stale = isStale();
   if (!view) {
     document.body.dataset.tone = lost ? "lost" : "wait";
-    patch($("verdict"), lost ? "The agent does not answer" : "Connecting to the agent");
+    patch($("verdict"), lost ? "The node does not answer" : "Connecting to the node");
     return;
   }
   const { tone, text } = view.verdict;
   document.body.dataset.tone = stale ? "lost" : tone;
   document.body.classList.toggle("doubtful", stale || !view.sure);
-  patch($("verdict"), stale ? "The agent does not answer" : text);
+  patch($("verdict"), stale ? "The node does not answer" : text);
   patch($("agreement"), stale ? ["At ", time(at), ` it said: ${text}.`] : sentence(view.agreement));
   patch(
     $("connection"),

@@ -6,6 +6,10 @@ import { state } from "./store.js";
 /** Statuses as operators name them. */
 export const STATUS = { alive: "up", suspect: "suspect", failed: "down", left: "left" };
 
+/** The serving state of a member. One that is down or has left serves nobody, whatever it last said. */
+export const servingOf = ({ status, serving }) =>
+  status === "alive" || status === "suspect" ? serving.replace("_", " ") : "";
+
 const UNITS = [
   [86_400, "d"],
   [3_600, "h"],

@@ -1,0 +1,43 @@
+// The matrix of a local cluster. A node can ask only the members that it reaches, but `headcount local` knows the views
+// of all its nodes, on every side of a partition.
+
+/**
+ * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
+ * @typedef {{name: string, status: string | null}} Seen
+ * @typedef {{members: Seen[], groups: {observers: string[], differences: Seen[]}[]}} Views
+ * @typedef {{nodes: LocalNode[], views: Views}} Cluster The answer to `GET /local`.
+ * @typedef {{node: string, view_id: string | null | undefined, links: Seen[]}} Report
+ * @typedef {{reports: Report[], silent: string[], at: number}} Links The answer to `GET /v1/links`.
+ */
+
+/**
+ * A function that puts the views of the cluster's own nodes into the links. The measurements, and the rows of members
+ * that joined from outside, stay as the observed node has collected them.
+ * @param {Cluster} cluster
+ * @returns {(links: Links | null) => Links}
+ */
+export const withLocalViews =
+  ({ nodes, views }) =>
+  (links) => {
+    const viewIds = new Map(nodes.map(({ name, view_id }) => [name, view_id]));
+    const asked = new Map(links?.reports.map((report) => [report.node, report.links]));
+    const live = new Set();
+    const own = views.groups.flatMap(({ observers, differences }) => {
+      const statuses = new Map([...views.members, ...differences].map(({ name, status }) => [name, status]));
+      for (const [name, status] of statuses) if (status === "alive" || status === "suspect") live.add(name);
+      return observers.map((node) => {
+        const measured = new Map(asked.get(node)?.map((link) => [link.name, link]));
+        const others = [...statuses].filter(([name, status]) => name !== node && status !== "unknown");
+        const seen = others.map(([name, status]) => ({ ...measured.get(name), name, status }));
+        return { node, view_id: viewIds.get(node), links: seen };
+      });
+    });
+    const isOutside = (/** @type {string} */ name) => !viewIds.has(name) && live.has(name);
+    const outside = links?.reports.filter(({ node }) => isOutside(node)) ?? [];
+    const stopped = nodes.filter(({ name, state }) => state !== "running" && live.has(name));
+    return {
+      reports: [...own, ...outside],
+      silent: [...stopped.map(({ name }) => name), ...(links?.silent.filter(isOutside) ?? [])],
+      at: links && outside.length > 0 ? links.at : Date.now(),
+    };
+  };

@@ -1,0 +1,186 @@
+// The controls of a local cluster: faults, and the choice of the node whose view the page shows. Only
+// `headcount local` serves this file.
+
+import { $, h, patch } from "./dom.js";
+import { amendLinks, followNode } from "./feed.js";
+import { withLocalViews } from "./local-views.js";
+import { capitalised, list } from "./words.js";
+
+/** @import { Cluster, LocalNode } from "./local-views.js" */
+
+/**
+ * The buttons for selected nodes. `states` are those to which the action applies, if not to all.
+ * @type {{path: string, label: string, hint: string, states?: string[]}[]}
+ */
+const ACTIONS = [
+  { path: "kill", label: "Kill", hint: "End the process: its ports close", states: ["running", "paused"] },
+  { path: "power-off", label: "Power off", hint: "Turn the host off: nothing answers", states: ["running", "paused"] },
+  { path: "pause", label: "Pause", hint: "Stop the process, as SIGSTOP does", states: ["running"] },
+  { path: "resume", label: "Resume", hint: "Let a paused process continue", states: ["paused"] },
+  { path: "restart", label: "Restart", hint: "Start a new process with the same name" },
+  { path: "partition", label: "Partition", hint: "Separate the selected nodes from all others" },
+];
+
+/** After these actions a node has no view. */
+const ENDING = ["kill", "power-off"];
+
+/** @type {Record<string, string>} */
+const TONES = { running: "alive", paused: "frozen", powered_off: "failed", killed: "failed", left: "left" };
+
+const HINT = "Select nodes, then choose what happens to them.";
+
+/** @type {Cluster | null} */
+let cluster = null;
+/** @type {Set<string>} */
+const selected = new Set();
+let note = { text: HINT, isError: false };
+/** The node whose view the reader has chosen. */
+let wanted = new URLSearchParams(location.search).get("node");
+/** @type {string | undefined} The node whose view the page shows. */
+let shown;
+/** Counts the answers to actions, so that a slower poll does not undo one. */
+let answers = 0;
+
+const panel = h("aside", { id: "local", "aria-label": "Local cluster" });
+const chooser = h("select", { id: "seen-from" });
+
+/** @param {LocalNode} node */
+const hasView = ({ state }) => state === "running" || state === "paused";
+
+/**
+ * Shows the view of the chosen node, or that of the first running one while the chosen one has none.
+ * @param {string[]} ending Nodes that are about to stop.
+ */
+function chooseView(ending = []) {
+  const nodes = cluster?.nodes.filter((node) => hasView(node) && !ending.includes(node.name)) ?? [];
+  const node = nodes.find(({ name }) => name === wanted) ?? nodes.find(({ state }) => state === "running") ?? nodes[0];
+  if (node && node.name !== shown) followNode(`/local/nodes/${node.name}`);
+  shown = node?.name;
+}
+
+/** @param {LocalNode} node */
+function nodeButton({ name, state, address }) {
+  return h(
+    "button",
+    { key: name, type: "button", class: "node", "data-node": name, "aria-pressed": `${selected.has(name)}`, title: address },
+    h("b", { class: `sign ${TONES[state]}` }, name),
+    " ",
+    h("small", null, state.replace("_", " ")),
+  );
+}
+
+/**
+ * @param {{path: string, label: string, hint: string}} action
+ * @param {boolean} applies
+ */
+const actionButton = ({ path, label, hint }, applies) =>
+  // A button that is `disabled` would lose the focus.
+  h("button", { key: path, type: "button", "data-action": path, "aria-disabled": `${!applies}`, title: hint }, label);
+
+function draw() {
+  if (!cluster) return;
+  const { nodes } = cluster;
+  const sides = [...new Set(nodes.map(({ side }) => side))].sort((a, b) => a - b);
+  const isSplit = sides.some((side) => side !== 0);
+  const chosen = nodes.filter(({ name }) => selected.has(name));
+  const groups = sides.map((side, index) =>
+    h(
+      "div",
+      { key: `side ${side}`, class: "group", role: "group", "aria-label": isSplit ? `Side ${index + 1}` : "Nodes" },
+      nodes.filter((node) => node.side === side).map(nodeButton),
+    ),
+  );
+  const buttons = ACTIONS.map((action) =>
+    actionButton(action, chosen.length > 0 && chosen.every(({ state }) => action.states?.includes(state) ?? true)),
+  );
+  const focused = document.activeElement;
+  patch(
+    panel,
+    h("div", { class: isSplit ? "sides split" : "sides" }, groups),
+    h(
+      "div",
+      { class: "actions" },
+      h("div", { class: "group" }, buttons),
+      h(
+        "div",
+        { class: "group" },
+        actionButton({ path: "heal", label: "Heal", hint: "End all partitions" }, isSplit),
+        actionButton({ path: "add", label: "Add node", hint: "Start one more node" }, true),
+      ),
+      h("p", { id: "local-note", class: note.isError && "error", "aria-live": "polite" }, note.text),
+    ),
+  );
+  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
+  patch(
+    chooser,
+    nodes.map((node) => h("option", { key: node.name, disabled: !hasView(node) }, node.name)),
+  );
+  if (chooser.value !== shown) chooser.value = shown;
+}
+
+/** @param {Cluster} next */
+function receive(next) {
+  cluster = next;
+  chooseView();
+  amendLinks(withLocalViews(next));
+  draw();
+}
+
+/** @param {string} path */
+async function act(path) {
+  const nodes = ACTIONS.some((action) => action.path === path) ? [...selected] : [];
+  if (ENDING.includes(path)) chooseView(nodes);
+  try {
+    const request = { method: "POST", body: JSON.stringify({ nodes }), signal: AbortSignal.timeout(30_000) };
+    const answer = await fetch(`/local/${path}`, request);
+    const body = await answer.json();
+    if (answer.ok) {
+      note = { text: `${capitalised(body.message)}.`, isError: false };
+      answers += 1;
+      selected.clear();
+      return receive(body);
+    }
+    note = { text: [body.error.message, body.error.remedy].filter(Boolean).join("; "), isError: true };
+  } catch {
+    note = { text: "The local cluster does not answer.", isError: true };
+  }
+  draw();
+}
+
+/** @param {string} name */
+function toggle(name) {
+  if (!selected.delete(name)) selected.add(name);
+  const names = selected.size > 6 ? `${selected.size} nodes` : list([...selected].sort());
+  note = { text: selected.size > 0 ? `Choose what happens to ${names}.` : HINT, isError: false };
+  draw();
+}
+
+async function poll() {
+  const before = answers;
+  try {
+    if (!document.hidden || !cluster) {
+      const answer = await fetch("/local", { signal: AbortSignal.timeout(9_000), cache: "no-store" });
+      const next = await answer.json();
+      if (answers === before) receive(next);
+    }
+  } catch {
+    // The verdict of the page says that nothing answers.
+  }
+  // Large clusters are asked less often.
+  setTimeout(poll, 400 + 10 * (cluster?.nodes.length ?? 0));
+}
+
+panel.addEventListener("click", (/** @type {MouseEvent} */ { target }) => {
+  const button = target instanceof Element ? target.closest("button") : null;
+  const { node, action } = button?.dataset ?? {};
+  if (node) toggle(node);
+  else if (action && button?.ariaDisabled !== "true") act(action);
+});
+chooser.addEventListener("change", () => {
+  wanted = chooser.value;
+  history.replaceState(null, "", `?node=${wanted}${location.hash}`);
+  chooseView();
+});
+document.body.prepend(panel);
+$("observer")?.after(h("label", { id: "chooser" }, "seen from ", chooser));
+poll();

@@ -1,0 +1,140 @@
+//! The faults of a local cluster's network: which hosts are on, and on which side of a partition each one is.
+//!
+//! Each node has a host of its own. Every other address belongs to the outside, which is on the first side.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+/// The side of all hosts while there is no partition, and always that of the outside.
+pub(crate) const FIRST_SIDE: usize = 0;
+
+/// The number of a host, which is that of its node's slot.
+pub(crate) type HostId = usize;
+
+/// What a host does with its process and its packets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Power {
+    /// The process runs. Without a process, the host refuses datagrams and connections.
+    #[default]
+    On,
+    /// The process stands still. Its sockets still take datagrams and connections.
+    Paused,
+    /// The process stands still, and nothing arrives.
+    Off,
+    /// The process runs only to release its sockets. Nothing arrives or leaves.
+    Stopping,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Host {
+    power: Power,
+    side: usize,
+}
+
+/// The hosts at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Hosts {
+    hosts: BTreeMap<HostId, Host>,
+    addresses: BTreeMap<SocketAddr, HostId>,
+}
+
+impl Hosts {
+    /// The host that has this gossip address. `None` is the outside.
+    pub(crate) fn at(&self, address: SocketAddr) -> Option<HostId> {
+        self.addresses.get(&address).copied()
+    }
+
+    pub(crate) fn power(&self, host: HostId) -> Power {
+        self.get(Some(host)).power
+    }
+
+    pub(crate) fn side(&self, host: HostId) -> usize {
+        self.get(Some(host)).side
+    }
+
+    /// Whether the process of this host stands still.
+    pub(crate) fn is_frozen(&self, host: HostId) -> bool {
+        matches!(self.power(host), Power::Paused | Power::Off)
+    }
+
+    /// Whether the process of `own` can exchange packets with the host `peer`.
+    pub(crate) fn connects(&self, own: HostId, peer: Option<HostId>) -> bool {
+        let (own, peer) = (self.get(Some(own)), self.get(peer));
+        let is_up = matches!(peer.power, Power::On | Power::Paused);
+        own.power == Power::On && is_up && own.side == peer.side
+    }
+
+    fn get(&self, host: Option<HostId>) -> Host {
+        host.and_then(|host| self.hosts.get(&host)).copied().unwrap_or_default()
+    }
+}
+
+/// The network. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Network {
+    hosts: watch::Sender<Hosts>,
+    /// The callers of connections between hosts that were not accepted yet, by source and destination. On loopback,
+    /// the source address alone does not identify a host.
+    callers: Arc<Mutex<BTreeMap<(SocketAddr, SocketAddr), HostId>>>,
+}
+
+impl Network {
+    /// The hosts as they are now. Changes wait until the result is dropped.
+    pub(crate) fn hosts(&self) -> watch::Ref<'_, Hosts> {
+        self.hosts.borrow()
+    }
+
+    /// Waits until the hosts meet a condition. Cancel safe.
+    pub(crate) async fn until(&self, condition: impl FnMut(&Hosts) -> bool) {
+        // Fails only if there is no sender, and this is one.
+        let _ = self.hosts.subscribe().wait_for(condition).await;
+    }
+
+    /// Gives a host a gossip address in place of its previous one.
+    pub(crate) fn set_address(&self, host: HostId, address: SocketAddr) {
+        self.hosts.send_modify(|hosts| {
+            let previous = hosts.addresses.extract_if(.., |_, known| *known == host).next();
+            self.callers().retain(|(_, to), _| previous.is_none_or(|(old, _)| old != *to));
+            hosts.addresses.insert(address, host);
+        });
+    }
+
+    pub(crate) fn set_power(&self, host: HostId, power: Power) {
+        self.hosts.send_modify(|hosts| hosts.hosts.entry(host).or_default().power = power);
+    }
+
+    /// Moves these hosts to a new side.
+    pub(crate) fn partition(&self, moved: &[HostId]) {
+        self.hosts.send_modify(|hosts| {
+            let last = hosts.hosts.values().map(|host| host.side).max().unwrap_or(FIRST_SIDE);
+            for host in moved {
+                hosts.hosts.entry(*host).or_default().side = last + 1;
+            }
+        });
+    }
+
+    /// Ends all partitions.
+    pub(crate) fn heal(&self) {
+        self.hosts.send_modify(|hosts| {
+            hosts.hosts.values_mut().for_each(|host| host.side = FIRST_SIDE);
+        });
+    }
+
+    /// Records who has opened a connection. Call this before the first byte is written.
+    pub(crate) fn add_caller(&self, from: SocketAddr, to: SocketAddr, caller: HostId) {
+        self.callers().insert((from, to), caller);
+    }
+
+    /// The host that has opened a connection. `None` is the outside.
+    pub(crate) fn take_caller(&self, from: SocketAddr, to: SocketAddr) -> Option<HostId> {
+        self.callers().remove(&(from, to))
+    }
+
+    fn callers(&self) -> MutexGuard<'_, BTreeMap<(SocketAddr, SocketAddr), HostId>> {
+        // No code panics while it holds the lock.
+        self.callers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,242 @@
+//! The HTTP server of a local cluster: the routes under `/local`, the web UI, and the API of each node.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, Path, Request, State};
+use axum::handler::Handler;
+use axum::http::Uri;
+use axum::middleware::{from_fn, map_response};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any_service, get, post};
+use axum::{Json, Router};
+use headcount::Node;
+use headcount::view::show_id;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::agent::arbiter::AgentArbiter;
+use crate::agent::handlers::error::{self, BODY_BYTES, Refusal};
+use crate::agent::{DEFAULT_SESSIONS, Sessions, hosts, http, page};
+use crate::api::error::Code;
+use crate::input;
+use crate::local::action::{self, Action, Verb};
+use crate::local::cluster::{self, Cluster};
+use crate::local::network::{HostId, Power};
+use crate::local::shared::SharedCluster;
+use crate::show::terminal::Terminal;
+use crate::show::views::Views;
+
+/// What the handlers share.
+#[derive(Clone)]
+pub(crate) struct Server {
+    cluster: SharedCluster,
+    /// The API of each process that has been asked something.
+    apis: Arc<Mutex<BTreeMap<HostId, NodeApi>>>,
+    /// True once the program is to stop.
+    stop: watch::Sender<bool>,
+}
+
+#[derive(Clone)]
+struct NodeApi {
+    node: Node,
+    router: Router,
+    sessions: Sessions,
+    /// Ends its event streams. `POST /v1/leave` sets it too.
+    stop: watch::Sender<bool>,
+}
+
+/// The answer to `GET /local`. Its fields are stable.
+#[derive(Serialize)]
+struct ClusterDocument {
+    nodes: Vec<NodeDocument>,
+    views: Views,
+}
+
+#[derive(Serialize)]
+struct NodeDocument {
+    name: String,
+    state: cluster::State,
+    address: SocketAddr,
+    /// Nodes with the same number reach each other.
+    side: usize,
+    /// Null unless the node runs.
+    view_id: Option<String>,
+}
+
+/// The answer to an action.
+#[derive(Serialize)]
+struct ActionDocument {
+    message: String,
+    #[serde(flatten)]
+    cluster: ClusterDocument,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ActionBody {
+    nodes: Vec<String>,
+    #[serde(rename = "for")]
+    duration: Option<String>,
+}
+
+impl ClusterDocument {
+    fn of(cluster: &Cluster) -> ClusterDocument {
+        let nodes = cluster.slots().iter().enumerate().map(|(host, slot)| NodeDocument {
+            name: slot.name.clone(),
+            state: slot.state,
+            address: slot.address,
+            side: cluster.network().hosts().side(host),
+            view_id: slot.running().map(|node| show_id(node.members().view_id())),
+        });
+        ClusterDocument { nodes: nodes.collect(), views: cluster.views() }
+    }
+}
+
+impl Server {
+    /// `stop` becomes true when a client asks for `POST /v1/leave`.
+    pub(crate) fn new(cluster: SharedCluster, stop: watch::Sender<bool>) -> Server {
+        Server { cluster, apis: Arc::default(), stop }
+    }
+
+    pub(crate) fn routes(&self) -> Router {
+        let local = Router::new()
+            .route("/local", get(describe))
+            .route("/local/views", get(views))
+            .route("/local/{action}", post(act))
+            .route("/local/nodes/{name}/{*path}", get(ask_named))
+            .layer(DefaultBodyLimit::max(BODY_BYTES))
+            .layer(from_fn(hosts::only_own_origin))
+            .layer(map_response(error::as_json));
+        let routes = local.fallback(ask_first).with_state(self.clone());
+        routes.merge(page::local_files()).layer(from_fn(hosts::only_addresses))
+    }
+
+    /// Ends all event streams, and makes all sessions leave.
+    pub(crate) async fn stop(&self) {
+        let apis = std::mem::take(&mut *self.apis());
+        for api in apis.into_values() {
+            api.end().await;
+        }
+    }
+
+    /// The API of a node, as an agent has it.
+    fn api(&self, cluster: &Cluster, host: HostId, node: &Node) -> Router {
+        let mut apis = self.apis();
+        let is_current = |api: &&NodeApi| api.node.condition().running && !*api.stop.borrow();
+        if let Some(api) = apis.get(&host).filter(is_current) {
+            return api.router.clone();
+        }
+        let api = NodeApi::new(cluster, node);
+        apis.insert(host, api.clone());
+        let (router, network, program) =
+            (api.router.clone(), cluster.network().clone(), self.stop.clone());
+        tokio::spawn(async move {
+            let mut stop = api.stop.subscribe();
+            tokio::select! {
+                           _ = stop.wait_for(|stop| *stop) => {
+            program.send_replace(true);
+            }
+                           () = api.node.stopped() => {}
+                           () = network.until(|hosts| hosts.power(host) == Power::Off) => {}
+                       }
+            api.end().await;
+        });
+        router
+    }
+
+    fn apis(&self) -> MutexGuard<'_, BTreeMap<HostId, NodeApi>> {
+        // No code panics while it holds the lock.
+        self.apis.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl NodeApi {
+    fn new(cluster: &Cluster, node: &Node) -> NodeApi {
+        let sessions =
+            Sessions::start(node.clone(), cluster.template(), false, DEFAULT_SESSIONS.into());
+        let reason = "a local cluster has no leader election; start agents".to_owned();
+        let stop = watch::Sender::new(false);
+        let contest = AgentArbiter::none(node, reason);
+        let router = http::routes_of(node, sessions.clone(), contest, stop.clone());
+        NodeApi { node: node.clone(), router, sessions, stop }
+    }
+
+    async fn end(self) {
+        self.stop.send_replace(true);
+        self.sessions.leave().await;
+    }
+}
+
+async fn describe(State(server): State<Server>) -> Json<ClusterDocument> {
+    Json(ClusterDocument::of(&*server.cluster.lock().await))
+}
+
+async fn views(State(server): State<Server>) -> String {
+    server.cluster.lock().await.views().text(&Terminal::PLAIN) + "\n"
+}
+
+async fn act(
+    State(server): State<Server>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<ActionDocument>, Refusal> {
+    let verb = Verb::named(&name).ok_or_else(|| {
+        let remedy = format!("use {}", Verb::ALL.map(|(_, name)| name).join(", "));
+        Refusal::not_found(Code::UnknownPath, format!("there is no action {name}"), &remedy)
+    })?;
+    let ActionBody { nodes, duration } = match body.trim_ascii() {
+        [] => ActionBody::default(),
+        body => error::object(body).map_err(|mut refusal| {
+            refusal.error.remedy = Some(r#"send {"nodes": ["n1"]}"#.to_owned());
+            refusal
+        })?,
+    };
+    let duration = duration.as_deref().map(input::duration).transpose();
+    let duration = duration.map_err(|problem| Refusal::invalid(format!("for: {problem}")))?;
+    let message = server.cluster.perform(Action { verb, nodes, duration }).await?;
+    let cluster = ClusterDocument::of(&*server.cluster.lock().await);
+    Ok(Json(ActionDocument { message, cluster }))
+}
+
+/// Passes a request on to the node that its path names.
+async fn ask_named(
+    State(server): State<Server>,
+    Path((name, _)): Path<(String, String)>,
+    mut request: Request,
+) -> Result<Response, Refusal> {
+    let api = {
+        let cluster = server.cluster.lock().await;
+        let host = action::find(&cluster, &name)?;
+        let slot = &cluster.slots()[host];
+        let node = slot.process().ok_or_else(|| action::wrong_state(&name, slot.state))?;
+        server.api(&cluster, host, node)
+    };
+    // The rest of the path as it was sent, since a key may contain an escaped slash.
+    let whole = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let rest = whole.splitn(5, '/').nth(4).unwrap_or_default();
+    *request.uri_mut() = format!("/{rest}").parse::<Uri>().map_err(Refusal::invalid)?;
+    Ok(pass_on(api, request).await)
+}
+
+/// Passes a request on to the first running node, so that clients keep working whichever nodes are stopped.
+async fn ask_first(State(server): State<Server>, request: Request) -> Response {
+    let api = {
+        let cluster = server.cluster.lock().await;
+        let mut slots = cluster.slots().iter().enumerate();
+        slots.find_map(|(host, slot)| Some(server.api(&cluster, host, slot.running()?)))
+    };
+    match api {
+        Some(api) => pass_on(api, request).await,
+        None => Refusal::unavailable("no node of the local cluster runs; restart or resume one")
+            .into_response(),
+    }
+}
+
+async fn pass_on(api: Router, mut request: Request) -> Response {
+    // They hold the path parameters of this server's routes, which the node's routes would take for their own.
+    request.extensions_mut().clear();
+    Handler::call(any_service(api), request, ()).await
+}

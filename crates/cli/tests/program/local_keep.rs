@@ -1,0 +1,332 @@
+//! `headcount local --keep`: faults over HTTP and at the prompt, and the walk through `docs/local.md`.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use headcount::Node;
+use serde_json::{Value, json};
+
+use crate::support::{
+    Running, assert_refused, eventually, exchange, headcount, keys, program, signal,
+};
+
+const GUIDE: &str = include_str!("../../../../docs/local.md");
+const PROGRAM: &str = env!("CARGO_BIN_EXE_headcount");
+
+/// A running `headcount local --keep`.
+struct Local {
+    process: Running,
+    http: String,
+    /// The command that it suggests for a node of your own.
+    join: String,
+}
+
+impl Local {
+    fn start(nodes: &str) -> Local {
+        Local::run(&["local", "--nodes", nodes, "--steps", "converge", "--keep"])
+    }
+
+    fn run(args: &[&str]) -> Local {
+        let mut command = program();
+        // Under cargo, the suggested commands begin with `cargo run`.
+        command.args(args).env_remove("CARGO").stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut process = Running(command.spawn().expect("the program is built"));
+        let stdout = BufReader::new(process.0.stdout.as_mut().expect("piped"));
+        let mut lines = stdout.lines().map(|line| line.expect("text").trim().to_owned());
+        let mut find = |start| lines.find(|line| line.starts_with(start)).expect(start);
+        let http = find("export HEADCOUNT_AGENT=").replace("export HEADCOUNT_AGENT=", "");
+        let join = find("headcount agent ");
+        Local { process, http, join }
+    }
+
+    fn request(&self, method: &str, path: &str, header: &str, body: &str) -> (u16, Value) {
+        let (status, _, text) = exchange(&self.http, &self.http, method, path, header, body);
+        (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
+    }
+
+    fn get(&self, path: &str) -> Value {
+        self.request("GET", path, "", "").1
+    }
+
+    /// Carries out an action, which must succeed.
+    fn act(&self, action: &str, body: Value) -> Value {
+        let (status, answer) =
+            self.request("POST", &format!("/local/{action}"), "", &body.to_string());
+        assert_eq!(status, 200, "{answer}");
+        answer
+    }
+
+    /// Waits until one node sees another one in this status.
+    fn sees(&self, observer: &str, member: &str, status: &str) {
+        let path = format!("/local/nodes/{observer}/v1/members/{member}");
+        eventually(&format!("{path} is {status}"), || self.get(&path)["status"] == status);
+    }
+
+    /// A shell in which the `export` line has been run.
+    fn shell(&self, line: &str) -> Command {
+        let folder = Path::new(PROGRAM).parent().expect("a folder").display();
+        let path = format!("{folder}:{}", std::env::var("PATH").expect("a path"));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).env_clear().env("PATH", path).env("HEADCOUNT_AGENT", &self.http);
+        shell
+    }
+
+    /// Runs the commands of a `console` block. One that has a sample is repeated until it prints it.
+    fn follow(&self, block: &str) {
+        for step in block.split("\n$ ").skip(1) {
+            let (line, sample) = step.split_once('\n').unwrap_or((step, ""));
+            eventually(step, || {
+                let ended = self.shell(line).output().expect("a shell");
+                assert!(ended.status.success() || !sample.is_empty(), "{line}: {ended:?}");
+                let printed = String::from_utf8(ended.stdout).expect("text");
+                let mut parts = sample.trim_end().split("...");
+                let rest = parts.try_fold(&*printed, |rest, part| Some(rest.split_once(part)?.1));
+                ended.status.success() && rest.is_some()
+            });
+        }
+    }
+}
+
+#[test]
+fn the_guide_can_be_followed() {
+    if Command::new("curl").arg("--version").output().is_err() {
+        return headcount_skip::skip("curl (apt install curl)");
+    }
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let mut blocks = GUIDE.split("```").skip(1).step_by(2);
+    let start = blocks.next().and_then(|block| block.strip_prefix("sh\nheadcount "));
+    let local = Local::run(&start.expect("the start").split_whitespace().collect::<Vec<_>>());
+    let mut embedded = None;
+    for block in blocks {
+        let Some(code) = block.strip_prefix("rust\n") else {
+            local.follow(block);
+            continue;
+        };
+        let expected = r#"Node::builder("local").name("mine").bind("127.0.0.1:0").seeds([seed])"#;
+        assert!(code.contains(expected), "{code}");
+        let seed =
+            local.join.split(' ').skip_while(|word| *word != "--seed").nth(1).expect("a seed");
+        let builder = Node::builder("local").name("mine").bind("127.0.0.1:0").seeds([seed]);
+        embedded = Some(runtime.block_on(builder.start()).expect("it starts"));
+    }
+    let embedded = embedded.expect("the guide embeds a node");
+    eventually("the embedded node sees all", || embedded.members().live_len() == 6);
+}
+
+#[test]
+fn the_suggested_node_joins_and_stays_with_the_nodes_that_no_partition_names() {
+    let local = Local::start("4");
+    let mut join = local.shell(&format!("exec {}", local.join));
+    let _mine = Running(join.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("a shell"));
+    local.sees("n1", "mine", "alive");
+    local.sees("n4", "mine", "alive");
+    let (status, refusal) = local.request("POST", "/local/kill", "", r#"{"nodes": ["mine"]}"#);
+    assert!(status == 404 && refusal.to_string().contains("joined from outside"), "{refusal}");
+
+    let cluster = local.act("partition", json!({"nodes": ["n3", "n4"]}));
+    local.sees("n4", "mine", "failed");
+    local.sees("n4", "n1", "failed");
+    eventually("it loses n4", || {
+        local.get("/v1/members/mine/view")["members"][4]["status"] == "failed"
+    });
+    // Inspection crosses the partition.
+    let n4 = cluster["nodes"][3]["address"].as_str().expect("an address");
+    let view = headcount(&["members", "--node", n4, "--cluster", "local", "--json"]).json();
+    assert_eq!(view["node"], "n4");
+    local.act("heal", json!({}));
+    local.sees("n4", "mine", "alive");
+}
+
+#[test]
+fn a_paused_node_stands_still_until_it_is_resumed_or_its_time_is_up() {
+    let local = Local::start("3");
+    assert_eq!(local.act("pause", json!({"nodes": ["n3"]}))["nodes"][2]["state"], "paused");
+    local.sees("n1", "n3", "failed");
+    // The timers of a node that is merely cut off would still run.
+    eventually("it stalls", || {
+        local.get("/local/nodes/n3/healthz").to_string().contains("stalled")
+    });
+    local.act("resume", json!({"nodes": ["n3"]}));
+    local.sees("n1", "n3", "alive");
+
+    let cluster = local.act("pause", json!({"nodes": ["n3"], "for": "300ms"}));
+    assert_eq!(cluster["message"], "paused n3 for 300ms");
+    eventually("the pause ends", || local.get("/local")["nodes"][2]["state"] == "running");
+}
+
+#[test]
+fn the_api_outlives_every_node_and_a_leave_ends_the_program() {
+    let mut local = Local::start("2");
+    assert_eq!(local.get("/v1/view")["node"], "n1");
+    let cluster = local.act("kill", json!({"nodes": ["n1"]}));
+    assert_eq!(keys(&cluster), ["message", "nodes", "views"]);
+    assert_eq!(keys(&cluster["nodes"][0]), ["address", "name", "side", "state", "view_id"]);
+    assert_eq!(local.get("/v1/view")["node"], "n2");
+    local.act("power-off", json!({"nodes": ["n2"]}));
+    assert_eq!(local.request("GET", "/v1/view", "", "").0, 503);
+    assert_eq!(local.request("GET", "/local/nodes/n2/v1/view", "", "").0, 409);
+    assert_eq!(local.request("GET", "/", "", "").0, 200);
+
+    local.act("restart", json!({"nodes": ["n1", "n2"]}));
+    assert_eq!(local.act("add", json!({}))["nodes"][2]["name"], "n3");
+    eventually("three nodes have one view", || {
+        let views = &local.get("/local")["views"];
+        views["converged"] == true && views["groups"][0]["live"] == 3
+    });
+    local.act("pause", json!({"nodes": ["n2"]}));
+    assert_eq!(local.request("POST", "/v1/leave", "", "").0, 200);
+    assert_eq!(local.process.wait(), Some(0));
+}
+
+#[test]
+fn a_refused_action_names_its_cause_and_changes_nothing() {
+    let local = Local::start("2");
+    for (action, body, status, hint) in [
+        ("kill", r#"{"nodes": ["n1", "n9"]}"#, 404, "no node is called n9"),
+        ("kill", "", 400, "name one of n1, n2"),
+        ("kill", r#"{"node": "n1"}"#, 400, "unknown field"),
+        ("kill", r#"{"nodes": ["n1"], "for": "1s"}"#, 400, "only pause"),
+        ("pause", r#"{"nodes": ["n1"], "for": "soon"}"#, 400, "with its unit"),
+        ("resume", r#"{"nodes": ["n1"]}"#, 409, "n1 is running"),
+        ("heal", r#"{"nodes": ["n1"]}"#, 400, "takes no nodes"),
+        ("melt", "", 404, "power-off"),
+    ] {
+        let (got, refusal) = local.request("POST", &format!("/local/{action}"), "", body);
+        assert!(got == status && refusal["error"].to_string().contains(hint), "{got} {refusal}");
+    }
+    assert_eq!(local.request("GET", "/local/kill", "", "").0, 405);
+    assert_eq!(local.request("POST", "/local/nodes/n1/v1/leave", "", "").0, 405);
+    assert_eq!(local.get("/local")["views"]["silent"], json!([]));
+}
+
+#[test]
+fn only_the_routes_of_the_local_cluster_accept_an_origin_and_only_their_own() {
+    let local = Local::start("1");
+    let post = |path, origin: &str| {
+        let (status, answer) = local.request("POST", path, &format!("Origin: {origin}\r\n"), "");
+        (status, answer["error"]["code"].clone())
+    };
+    let (own, refused) = (format!("http://{}", local.http), (403, json!("web_page")));
+    let port = own.rsplit(':').next().expect("a port");
+    assert_eq!(post("/local/heal", &own), (200, Value::Null));
+    for other in [
+        "http://127.0.0.1:1",
+        "http://127.0.0.1",
+        &format!("https://127.0.0.1:{port}"),
+        &format!("http://page.example:{port}"),
+        &format!("{own}0"),
+        &format!("{own}\r\nOrigin: http://page.example"),
+        "null",
+    ] {
+        assert_eq!(post("/local/add", other), refused, "{other}");
+    }
+    for released in ["/v1/leave", "/v1/evict", "/v1/join"] {
+        assert_eq!(post(released, &own), refused, "{released}");
+    }
+    // After DNS rebinding, the page's origin and the host are equal.
+    let (host, origin) = ("page.example", "Origin: http://page.example\r\n");
+    assert_eq!(exchange(&local.http, host, "POST", "/local/add", origin, "").0, 403);
+    assert_eq!(local.get("/local")["nodes"].as_array().map(Vec::len), Some(1));
+}
+
+#[test]
+fn an_agent_has_neither_the_routes_nor_the_controls() {
+    let agent = crate::support::Agent::start("a", &[]);
+    assert_eq!(agent.send("POST", "/local/kill", r#"{"nodes": ["a"]}"#).0, 404);
+    assert_eq!(agent.request("GET", "/page/local.js", "").0, 404);
+    assert!(!agent.request("GET", "/", "").1.contains("local"));
+}
+
+#[test]
+fn http_chooses_a_loopback_port() {
+    let args =
+        ["local", "--nodes", "1", "--steps", "converge", "--keep", "--http", "127.0.0.1:17950"];
+    let mut local = Local::run(&args);
+    assert_eq!((&*local.http, &local.get("/v1/view")["node"]), (args[7], &json!("n1")));
+    assert!(signal("TERM", local.process.id()));
+    assert_eq!(local.process.wait(), Some(0));
+
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let taken = taken.local_addr().expect("bound").to_string();
+    assert_refused(&["local", "--keep", "--http", &taken], &["cannot listen", "--http"]);
+    assert_refused(&["local", "--keep", "--http", "0.0.0.0:0"], &["loopback"]);
+    assert_refused(&["local", "--http", "127.0.0.1:0"], &["--keep"]);
+}
+
+/// A shell command on a terminal of its own, which util-linux provides.
+struct Session {
+    process: Running,
+    screen: Arc<Mutex<Vec<u8>>>,
+}
+
+impl Session {
+    fn start(command: &str) -> Option<Session> {
+        let mut script = Command::new("script");
+        script.args(["-qec", command, "/dev/null"]).env("NO_COLOR", "1").env("SHELL", "/bin/sh");
+        let mut process =
+            Running(script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?);
+        let (mut stdout, screen) = (process.0.stdout.take()?, Arc::<Mutex<Vec<u8>>>::default());
+        let (shown, mut bytes) = (screen.clone(), [0; 4_096]);
+        thread::spawn(move || {
+            while let Ok(length @ 1..) = stdout.read(&mut bytes) {
+                shown.lock().expect("no panic").extend(&bytes[..length]);
+            }
+        });
+        Some(Session { process, screen })
+    }
+
+    fn screen(&self) -> String {
+        String::from_utf8_lossy(&self.screen.lock().expect("no panic")).into_owned()
+    }
+
+    /// Types a text, and waits for another one.
+    fn expect(&mut self, typed: &str, shown: &str) {
+        let before = if typed.is_empty() { 0 } else { self.screen().len() };
+        self.process
+            .0
+            .stdin
+            .as_mut()
+            .expect("piped")
+            .write_all(typed.as_bytes())
+            .expect("it reads");
+        eventually(shown, || self.screen()[before..].contains(shown));
+    }
+}
+
+#[test]
+fn the_prompt_runs_commands_and_survives_the_end_of_input() {
+    let command = format!("exec {PROGRAM} local --nodes 3 --steps converge --fast --keep");
+    let Some(mut session) = Session::start(&command) else {
+        return headcount_skip::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "local> ");
+    session.expect("kill n3\n", ": n3 failed");
+    session.expect("kill n3\n", "error: n3 is killed; restart it first");
+    session.expect("\x04", "keeps running");
+    session.expect("restart n3\n", "1 view among 3 nodes: converged");
+    session.expect("nodes\n", "running");
+    session.expect("quit\n", "");
+    assert_eq!(session.process.wait(), Some(0));
+}
+
+#[test]
+fn a_job_in_the_background_neither_prompts_nor_reads_until_it_is_in_the_foreground() {
+    let job = format!("{PROGRAM} local --nodes 1 --steps converge --fast --keep");
+    let Some(mut session) = Session::start(&format!("set -m; {job} & read -r line; fg")) else {
+        return headcount_skip::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "Join a node");
+    let screen = session.screen();
+    let http = screen.split("HEADCOUNT_AGENT=").nth(1).and_then(|rest| rest.lines().next());
+    // A process that had read from the terminal would be stopped, and could not answer.
+    let ended = headcount(&["members", "--agent", http.expect("an address").trim()]);
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    assert!(!session.screen().contains("local> "), "{}", session.screen());
+    session.expect("for the shell\n", "local> ");
+    session.expect("quit\n", "");
+    assert_eq!(session.process.wait(), Some(0));
+}

@@ -6,6 +6,7 @@
 
 mod agent;
 mod api;
+mod child;
 mod client;
 mod commands;
 pub mod failure;
@@ -20,6 +21,7 @@ mod show;
 mod signals;
 pub mod sim;
 mod version;
+mod watch;
 
 use std::io;
 use std::pin::Pin;
@@ -70,6 +72,8 @@ enum Command {
     Rtt(rtt::Args),
     /// Prints recent membership events, or follows new ones
     Events(events::Args),
+    /// Runs a command or rewrites a file whenever the selected members change
+    Watch(watch::Args),
     /// Reads and writes the replicated key-value store
     #[command(subcommand)]
     State(state::Command),
@@ -184,6 +188,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::State(command) => block_on(state::run(command)),
         Command::Report(args) => block_on(report::run(args)),
         Command::Events(args) => block_on(events::run(args)),
+        Command::Watch(args) => block_on(watch::run(args)),
         Command::Diff(args) => block_on(diff::run(args)),
         Command::Rtt(args) => block_on(rtt::run(args)),
         Command::Join(args) => block_on(operate::join(args)),

@@ -1,4 +1,4 @@
-//! The queue in front of the standard error of the agent and of `headcount lead`. A separate thread does the writing,
+//! The queue in front of the standard error of the agent, `lead` and `watch`. A separate thread does the writing,
 //! so a reader that has stalled delays neither the protocol nor a demotion.
 
 use std::io::{self, Write};

@@ -52,7 +52,7 @@ pub(crate) async fn follow(
 }
 
 /// Server-sent events of an agent.
-struct Stream {
+pub(crate) struct Stream {
     body: Incoming,
     buffer: Buffer,
 }
@@ -66,7 +66,7 @@ struct Buffer {
 }
 
 #[derive(Debug, PartialEq)]
-struct Event {
+pub(crate) struct Event {
     id: Option<String>,
     data: String,
 }
@@ -76,7 +76,11 @@ impl Stream {
     ///
     /// # Errors
     /// No agent answers.
-    async fn open(agent: &Agent, path: &str, last_id: Option<&str>) -> Result<Stream, Failure> {
+    pub(crate) async fn open(
+        agent: &Agent,
+        path: &str,
+        last_id: Option<&str>,
+    ) -> Result<Stream, Failure> {
         let mut request = Request::get(path);
         if let Some(id) = last_id {
             request = request.header("Last-Event-ID", id);
@@ -88,7 +92,7 @@ impl Stream {
     }
 
     /// The next event. `None` once the connection has ended, or has been silent for too long.
-    async fn next(&mut self) -> Option<Event> {
+    pub(crate) async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.buffer.take_event() {
                 return Some(event);

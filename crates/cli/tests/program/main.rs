@@ -29,3 +29,4 @@ mod socket;
 mod state;
 mod support;
 mod tickets;
+mod watch;

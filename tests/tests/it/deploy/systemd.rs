@@ -8,10 +8,19 @@ const INSTALLED: &str = "/usr/local/bin/headcount";
 
 #[test]
 fn systemd_accepts_the_unit() {
-    let unit = fs::read_to_string(deploy("systemd/headcount.service")).expect("the unit");
+    verify("headcount.service");
+}
+
+#[test]
+fn systemd_accepts_the_unit_of_the_watcher() {
+    verify("headcount-watch@.service");
+}
+
+fn verify(name: &str) {
+    let unit = fs::read_to_string(deploy("systemd").join(name)).expect("the unit");
     assert!(unit.contains(INSTALLED));
     let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("headcount.service");
+    let path = folder.path().join(name);
     // systemd-analyze wants the program to exist.
     let program = program().display().to_string();
     fs::write(&path, unit.replace(INSTALLED, &program)).expect("a file");

@@ -1,0 +1,137 @@
+//! A command of the user, in a process group of its own.
+
+use std::io;
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::{ChildStdin, Command};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+/// At most this many bytes of the output are kept, from its end.
+const OUTPUT_BYTES: usize = 1_000;
+
+/// What a command has written arrives within this time after its exit. A service that it leaves running keeps the
+/// pipe open.
+const OUTPUT_TIME: Duration = Duration::from_millis(20);
+
+/// A running command.
+pub(crate) struct Child {
+    process: tokio::process::Child,
+    group: Option<Pid>,
+    stdout: Output,
+    stderr: Output,
+}
+
+/// How a command has ended, with the end of its output.
+pub(crate) struct Exit {
+    pub(crate) status: ExitStatus,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+}
+
+impl Child {
+    /// Starts a command. The two functions get its output as it arrives, and must not block.
+    pub(crate) fn start(
+        command: &mut Command,
+        on_stdout: impl FnMut(&[u8]) + Send + 'static,
+        on_stderr: impl FnMut(&[u8]) + Send + 'static,
+    ) -> io::Result<Child> {
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = command.process_group(0).spawn()?;
+        let group = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let stdout = Output::read(process.stdout.take(), on_stdout);
+        let stderr = Output::read(process.stderr.take(), on_stderr);
+        Ok(Child { process, group, stdout, stderr })
+    }
+
+    /// The standard input, if it is a pipe.
+    pub(crate) fn take_stdin(&mut self) -> Option<ChildStdin> {
+        self.process.stdin.take()
+    }
+
+    /// Waits for the exit of the command. Cancel safe.
+    pub(crate) async fn ended(&mut self) -> io::Result<Exit> {
+        let status = self.process.wait().await?;
+        if status.code().is_none() {
+            // The process was killed, but perhaps not the processes that it has started.
+            self.kill_group();
+        }
+        let (stdout, stderr) = tokio::join!(self.stdout.text(), self.stderr.text());
+        Ok(Exit { status, stdout, stderr })
+    }
+
+    /// The exit code. `None` while the command runs, and if it was killed.
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
+        self.process.try_wait().ok()??.code()
+    }
+
+    /// Kills the command with all that it has started, unless it has exited.
+    pub(crate) fn kill(&mut self) {
+        if !matches!(self.process.try_wait(), Ok(Some(_))) {
+            self.kill_group();
+        }
+    }
+
+    fn kill_group(&self) {
+        if let Some(group) = self.group {
+            // Fails only if all have exited.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+impl Exit {
+    /// For example `failed with exit status 1`. `None` after a success.
+    pub(crate) fn failure(&self) -> Option<String> {
+        match self.status.code() {
+            Some(0) => None,
+            Some(code) => Some(format!("failed with exit status {code}")),
+            None => Some(format!("failed with {}", self.status)),
+        }
+    }
+}
+
+/// The end of what a process writes. It is read as long as somebody writes, so that a service that a command leaves
+/// running can go on to write.
+struct Output {
+    last: Arc<Mutex<Vec<u8>>>,
+    reader: JoinHandle<()>,
+}
+
+impl Output {
+    fn read(
+        from: Option<impl AsyncRead + Send + Unpin + 'static>,
+        mut on_output: impl FnMut(&[u8]) + Send + 'static,
+    ) -> Output {
+        let last = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&last);
+        let reader = tokio::spawn(async move {
+            let Some(mut from) = from else { return };
+            let mut buffer = [0; 4096];
+            while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
+                on_output(&buffer[..bytes]);
+                let mut last = locked(&shared);
+                last.extend_from_slice(&buffer[..bytes]);
+                let excess = last.len().saturating_sub(OUTPUT_BYTES);
+                last.drain(..excess);
+            }
+        });
+        Output { last, reader }
+    }
+
+    async fn text(&mut self) -> String {
+        // A cancelled call may have awaited the task already.
+        if !self.reader.is_finished() {
+            let _ = timeout(OUTPUT_TIME, &mut self.reader).await;
+        }
+        String::from_utf8_lossy(&locked(&self.last)).into_owned()
+    }
+}
+
+fn locked(bytes: &Mutex<Vec<u8>>) -> MutexGuard<'_, Vec<u8>> {
+    bytes.lock().unwrap_or_else(PoisonError::into_inner)
+}

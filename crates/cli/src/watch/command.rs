@@ -1,0 +1,99 @@
+//! Runs the command, without a shell and with a time limit.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use rustix::fs::{Access, access};
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+
+use super::log::say;
+use crate::child::Child;
+use crate::failure::Failure;
+use crate::log_queue;
+
+pub(super) struct Command {
+    program: PathBuf,
+    arguments: Vec<OsString>,
+    time_limit: Duration,
+}
+
+/// Kills the command when the time is up, and when the watcher stops.
+struct KillOnDrop(Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        self.0.kill();
+    }
+}
+
+impl Command {
+    /// `None` if there are no words.
+    ///
+    /// # Errors
+    /// The first word is not a program.
+    pub(super) fn new(
+        words: &[OsString],
+        time_limit: Duration,
+    ) -> Result<Option<Command>, Failure> {
+        let Some((program, arguments)) = words.split_first() else { return Ok(None) };
+        let program = PathBuf::from(program);
+        if !can_run(&program) {
+            let problem = "is not an executable file, nor a program on the PATH; give the program and \
+                           each argument as separate words, or use `sh -c` for a command line";
+            return Err(Failure::input(program.display(), problem));
+        }
+        Ok(Some(Command { program, arguments: arguments.to_vec(), time_limit }))
+    }
+
+    /// Runs the command with these variables and this standard input. Its output goes to the log.
+    pub(super) async fn run(
+        &self,
+        variables: Vec<(String, String)>,
+        input: String,
+    ) -> Result<(), String> {
+        let (program, begun) = (self.program.display(), Instant::now());
+        let mut command = tokio::process::Command::new(&self.program);
+        command.args(&self.arguments).envs(variables).stdin(Stdio::piped());
+        let child = Child::start(&mut command, log_queue::write, log_queue::write);
+        let mut child = KillOnDrop(child.map_err(|it| format!("{program} cannot start: {it}"))?);
+        let stdin = child.0.take_stdin();
+        let writer = tokio::spawn(async move {
+            if let Some(mut stdin) = stdin {
+                // A command need not read its input.
+                let _ = stdin.write_all(input.as_bytes()).await;
+            }
+        });
+        let exit = timeout(self.time_limit, child.0.ended()).await;
+        writer.abort();
+        let failure = match exit {
+            Ok(Ok(exit)) => exit.failure(),
+            Ok(Err(error)) => Some(format!("failed: {error}")),
+            Err(_) => {
+                child.0.kill();
+                // The next run must not begin while this one is still dying.
+                let _ = timeout(self.time_limit, child.0.ended()).await;
+                let limit = humantime::format_duration(self.time_limit);
+                Some(format!("was killed after {limit} (--command-timeout)"))
+            }
+        };
+        if let Some(failure) = failure {
+            return Err(format!("{program} {failure}"));
+        }
+        say(&format!("{program} succeeded in {} ms", begun.elapsed().as_millis()));
+        Ok(())
+    }
+}
+
+fn can_run(program: &Path) -> bool {
+    let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    if program.as_os_str().as_encoded_bytes().contains(&b'/') {
+        return is_executable(program);
+    }
+    // Without the variable, the C library has a search path of its own.
+    std::env::var_os("PATH").is_none_or(|folders| {
+        std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(program)))
+    })
+}

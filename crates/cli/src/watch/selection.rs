@@ -1,0 +1,201 @@
+//! The selected members of a view, and how two selections differ.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use headcount::view::{MemberView, View};
+use serde::Serialize;
+
+use crate::filter::Filter;
+use crate::show::state::State;
+
+/// The status of a member that the agent does not list any more.
+pub(super) const FORGOTTEN: &str = "forgotten";
+
+/// What to select.
+#[derive(Default)]
+pub(super) struct Selector {
+    pub(super) filter: Filter,
+    pub(super) address_tag: Option<String>,
+}
+
+/// A member, as the command gets it.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Member {
+    #[serde(flatten)]
+    pub(super) view: MemberView,
+    /// The address in the tag of `--address-tag`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) endpoint: Option<SocketAddr>,
+}
+
+/// Members by name.
+pub(super) type Members = BTreeMap<String, Member>;
+
+pub(super) struct Selection {
+    pub(super) view: View,
+    pub(super) members: Members,
+    /// Names of the members that match the filter, but have no valid address in their tag.
+    pub(super) without_address: Vec<String>,
+}
+
+/// How a selection differs from an earlier one. Each list is sorted by name.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Difference {
+    pub(super) added: Vec<Member>,
+    pub(super) changed: Vec<Member>,
+    /// With their current status, which tells why they are not selected.
+    pub(super) removed: Vec<Member>,
+}
+
+impl Selector {
+    /// The `forgotten` members are not in the view, and count as down.
+    pub(super) fn select<'a>(
+        &self,
+        view: View,
+        forgotten: impl Iterator<Item = &'a MemberView>,
+    ) -> Selection {
+        let (mut members, mut without_address) = (Members::new(), Vec::new());
+        let is_wanted = |member: &MemberView| {
+            self.filter.matches(member) && (self.filter.has_status() || State::of(member).is_live())
+        };
+        let listed = view.members.iter().filter(|member| is_wanted(member)).cloned();
+        let forgotten = forgotten.filter(|member| is_wanted(&with_status(member, "failed")));
+        for view in listed.chain(forgotten.map(|member| with_status(member, FORGOTTEN))) {
+            match self.address_tag.as_deref().map(|key| endpoint(&view, key)) {
+                Some(None) => without_address.push(view.name),
+                endpoint => {
+                    let endpoint = endpoint.flatten();
+                    members.insert(view.name.clone(), Member { view, endpoint });
+                }
+            }
+        }
+        Selection { view, members, without_address }
+    }
+}
+
+fn with_status(member: &MemberView, status: &str) -> MemberView {
+    MemberView { status: status.to_owned(), ..member.clone() }
+}
+
+/// The address in a tag: `ip:port`, or `:port` at the member's own IP address. An address that a proxy would refuse
+/// is invalid, because one such member would block every reload.
+fn endpoint(member: &MemberView, key: &str) -> Option<SocketAddr> {
+    let value = member.tags.get(key)?;
+    let address = match value.strip_prefix(':') {
+        Some(port) => {
+            let mut address = member.address;
+            address.set_port(port.parse().ok()?);
+            address
+        }
+        None => value.parse().ok()?,
+    };
+    let has_scope = matches!(address, SocketAddr::V6(address) if address.scope_id() != 0);
+    let (ip, port) = (address.ip().to_canonical(), address.port());
+    let is_valid = port != 0 && !has_scope && !ip.is_unspecified() && !ip.is_multicast();
+    is_valid.then(|| SocketAddr::new(ip, port))
+}
+
+impl Member {
+    /// Whether the command must hear of the change. A suspicion does not count, because most are refuted.
+    fn differs_from(&self, other: &Member) -> bool {
+        let (this, other) = (&self.view, &other.view);
+        let ending = |member| Some(State::of(member)).filter(|state| !state.is_live());
+        this.address != other.address
+            || this.generation != other.generation
+            || this.serving != other.serving
+            || this.zone != other.zone
+            || this.tags != other.tags
+            || ending(this) != ending(other)
+    }
+}
+
+impl Selection {
+    /// Any member of the view, selected or not.
+    pub(super) fn find(&self, name: &str) -> Option<&MemberView> {
+        let index = self.view.members.binary_search_by(|member| member.name.as_str().cmp(name));
+        self.view.members.get(index.ok()?)
+    }
+
+    /// Whether both give the same file and the same difference.
+    pub(super) fn is_equivalent(&self, other: &Selection) -> bool {
+        let is_same = |(this, other): (&Member, &Member)| {
+            let (name, status) = (&this.view.name, &this.view.status);
+            *name == other.view.name && *status == other.view.status && !this.differs_from(other)
+        };
+        self.members.len() == other.members.len()
+            && self.members.values().zip(other.members.values()).all(is_same)
+    }
+
+    pub(super) fn difference_from(&self, earlier: &Members) -> Difference {
+        let mut difference = Difference::default();
+        for (name, member) in &self.members {
+            match earlier.get(name) {
+                None => difference.added.push(member.clone()),
+                Some(old) if member.differs_from(old) => difference.changed.push(member.clone()),
+                Some(_) => {}
+            }
+        }
+        for (name, old) in earlier.iter().filter(|(name, _)| !self.members.contains_key(*name)) {
+            let view = self.find(name).cloned();
+            let view = view.unwrap_or_else(|| with_status(&old.view, FORGOTTEN));
+            difference.removed.push(Member { view, endpoint: old.endpoint });
+        }
+        difference
+    }
+}
+
+impl Difference {
+    pub(super) fn is_empty(&self) -> bool {
+        self.added.is_empty() && self.changed.is_empty() && self.removed.is_empty()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+
+    pub(in crate::watch) fn select(members: Vec<MemberView>) -> Selection {
+        Selector::default().select(view(members), std::iter::empty())
+    }
+
+    #[test]
+    fn only_an_address_that_a_proxy_accepts_is_valid() {
+        for (value, valid) in [
+            ("10.0.0.7:80", Some("10.0.0.7:80")),
+            (":80", Some("127.0.0.1:80")),
+            ("[2001:DB8::1]:80", Some("[2001:db8::1]:80")),
+            ("[::ffff:10.0.0.7]:80", Some("10.0.0.7:80")),
+            ("", None),
+            ("10.0.0.7", None),
+            ("10.0.0.7:0", None),
+            (":65536", None),
+            ("0.0.0.0:80", None),
+            ("224.0.0.1:80", None),
+            ("[fe80::1%2]:80", None),
+            ("api.example.org:80", None),
+            ("10.0.0.7:80; weight=9", None),
+        ] {
+            let mut member = member("a", "alive");
+            member.tags.insert("http".into(), value.into());
+            let endpoint = endpoint(&member, "http").map(|address| address.to_string());
+            assert_eq!(endpoint.as_deref(), valid, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_difference_has_joins_restarts_and_removals_but_no_suspicions() {
+        let before = select(["a", "b", "c", "d"].map(|name| member(name, "alive")).to_vec());
+        let restarted = MemberView { generation: 8, ..member("b", "alive") };
+        let (suspect, failed) = (member("a", "suspect"), member("c", "failed"));
+        let after = select(vec![suspect, restarted, failed, member("e", "alive")]);
+        let Difference { added, changed, removed } = after.difference_from(&before.members);
+        let shown = |members: Vec<Member>| -> Vec<String> {
+            members.iter().map(|it| format!("{} {}", it.view.name, it.view.status)).collect()
+        };
+        assert_eq!(shown(added), ["e alive"]);
+        assert_eq!(shown(changed), ["b alive"]);
+        assert_eq!(shown(removed), ["c failed", "d forgotten"]);
+    }
+}

@@ -1,0 +1,124 @@
+//! Runs the command as Serf runs a handler of member events: once for each kind of event, with a line for each member.
+
+use std::collections::BTreeMap;
+
+use headcount::view::MemberView;
+
+use super::command::Command;
+use super::selection::{FORGOTTEN, Member, Members, Selection};
+
+/// In the order of the runs. Removals come first, because a new member may have the address of a removed one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Failed,
+    Leave,
+    Join,
+    Update,
+}
+
+impl Event {
+    fn name(self) -> &'static str {
+        match self {
+            Event::Failed => "member-failed",
+            Event::Leave => "member-leave",
+            Event::Join => "member-join",
+            Event::Update => "member-update",
+        }
+    }
+}
+
+/// Updates `handled` after each run, so that a retry does not repeat the events that have succeeded.
+pub(super) async fn run(
+    command: &Command,
+    selection: &Selection,
+    handled: &mut Members,
+) -> Result<(), String> {
+    for (event, members) in events(selection, handled) {
+        let lines = members.iter().map(|member| line(&member.view)).collect();
+        command.run(variables(event, selection), lines).await?;
+        for member in members {
+            match event {
+                Event::Failed | Event::Leave => handled.remove(&member.view.name),
+                Event::Join | Event::Update => handled.insert(member.view.name.clone(), member),
+            };
+        }
+    }
+    Ok(())
+}
+
+/// A member is removed with the address and the tags that the handler has been given.
+fn events(selection: &Selection, handled: &Members) -> BTreeMap<Event, Vec<Member>> {
+    let difference = selection.difference_from(handled);
+    let mut events: BTreeMap<Event, Vec<Member>> = BTreeMap::new();
+    let mut add = |event, member: Option<&Member>| {
+        events.entry(event).or_default().extend(member.cloned());
+    };
+    for Member { view, .. } in &difference.removed {
+        let has_failed = ["failed", FORGOTTEN].contains(&view.status.as_str());
+        add(if has_failed { Event::Failed } else { Event::Leave }, handled.get(&view.name));
+    }
+    for member in &difference.changed {
+        let old = handled.get(&member.view.name);
+        // Serf's updates change only tags, so handlers expect a new address to come with a join.
+        if old.is_some_and(|old| old.view.address.ip() != member.view.address.ip()) {
+            add(Event::Leave, old);
+            add(Event::Join, Some(member));
+        } else {
+            add(Event::Update, Some(member));
+        }
+    }
+    difference.added.iter().for_each(|member| add(Event::Join, Some(member)));
+    events
+}
+
+fn role(member: &MemberView) -> &str {
+    member.tags.get("role").map_or("", String::as_str)
+}
+
+fn line(member: &MemberView) -> String {
+    let tags: Vec<_> = member.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let columns = [&member.name, &member.address.ip().to_string(), role(member), &tags.join(",")];
+    columns.map(|column| column.replace('\t', "\\t").replace('\n', "\\n")).join("\t") + "\n"
+}
+
+fn variables(event: Event, selection: &Selection) -> Vec<(String, String)> {
+    let own = selection.find(&selection.view.node);
+    let fixed = [
+        ("SERF_EVENT", event.name()),
+        ("SERF_SELF_NAME", &selection.view.node),
+        ("SERF_SELF_ROLE", own.map_or("", role)),
+    ];
+    let tags = own.into_iter().flat_map(|own| &own.tags).map(|(key, value)| {
+        let key = key.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        (format!("SERF_TAG_{key}"), value.as_str())
+    });
+    let all = fixed.map(|(name, value)| (name.to_owned(), value)).into_iter().chain(tags);
+    // No process starts with a null character in its environment.
+    all.map(|(name, value)| (name, value.replace('\0', ""))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::member;
+    use crate::watch::selection::tests::select;
+
+    #[test]
+    fn removals_come_first_and_a_new_address_is_a_leave_and_a_join() {
+        let before = select(["a", "b", "c", "d"].map(|name| member(name, "alive")).to_vec());
+        let moved = MemberView { address: "10.0.0.3:1".parse().unwrap(), ..member("c", "alive") };
+        let mut tagged = member("d", "alive");
+        tagged.tags.insert("note".into(), "x\ty\nz".into());
+        let after = select(vec![member("a", "left"), member("b", "failed"), moved, tagged]);
+        let runs = events(&after, &before.members).into_iter().map(|(event, members)| {
+            (event, members.iter().map(|member| line(&member.view)).collect::<String>())
+        });
+        let expected = [
+            (Event::Failed, "b\t127.0.0.1\tapi\trole=api\n"),
+            (Event::Leave, "a\t127.0.0.1\tapi\trole=api\nc\t127.0.0.1\tapi\trole=api\n"),
+            (Event::Join, "c\t10.0.0.3\tapi\trole=api\n"),
+            (Event::Update, "d\t127.0.0.1\tapi\tnote=x\\ty\\nz,role=api\n"),
+        ];
+        assert_eq!(runs.collect::<Vec<_>>(), expected.map(|(event, it)| (event, it.to_owned())));
+    }
+}

@@ -1,0 +1,115 @@
+//! Decides whether a view describes the cluster, or only the trouble of its agent.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use headcount::view::{MemberView, View};
+use tokio::time::Instant;
+
+use crate::show::state::State;
+use crate::show::verdict::Doubt;
+
+/// How long the cluster may take to find an agent that has restarted without seeds. Such an agent counts as joined at
+/// once, although it is still alone.
+const REJOIN_TIME: Duration = Duration::from_secs(30);
+
+/// How long a restarted agent may take from its first peer to the whole member list.
+const CATCH_UP_TIME: Duration = Duration::from_secs(2);
+
+/// As long as an agent lists a failed member by default.
+const FORGOTTEN_TTL: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Default)]
+pub(super) struct Trust {
+    /// The other live members in the last trusted view.
+    peers: Vec<MemberView>,
+    /// While the agent lacks some of them: how long it may take to learn of them, and since when.
+    grace: Option<(Duration, Instant)>,
+    /// Members that were live, and then were not listed at all. A restarted agent does not learn of the members that
+    /// failed or left while it was away.
+    forgotten: BTreeMap<String, (MemberView, Instant)>,
+}
+
+impl Trust {
+    /// The error says why the view cannot be used.
+    pub(super) fn check(&mut self, view: &View, now: Instant) -> Result<(), String> {
+        let grace = self.grace.take();
+        let live = view.members.iter().filter(|member| State::of(member).is_live());
+        let (own, peers): (Vec<_>, Vec<_>) = live.partition(|member| member.name == view.node);
+        // The members and the problems of a view are not read at the same instant, so both are checked.
+        let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);
+        let doubt = Doubt::of(view)
+            .or(own.is_empty().then_some(Doubt::NotJoined))
+            .or(reaches_none.then_some(Doubt::Isolated));
+        if let Some(doubt) = doubt {
+            return Err(format!("{}; run `headcount doctor`", doubt.sentence(view)));
+        }
+
+        let is_listed =
+            |name: &String| view.members.binary_search_by(|member| member.name.cmp(name)).is_ok();
+        let unlisted: Vec<_> = self.peers.iter().filter(|peer| !is_listed(&peer.name)).collect();
+        if !unlisted.is_empty() {
+            let time = if unlisted.len() == self.peers.len() { REJOIN_TIME } else { CATCH_UP_TIME };
+            let since = grace.filter(|(earlier, _)| *earlier == time).map_or(now, |it| it.1);
+            if now < since + time {
+                self.grace = Some((time, since));
+                return Err(format!("{} does not know all of its former peers yet", view.node));
+            }
+        }
+        self.forgotten.retain(|name, (_, since)| !is_listed(name) && now < *since + FORGOTTEN_TTL);
+        self.forgotten.extend(unlisted.into_iter().map(|it| (it.name.clone(), (it.clone(), now))));
+        self.peers = peers.into_iter().cloned().collect();
+        Ok(())
+    }
+
+    pub(super) fn forgotten(&self) -> impl Iterator<Item = &MemberView> {
+        self.forgotten.values().map(|(member, _)| member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, problem, view};
+
+    /// The view of n1 with this many live members.
+    fn of(count: usize) -> View {
+        view((1..=count).map(|n| member(&format!("n{n}"), "alive")).collect())
+    }
+
+    #[test]
+    fn an_agent_that_is_not_joined_leaving_or_isolated_is_not_trusted() {
+        let unreachable = MemberView { unreachable: true, ..member("n2", "alive") };
+        for view in [
+            View { joined: false, ..of(2) },
+            View { problems: vec![problem("isolated", None, "")], ..of(2) },
+            view(vec![member("n1", "left"), member("n2", "alive")]),
+            view(vec![member("n1", "alive"), unreachable]),
+        ] {
+            assert!(Trust::default().check(&view, Instant::now()).is_err(), "{view:?}");
+        }
+    }
+
+    #[test]
+    fn a_restarted_agent_has_a_limited_time_to_learn_of_its_former_peers() {
+        let (mut trust, start) = (Trust::default(), Instant::now());
+        for (at_s, members, is_trusted, forgotten) in [
+            (0, 3, true, 0),
+            (1, 1, false, 0),
+            (20, 2, false, 0),
+            (22, 2, true, 1),
+            (23, 1, false, 1),
+            (52, 1, false, 1),
+            (53, 1, true, 2),
+            (54, 2, true, 1),
+            (90_000, 2, true, 0),
+        ] {
+            let result = trust.check(&of(members), start + Duration::from_secs(at_s));
+            assert_eq!(
+                (result.is_ok(), trust.forgotten().count()),
+                (is_trusted, forgotten),
+                "{at_s}"
+            );
+        }
+    }
+}

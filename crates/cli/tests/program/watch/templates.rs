@@ -1,0 +1,89 @@
+//! The shipped templates, checked by the programs that read their files.
+
+use std::process::Command;
+
+use headcount_skip::skip;
+use serde_json::{Value, json};
+
+use super::{Folder, set_tags};
+use crate::support::{Agent, eventually, headcount};
+
+const FILES: [(&str, &str); 3] =
+    [("nginx", "api.servers"), ("haproxy", "api.cfg"), ("prometheus", "api.json")];
+
+/// Each program with its arguments, and the configuration that it reads as `conf`.
+const CHECKS: [(&str, &str); 3] = [
+    (
+        "nginx -t -e stderr -p . -c conf",
+        "pid pid; events {} http { access_log off; upstream api { include api.servers; } }",
+    ),
+    (
+        "haproxy -c -f conf -f api.cfg",
+        "defaults\n mode http\n timeout connect 1s\n timeout client 1s\n timeout server 1s\n \
+         default-server check\nfrontend web\n bind 127.0.0.1:27950\n default_backend api\n",
+    ),
+    (
+        "promtool check config conf",
+        "scrape_configs: [{job_name: api, file_sd_configs: [{files: [api.json]}]}]",
+    ),
+];
+
+fn assert_accepted(folder: &Folder) {
+    for (line, configuration) in CHECKS {
+        folder.write("conf", configuration);
+        let (program, arguments) = line.split_once(' ').expect("arguments");
+        let mut command = Command::new(program);
+        match command.args(arguments.split(' ')).current_dir(&folder.0).output() {
+            Ok(output) => assert!(output.status.success(), "{line}: {output:?}"),
+            Err(_) => skip(format!("{program} (.ci/install installs it)")),
+        }
+    }
+}
+
+/// The lines of a file without comments.
+fn settings(folder: &Folder, name: &str) -> Vec<String> {
+    let text = folder.read(name);
+    text.lines().filter(|line| !line.starts_with('#')).map(|line| line.trim().to_owned()).collect()
+}
+
+#[test]
+fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--tag", "http=:8080"]);
+    let tags = [("b", "[::1]:81"), ("c", "127.0.0.1:8080"), ("d", "127.0.0.1:82; weight=9")];
+    let others = tags.map(|(name, address)| {
+        Agent::start(name, &["--seed", &a.gossip, "--tag", &format!("http={address}")])
+    });
+    let _watchers = FILES.map(|(template, file)| {
+        let flags =
+            format!("--address-tag http --allow-empty --template {template} --write {file}");
+        folder.watch(&flags, "")
+    });
+    let targets = || serde_json::from_str::<Value>(&folder.read("api.json")).unwrap_or_default();
+    folder.wait_for("watch.log", "leaving out 1 member (d)");
+    let haproxy = ["backend api", "server 127.0.0.1:8080 127.0.0.1:8080", "server ::1:81 [::1]:81"];
+    eventually("all files have both addresses", || {
+        settings(&folder, "api.servers") == ["server 127.0.0.1:8080;", "server [::1]:81;"]
+            && settings(&folder, "api.cfg") == haproxy
+            && targets() == json!([{"targets": ["127.0.0.1:8080", "[::1]:81"]}])
+    });
+    assert_accepted(&folder);
+
+    others.iter().chain([&a]).for_each(|agent| set_tags(agent, &json!({"http": null})));
+    eventually("all files are empty", || {
+        settings(&folder, "api.servers") == ["server 127.0.0.1:65535 down;"]
+            && settings(&folder, "api.cfg") == ["backend api"]
+            && targets() == json!([{"targets": []}])
+    });
+    assert_accepted(&folder);
+}
+
+#[test]
+fn a_printed_template_works_as_a_file() {
+    let folder = Folder::new();
+    let printed = headcount(&["watch", "--print-template", "nginx"]).stdout;
+    folder.write("own.j2", &printed.replace("}};", "}} weight=2;"));
+    let _a = folder.agent(&["--tag", "http=:80"]);
+    let _watcher = folder.watch("--address-tag http --template own.j2 --write api.servers", "");
+    folder.wait_for("api.servers", "\nserver 127.0.0.1:80 weight=2;\n");
+}

@@ -50,7 +50,7 @@ async fn read_events(agent: &Agent, event: &Notify) {
                 event.notify_one();
             }
         }
-        // The next read logs why the agent is absent. If it only has too many readers, this makes us poll.
+        // The next read logs why the agent is absent. If it only has too many readers, this turns into polling.
         event.notify_one();
         sleep(RETRY_INTERVAL).await;
     }
@@ -73,7 +73,7 @@ async fn read_views(
                 waiting.clear("the agent answers, and is part of its cluster");
                 let selection = selector.select(view, trust.forgotten());
                 report_addresses(&mut addresses, &selection.without_address);
-                sender.send_if_modified(|latest| replace(latest, selection));
+                sender.send_if_modified(|latest| replace(latest, selection, begun));
                 POLL_INTERVAL
             }
             Err(problem) => {
@@ -88,9 +88,9 @@ async fn read_views(
 }
 
 /// Returns whether the selection has changed.
-fn replace(latest: &mut Option<Latest>, selection: Selection) -> bool {
+fn replace(latest: &mut Option<Latest>, selection: Selection, read_at: Instant) -> bool {
     let same = latest.take().filter(|old| old.selection.is_equivalent(&selection));
-    let changed_at = same.as_ref().map_or_else(Instant::now, |old| old.changed_at);
+    let changed_at = same.as_ref().map_or(read_at, |old| old.changed_at);
     *latest = Some(Latest { selection: Arc::new(selection), changed_at });
     same.is_none()
 }

@@ -82,7 +82,7 @@ pub(crate) struct Args {
     format: Format,
 
     /// A change soon after a run waits until the selection has been stable for this time
-    #[arg(long, value_name = "DURATION", default_value = "750ms", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "850ms", value_parser = duration)]
     coalesce: Duration,
 
     /// After this time the command is killed, and later run again

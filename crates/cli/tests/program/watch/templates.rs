@@ -79,6 +79,18 @@ fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
 }
 
 #[test]
+fn a_printed_template_fails_without_an_address_tag() {
+    let folder = Folder::new();
+    let _a = folder.agent(&[]);
+    for (template, file) in FILES {
+        folder.write("own.j2", &headcount(&["watch", "--print-template", template]).stdout);
+        let _watcher = folder.watch(&format!("--template own.j2 --write {file}"), "");
+        folder.wait_for("watch.log", &format!("{file} is left as it is: the template failed"));
+        assert!(!folder.path(file).exists());
+    }
+}
+
+#[test]
 fn a_printed_template_works_as_a_file() {
     let folder = Folder::new();
     let printed = headcount(&["watch", "--print-template", "nginx"]).stdout;

@@ -29,6 +29,7 @@
 //! # Ok::<(), headcount_sim::ScenarioError>(())
 //! ```
 
+mod built_in;
 mod checkers;
 #[cfg(feature = "lab")]
 mod experiments;
@@ -41,6 +42,7 @@ mod simulation;
 pub mod swarm;
 mod util;
 
+pub use built_in::BUILT_IN_SCENARIOS;
 pub use checkers::Packets;
 #[cfg(feature = "lab")]
 pub use experiments::benchmark::{Benchmark, benchmarks};

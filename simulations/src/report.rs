@@ -4,18 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::ser::SerializeStruct;
+use serde::{Serialize, Serializer};
 
 /// How often faults struck a node in a state, by kind of fault and by state. A node may be in
 /// several states at once. `simulation/cluster/faults/met.rs` defines them.
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
+/// The detail of a skipped check begins with this. [`Check`] was released without a field for it.
+const SKIPPED: &str = "skipped: ";
+
 /// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// Name of the check.
     pub name: String,
-    /// Whether it passed.
+    /// Whether it passed. A [skipped](Check::is_skipped) check does not fail a run.
     pub pass: bool,
     /// What was found. If it failed, the last line is the command that replays the run.
     pub detail: String,
@@ -24,6 +28,32 @@ pub struct Check {
 impl Check {
     pub(crate) fn new(name: &str, pass: bool, detail: impl Into<String>) -> Check {
         Check { name: name.to_owned(), pass, detail: detail.into() }
+    }
+
+    /// A check that had nothing to measure.
+    pub(crate) fn skipped(name: &str, why: &str) -> Check {
+        Check::new(name, true, format!("{SKIPPED}{why}"))
+    }
+
+    /// Marks a check as skipped if it passed only because it had nothing to measure.
+    pub(crate) fn skipped_if(self, measured_nothing: bool, why: &str) -> Check {
+        if self.pass && measured_nothing { Check::skipped(&self.name, why) } else { self }
+    }
+
+    /// Whether the run gave the check nothing to measure. `detail` then says why.
+    pub fn is_skipped(&self) -> bool {
+        self.pass && self.detail.starts_with(SKIPPED)
+    }
+}
+
+impl Serialize for Check {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Check", 4)?;
+        fields.serialize_field("name", &self.name)?;
+        fields.serialize_field("pass", &self.pass)?;
+        fields.serialize_field("skipped", &self.is_skipped())?;
+        fields.serialize_field("detail", &self.detail)?;
+        fields.end()
     }
 }
 
@@ -107,8 +137,12 @@ impl fmt::Display for Report {
         let Report { scenario, seed, nodes, virtual_s, trace_hash, .. } = self;
         writeln!(f, "{scenario} seed {seed}: {nodes} nodes, {virtual_s} s, trace {trace_hash}")?;
         for check in &self.checks {
-            let mark = if check.pass { "ok  " } else { "FAIL" };
-            writeln!(f, "  {mark} {}: {}", check.name, check.detail.replace('\n', "\n       "))?;
+            let (mark, detail) = match check.detail.strip_prefix(SKIPPED) {
+                _ if !check.pass => ("FAIL", check.detail.as_str()),
+                Some(why) => ("skipped", why),
+                None => ("ok  ", check.detail.as_str()),
+            };
+            writeln!(f, "  {mark} {}: {}", check.name, detail.replace('\n', "\n       "))?;
         }
         match (self.outcome(), &self.expected_to_fail) {
             (Outcome::FailedAsExpected, Some(reason)) => {

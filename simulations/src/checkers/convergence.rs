@@ -97,10 +97,6 @@ impl Convergence {
         self.since = if equal { self.since.or(Some(at)) } else { None };
     }
 
-    pub(crate) fn is_equal(&self) -> bool {
-        self.since.is_some()
-    }
-
     /// Adds the final comparison and the difference that it found.
     pub(crate) fn ends(&mut self, at: Time, problem: Option<String>) {
         self.sampled(at, problem.is_none());

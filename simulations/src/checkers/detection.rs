@@ -123,7 +123,9 @@ impl Detection {
         metrics: &mut Metrics,
     ) -> Vec<Check> {
         if self.crashes.is_empty() {
-            return Vec::new();
+            let wanted = [self.limit.map(|_| "detection"), self.not_before.map(|_| "patience")];
+            let skipped = |name| Check::skipped(name, "no process crashed");
+            return wanted.into_iter().flatten().map(skipped).collect();
         }
         metrics.insert("crashes".to_owned(), self.crashes.len() as f64);
         self.measure(metrics, "first_suspected", |crash| crash.first_suspected);
@@ -178,7 +180,7 @@ impl Detection {
             }
         }
         let fine = format!("{pairs} notices, all within {}", show(limit));
-        late.check("detection", &fine)
+        late.check("detection", &fine).skipped_if(pairs == 0, "no healthy node could see a crash")
     }
 
     fn check_patience(&self, patience: Duration) -> Check {

@@ -161,14 +161,22 @@ impl Keys {
         insert("revisions_written", self.revisions as f64);
         insert("changes_sent", self.copies as f64);
         insert("bytes_sent", self.bytes as f64);
+        let is_unused = self.past.0.is_empty();
+        let unless_unused = |check: Check| check.skipped_if(is_unused, "nothing was written");
         vec![
-            self.invented.check("keys_are_real", "members held only what owners had written"),
-            self.reverted.check("keys_never_revert", "no member went back to an earlier revision"),
+            unless_unused(
+                self.invented.check("keys_are_real", "members held only what owners had written"),
+            ),
+            unless_unused(
+                self.reverted
+                    .check("keys_never_revert", "no member went back to an earlier revision"),
+            ),
             Check::new(
                 "keys_converged",
                 difference.is_none(),
                 difference.map_or("all members held the same in the end", String::as_str),
-            ),
+            )
+            .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes"),
         ]
     }
 }

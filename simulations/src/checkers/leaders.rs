@@ -22,6 +22,8 @@ pub(crate) struct Leaders {
     vacant: Option<Time>,
     last: Option<Token>,
     changes: u64,
+    /// Whether somebody could lead at any time after the faults.
+    was_due: bool,
     two: Violations,
     older: Violations,
     absent: Violations,
@@ -37,6 +39,7 @@ impl Leaders {
             vacant: None,
             last: None,
             changes: 0,
+            was_due: false,
             two: Violations::default(),
             older: Violations::default(),
             absent: Violations::default(),
@@ -59,6 +62,7 @@ impl Leaders {
 
     /// Whether somebody leads, and whether somebody could.
     pub(crate) fn sampled(&mut self, now: Time, is_led: bool, can_lead: bool) {
+        self.was_due |= (is_led || can_lead) && now >= self.calm;
         if is_led || !can_lead || now < self.calm {
             self.vacant = None;
         } else if now.since(*self.vacant.get_or_insert(now)) > self.patience {
@@ -70,9 +74,15 @@ impl Leaders {
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Check; 3] {
         metrics.insert("leader_changes".to_owned(), self.changes as f64);
         [
-            self.two.check("one_leader", "no two members led at once"),
-            self.older.check("tokens_grow", "each leader had a larger token"),
-            self.absent.check("leader_found", "a group without a leader soon had one"),
+            self.two
+                .check("one_leader", "no two members led at once")
+                .skipped_if(self.changes == 0, "nobody ever led"),
+            self.older
+                .check("tokens_grow", "each leader had a larger token")
+                .skipped_if(self.changes == 0, "nobody ever led"),
+            self.absent
+                .check("leader_found", "a group without a leader soon had one")
+                .skipped_if(!self.was_due, "nobody could lead after the faults"),
         ]
     }
 }

@@ -190,6 +190,10 @@ impl Checkers {
         checks.extend(scenario.wills.enabled.then(|| self.false_failures.check_proofs()));
         checks.extend(self.detection.finish(truth, end, metrics));
         checks.extend(self.completeness.iter().flat_map(|it| it.finish(metrics)));
+        if scenario.completeness && self.completeness.is_none() {
+            let why = "it applies only to the `observers` detector and up to 100 nodes";
+            checks.push(Check::skipped("completeness", why));
+        }
         checks.extend(self.traffic.finish(end, metrics));
         self.fault_traffic.finish(metrics);
         checks.extend(self.corruption.finish(metrics));

@@ -224,8 +224,13 @@ impl Quorums {
         let partitioned = format!("{} samples of a partitioned cluster", self.partitioned);
         let due = format!("{} samples of nodes that reach a majority", self.due);
         [
-            self.two_sides.check("quorum_on_one_side", &partitioned),
-            self.missing.check("quorum_where_it_should_be", &due),
+            self.two_sides
+                .check("quorum_on_one_side", &partitioned)
+                .skipped_if(self.partitioned == 0, "the cluster was never partitioned"),
+            self.missing.check("quorum_where_it_should_be", &due).skipped_if(
+                self.due == 0,
+                "no node had loss-free links to a majority for long enough",
+            ),
         ]
     }
 }

@@ -1,7 +1,7 @@
 //! Summarises a run for plots: joins, leaves and crashes, when each node knew of them, and member
 //! statuses over time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{MemberId, Time};
 use serde::Serialize;
@@ -35,7 +35,8 @@ pub struct MembershipChange {
     pub member: String,
     /// Virtual time in seconds.
     pub at_s: f64,
-    /// Number of other processes that ran from this moment to the end of the run.
+    /// Number of processes of other members that ran from this moment to the end of the run. A crash
+    /// or leave counts only for those that had the process as a live member.
     pub observers: usize,
     /// Seconds until each of them knew, in ascending order. Processes that never knew are left out.
     pub known_after_s: Vec<f64>,
@@ -101,7 +102,9 @@ pub(crate) fn changes<'a>(
     for (number, process) in truth.processes().iter().enumerate() {
         let mut add = |kind: MembershipChangeKind, at: Time| {
             let is_observer = |(other, p): &(usize, &Process)| {
-                *other != number && p.started <= at && p.ended.is_none()
+                let is_news = kind == MembershipChangeKind::Join
+                    || knowledge.had_to_learn_end(number, *other, number.max(*other) < acquainted);
+                p.member != process.member && p.started <= at && p.ended.is_none() && is_news
             };
             let observers = truth.processes().iter().enumerate().filter(is_observer);
             let observers: Vec<usize> = observers.map(|(other, _)| other).collect();
@@ -137,6 +140,8 @@ struct Knowledge<'a> {
     truth: &'a GroundTruth,
     /// Keys: the subject, whether it is its start, and the observer. Processes are numbers.
     known_at: BTreeMap<(usize, bool, usize), Time>,
+    /// Subjects and observers whose last report was a failure, made while the subject still ran.
+    failed_early: BTreeSet<(usize, usize)>,
 }
 
 impl<'a> Knowledge<'a> {
@@ -150,7 +155,8 @@ impl<'a> Knowledge<'a> {
         for (number, process) in truth.processes().iter().enumerate() {
             lives.entry(process.member).or_default().push(number);
         }
-        let mut knowledge = Knowledge { truth, known_at: BTreeMap::new() };
+        let mut knowledge =
+            Knowledge { truth, known_at: BTreeMap::new(), failed_early: BTreeSet::new() };
         for event in events {
             let (Some(subject), Some(life)) = (event.subject, event.life) else { continue };
             let subject_process = numbers.get(&life.instance).copied();
@@ -175,6 +181,7 @@ impl<'a> Knowledge<'a> {
 
     fn started(&mut self, number: usize, event: &ObservedEvent) {
         self.known_at.entry((number, true, event.process)).or_insert(event.at);
+        self.failed_early.remove(&(number, event.process));
     }
 
     /// Reports about a process that still runs do not count.
@@ -182,7 +189,15 @@ impl<'a> Knowledge<'a> {
         let ended = self.truth.process(number).and_then(|process| process.ended);
         if ended.is_some_and(|(at, _)| at <= event.at) {
             self.known_at.entry((number, false, event.process)).or_insert(event.at);
+        } else {
+            self.failed_early.insert((number, event.process));
         }
+    }
+
+    /// Whether an observer had a process as a live member when that process ended, or later.
+    fn had_to_learn_end(&self, number: usize, observer: usize, acquainted: bool) -> bool {
+        let knew = acquainted || self.known_at.contains_key(&(number, true, observer));
+        knew && !self.failed_early.contains(&(number, observer))
     }
 }
 
@@ -317,9 +332,9 @@ mod tests {
             event(13, 0, EventKind::Failed, 3),
             event(14, 2, EventKind::Failed, 3),
         ];
-        let changes = changes(&truth, 0, events.iter(), &names(4));
+        let changes = changes(&truth, 4, events.iter(), &names(4));
         let crash = of_kind(&changes, MembershipChangeKind::Crash)[0];
-        assert_eq!((crash.member.as_str(), crash.at_s, crash.observers), ("n3", 10.0, 2));
+        assert_eq!((crash.member.as_str(), crash.at_s, crash.observers), ("n3", 10.0, 1));
         // Node 1 reported it before the crash, and node 2 did not run to the end.
         assert_eq!(crash.known_after_s, [3.0]);
         assert_eq!(of_kind(&changes, MembershipChangeKind::Leave)[0].observers, 2);
@@ -333,10 +348,25 @@ mod tests {
         let successor = Life { generation: 200, instance: instance(7) };
         let events =
             [ObservedEvent { life: Some(successor), ..event(15, 0, EventKind::Restarted, 1) }];
-        let changes = changes(&truth, 0, events.iter(), &names(2));
+        let changes = changes(&truth, 2, events.iter(), &names(2));
         assert_eq!(of_kind(&changes, MembershipChangeKind::Crash)[0].known_after_s, [5.0]);
         let joins = of_kind(&changes, MembershipChangeKind::Join);
         assert_eq!(joins.last().map(|join| &join.known_after_s[..]), Some(&[3.0][..]));
+    }
+
+    #[test]
+    fn processes_that_start_with_a_crash_are_not_expected_to_learn_of_it() {
+        let mut truth = cluster(3);
+        for node in [1, 2] {
+            truth.ended(at(10), node, Ending::Crashed);
+            truth.started(at(10), node, member(node), instance(node + 5));
+        }
+        let events = [1, 2].map(|node| event(11, 0, EventKind::Failed, node));
+        let changes = changes(&truth, 3, events.iter(), &names(3));
+        let crashes = of_kind(&changes, MembershipChangeKind::Crash);
+        let known: Vec<_> =
+            crashes.iter().map(|it| (it.observers, it.known_after_s.len())).collect();
+        assert_eq!(known, [(1, 1); 2]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reads scenarios from TOML.
 
-use std::fs;
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 use toml::Spanned;
@@ -9,6 +9,9 @@ use toml::de::{DeTable, DeValue};
 
 use crate::scenario::check::{PathStep, show_path};
 use crate::scenario::{Scenario, ScenarioError};
+
+/// Largest scenario file. Parsing can take a hundred times as much memory.
+const FILE_MIB_MAX: u64 = 4;
 
 impl Scenario {
     /// Reads a scenario from TOML.
@@ -26,14 +29,14 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// Reads a scenario from a TOML file.
+    /// Reads a scenario from a TOML file of at most 4 MiB.
     ///
     /// # Errors
     /// [`ScenarioError`] names the file, the line, the field and what to change.
     pub fn load(path: &Path) -> Result<Scenario, ScenarioError> {
         let file = path.display().to_string();
         let in_file = |error: ScenarioError| ScenarioError { file: Some(file.clone()), ..error };
-        let text = fs::read_to_string(path).map_err(|error| {
+        let text = read_bounded(path).map_err(|error| {
             let fix = match error.kind() {
                 ErrorKind::InvalidData => "save it as UTF-8",
                 _ => "give the path of a scenario file",
@@ -44,6 +47,20 @@ impl Scenario {
         let scenario = Scenario::from_toml(&text).map_err(in_file)?;
         Ok(Scenario { file: Some(file), ..scenario })
     }
+}
+
+fn read_bounded(path: &Path) -> io::Result<String> {
+    let (file, bytes_max) = (File::open(path)?, FILE_MIB_MAX << 20);
+    let mut bytes = Vec::new();
+    (&file).take(bytes_max + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        // A pipe or a device does not tell its size.
+        let size = file.metadata().map(|it| it.len()).ok().filter(|size| *size > bytes_max);
+        let size = size.map_or(String::new(), |size| format!("{size} bytes, "));
+        let problem = format!("it has {size}more than the limit of {FILE_MIB_MAX} MiB");
+        return Err(io::Error::new(ErrorKind::FileTooLarge, problem));
+    }
+    String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
 
 /// Converts an error of the TOML parser. The key on its line becomes the field.

@@ -5,10 +5,13 @@
 //! compare views by their `view_id`. A change to the cluster may move nodes between groups, so the
 //! next sample visits all. The final comparison of a run reads every member of every view, and
 //! compares full version vectors too.
+//!
+//! A `view_id` covers neither tags nor serving states. These are compared after each change to the
+//! cluster, until all nodes have the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use headcount_state::{Instance, MemberId, Record};
+use headcount_state::{Instance, MemberId, Record, Serving, Tags};
 use headcount_swim::Engine;
 use headcount_wire::ClusterId;
 
@@ -26,6 +29,8 @@ pub(crate) struct ViewSampler {
     /// Nodes whose view may have changed since the last sample.
     changed: Vec<usize>,
     sides: BTreeMap<SideOf, SampledSide>,
+    /// All nodes have had the same tags and serving states since the last change to the cluster.
+    attributes_agree: bool,
 }
 
 /// The side of the network that a node is on, and its cluster.
@@ -109,6 +114,29 @@ impl ViewSampler {
         })
     }
 
+    /// Whether the nodes of each side hold the same tags and serving states of its healthy members.
+    /// To be called after a sample that found equal views.
+    pub(crate) fn attributes_agree(&mut self, world: &World) -> bool {
+        if self.attributes_agree {
+            return true;
+        }
+        let mut first: BTreeMap<SideOf, &Engine> = BTreeMap::new();
+        // Tables with the same hash hold the same, so each is read only once.
+        let mut compared: BTreeSet<(SideOf, u64)> = BTreeSet::new();
+        let agree = self.nodes.iter().enumerate().all(|(node, sampled)| {
+            let Some((side, engine)) = sampled.side.zip(world.engine(node)) else { return true };
+            let first = *first.entry(side).or_insert(engine);
+            let sync = engine.table().summary().sync;
+            if sync == first.table().summary().sync || !compared.insert((side, sync)) {
+                return true;
+            }
+            let mut members = self.sides[&side].group.required.keys();
+            members.all(|member| attributes(engine, *member) == attributes(first, *member))
+        });
+        self.attributes_agree = agree;
+        agree
+    }
+
     /// Two nodes of one side that hold different keys.
     pub(crate) fn nodes_with_different_keys<'a>(&self, world: &'a World) -> Option<[&'a Node; 2]> {
         let mut first: BTreeMap<SideOf, (u32, &Node)> = BTreeMap::new();
@@ -143,6 +171,10 @@ impl ViewSampler {
 /// The live members of an engine's table and their processes, by id.
 fn live(engine: &Engine) -> impl Iterator<Item = (MemberId, Instance)> {
     engine.table().live().map(|record: Record<'_>| (record.id(), record.claim.life().instance))
+}
+
+fn attributes(engine: &Engine, member: MemberId) -> Option<(Serving, &Tags)> {
+    engine.table().get(member).map(|record| (record.attributes.serving, &record.attributes.tags))
 }
 
 /// Compares all views in full. Returns the first difference.

@@ -338,8 +338,8 @@ impl Completeness {
         ]
         .map(|(name, promise, fine)| {
             metrics.insert(format!("{name}_samples"), promise.applied as f64);
-            let fine = if promise.applied > 0 { fine } else { "did not apply" };
-            promise.violations.check(name, fine)
+            let check = promise.violations.check(name, fine);
+            check.skipped_if(promise.applied == 0, "its conditions never held")
         })
     }
 }

@@ -93,7 +93,9 @@ impl Simulation {
     /// Samples views, keys and majorities for their checkers, and queues the next sample.
     pub(super) fn sample(&mut self) {
         let equal = self.sample_views();
-        self.world.checkers.convergence.sampled(self.world.now, equal);
+        self.members_agree = equal;
+        let converged = equal && self.view_sampler.attributes_agree(&self.world);
+        self.world.checkers.convergence.sampled(self.world.now, converged);
         if self.uses_keys {
             let differ = self.view_sampler.nodes_with_different_keys(&self.world).is_some();
             self.world.checkers.keys.sampled(self.world.now, equal, differ);

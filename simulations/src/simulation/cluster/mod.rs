@@ -76,6 +76,8 @@ pub struct Simulation {
     /// The seat of a group, if nodes compete for it.
     seats: Option<Seats>,
     view_sampler: ViewSampler,
+    /// Whether all views had the right live members in the last sample.
+    members_agree: bool,
     journal: Journal,
     hooks: Hooks,
     /// Counters of the network, and of processes that have ended.
@@ -109,6 +111,7 @@ impl Simulation {
             uses_keys: scenario.uses_keys(),
             seats: scenario.lease.map(Seats::new),
             view_sampler: ViewSampler::default(),
+            members_agree: false,
             journal: Journal::new(JOURNAL_LIMIT),
             hooks: Hooks::default(),
             counters: Counters::default(),

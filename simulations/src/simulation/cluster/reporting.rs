@@ -58,20 +58,21 @@ impl Simulation {
         }
     }
 
-    /// The report at the end of a run. If the last sample found equal views but version vectors
-    /// still differ, recent claims get two more periods to arrive. Nothing else that happens then
-    /// counts.
+    /// The report at the end of a run. If the last sample found the right members but version
+    /// vectors still differ, recent claims get two more periods to arrive. Nothing else that happens
+    /// then counts.
     pub(super) fn final_report(mut self) -> Report {
-        let convergence = self.world.checkers.convergence.clone();
+        let mut convergence = self.world.checkers.convergence.clone();
         let mut report = self.report();
         let (end, grace) = (self.world.now, self.world.config.period * GRACE_PERIODS);
-        if !convergence.is_equal() || view_disagreement(&self.world).is_none() {
+        if !self.members_agree || view_disagreement(&self.world).is_none() {
             return report;
         }
         while view_disagreement(&self.world).is_some() && self.world.now < end + grace {
             self.run_for(self.world.config.period / SAMPLES_PER_PERIOD);
         }
         if view_disagreement(&self.world).is_none() {
+            convergence.sampled(self.world.now, true);
             let check = convergence.finish(&self.world.ground_truth, end, &mut report.metrics);
             if let Some(check) = check.filter(|check| check.pass) {
                 report.checks.retain(|found| found.name != check.name);
@@ -148,6 +149,25 @@ mod tests {
             report.metrics["datagrams_delivered"],
             at_the_end.metrics["datagrams_delivered"]
         );
+    }
+
+    #[test]
+    fn the_limit_for_convergence_applies_to_tags_and_serving_states() {
+        for change in ["serving = \"draining\"", "tags = { v = \"2\" }"] {
+            for at in ["10s", "19999ms"] {
+                let run = |limit: &str| {
+                    let text = format!(
+                        "name = \"t\"\nnodes = 8\nduration = \"20s\"\n\
+                         network.latency.constant = \"50ms\"\nexpect.converge_within = \"{limit}\"\n\
+                         [[faults]]\nkind = \"update\"\nat = \"{at}\"\nnodes = [\"n2\"]\n{change}"
+                    );
+                    Simulation::new(&Scenario::from_toml(&text).unwrap(), 1).unwrap().run()
+                };
+                let (early, in_time) = (run("40ms"), run("2s"));
+                assert!(!early.passed(), "{early}");
+                assert!(in_time.passed() && in_time.metrics["converged_s"] >= 0.05, "{in_time}");
+            }
+        }
     }
 
     #[test]

@@ -66,6 +66,13 @@ fn the_buttons_break_and_repair_a_local_cluster() {
 }
 
 #[test]
+fn the_slider_replays_a_simulated_run() {
+    let Some((node, browser)) = tools() else { return };
+    let program = program().to_str().expect("text");
+    run(&node, &["--test", "replay.test.mjs"], &[("HEADCOUNT", program), ("CHROMIUM", &browser)]);
+}
+
+#[test]
 fn the_page_shows_a_cluster_whose_fifth_member_was_killed() {
     let Some((node, browser)) = tools() else { return };
     let start = |name, seeds: &[&str]| Agent::start_with(name, seeds, &["--cluster", "shop"]);

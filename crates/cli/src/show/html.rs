@@ -1,4 +1,4 @@
-//! Self-contained HTML pages: inline styles and SVG, no scripts, nothing to download.
+//! Self-contained HTML pages: inline styles and SVG, and nothing to download.
 
 /// A complete page around `body`.
 pub fn document(title: &str, body: &str) -> String {

@@ -11,14 +11,17 @@ use crate::failure::Failure;
 use crate::output;
 use crate::show::table;
 use crate::sim::batch;
+use crate::sim::memory;
 use crate::sim::progress::Progress;
-use crate::sim::source::{Changes, jobs, processors, seeds, with_settings};
+use crate::sim::source::{
+    Changes, SLOW_CRASH_DETECTION, jobs, processors, seeds, unusable, with_settings,
+};
 use crate::sim::statistics::{Summary, short};
 
 /// The flags of `headcount sim compare`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// First scenario file
+    /// First scenario: a file, or the name of a built-in scenario
     a: PathBuf,
 
     /// Second scenario file. Default: the first file, with the settings of --b
@@ -39,7 +42,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..11")]
     seeds: Range<u64>,
 
-    /// Number of parallel runs. Default: one per CPU
+    /// Number of parallel runs. Default: one per CPU, as memory allows
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 
@@ -84,6 +87,12 @@ struct Pair {
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let [a, b] = scenarios(args)?;
+    for (letter, scenario) in [("A", &a), ("B", &b)] {
+        args.changes.check_memory(scenario).map_err(unusable)?;
+        if !scenario.wills.enabled && !args.json {
+            output::note(&format!("{letter}: {SLOW_CRASH_DETECTION}"));
+        }
+    }
     let comparison = compare(&a, &b, args);
     let printed =
         if args.json { output::json(&comparison) } else { output::raw(&comparison.describe()) };
@@ -111,15 +120,20 @@ fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
     let mut progress = Progress::new(jobs.len());
     let mut sides: [Vec<Report>; 2] = [Vec::new(), Vec::new()];
     let mut broken = BTreeMap::new();
-    batch::run(&jobs, args.jobs.unwrap_or_else(processors), batch::play, |number, result| {
-        progress.step(result.as_ref().is_ok_and(|report| report.outcome().is_good()));
-        match result {
-            Ok(report) => sides[2 * number / jobs.len()].push(report),
-            Err(problem) => {
-                broken.insert(jobs[number].scenario.replay(jobs[number].seed), problem);
+    batch::run(
+        &jobs,
+        memory::jobs(args.jobs, processors(), [a, b]),
+        batch::play,
+        |number, result| {
+            progress.step(result.as_ref().is_ok_and(|report| report.outcome().is_good()));
+            match result {
+                Ok(report) => sides[2 * number / jobs.len()].push(report),
+                Err(problem) => {
+                    broken.insert(jobs[number].scenario.replay(jobs[number].seed), problem);
+                }
             }
-        }
-    });
+        },
+    );
     progress.end();
     let [of_a, of_b] = &sides;
     let names: BTreeSet<&String> = sides.iter().flatten().flat_map(|r| r.metrics.keys()).collect();

@@ -1,8 +1,10 @@
 //! `headcount sim`: simulations on a virtual network in virtual time. One file per command.
 
 pub mod batch;
+mod built_in;
 mod compare;
 mod hashes;
+mod memory;
 pub mod plot;
 pub mod progress;
 mod replay;
@@ -12,14 +14,19 @@ pub mod source;
 pub mod statistics;
 mod swarm;
 mod sweep;
+mod views;
 
 use crate::failure::Failure;
 
 /// The commands of `headcount sim`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Runs one scenario with one seed and prints its checks and metrics
+    /// Runs one scenario with one seed and prints its checks, its metrics and who sees whom
     Run(run::Args),
+    /// Lists the built-in scenarios, which run by name
+    List(built_in::ListArgs),
+    /// Prints a commented scenario, to save and change
+    New(built_in::NewArgs),
     /// Runs scenarios with many seeds and lists the failed runs, each with the command that repeats
     /// it
     Sweep(sweep::Args),
@@ -31,7 +38,7 @@ pub(crate) enum Command {
     Shrink(shrink::Args),
     /// Runs two scenarios with the same seeds and prints their metrics side by side
     Compare(compare::Args),
-    /// Plots the runs of a scenario on a self-contained HTML page
+    /// Plots the runs of a scenario on a self-contained HTML page, with a replay of who sees whom
     Plot(plot::Args),
 }
 
@@ -42,6 +49,8 @@ pub(crate) enum Command {
 pub(crate) fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Run(args) => run::run(&args),
+        Command::List(args) => built_in::list(&args),
+        Command::New(args) => built_in::new(&args),
         Command::Sweep(args) => sweep::run(&args),
         Command::Swarm(args) => swarm::run(&args),
         Command::Replay(args) => replay::run(&args),

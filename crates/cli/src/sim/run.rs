@@ -4,16 +4,32 @@ use std::time::{Duration, Instant};
 
 use headcount::member::Time;
 use headcount_sim::{Report, Scenario, Simulation};
+use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::output;
-use crate::sim::source::{Source, unusable};
+use crate::show::table::fit_cells;
+use crate::show::terminal::Terminal;
+use crate::show::views::Views;
+use crate::sim::source::{SLOW_CRASH_DETECTION, Source, unusable};
+use crate::sim::statistics::short;
+use crate::sim::views;
+use crate::{input, output};
 
 /// Interval between two progress messages of a long run.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Virtual time between two checks of the wall clock.
 const STEP: Duration = Duration::from_millis(500);
+
+/// The metrics that a terminal gets, each with its meaning.
+const HEADLINES: [(&str, &str); 6] = [
+    ("converged_s", "from the last change to equal views"),
+    ("first_failed_s", "from a crash until one node knows (median)"),
+    ("all_failed_s", "from a crash until the last node knows (median)"),
+    ("false_failures", "reports that a healthy member has failed"),
+    ("bytes_per_node_s", "sent by a node, on average"),
+    ("peak_bytes_per_node_s", "sent by the busiest node in its busiest 10 s"),
+];
 
 /// The flags of `headcount sim run`.
 #[derive(clap::Args)]
@@ -25,42 +41,112 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
 
+    /// Also shows who sees whom at this virtual time; may be repeated
+    #[arg(long, value_name = "50s", value_parser = input::duration)]
+    at: Vec<Duration>,
+
+    /// Prints all metrics on a terminal too, instead of a few
+    #[arg(long)]
+    metrics: bool,
+
     /// Prints one JSON document instead of text
     #[arg(long)]
     json: bool,
 }
 
+/// The result of a run.
+#[derive(Serialize)]
+struct Run {
+    #[serde(flatten)]
+    report: Report,
+    fast_crash_detection: bool,
+    /// In order of time. The last is at the end of the run.
+    views: Vec<Moment>,
+}
+
+/// Who sees whom at one time.
+#[derive(Serialize)]
+struct Moment {
+    at_s: f64,
+    #[serde(flatten)]
+    views: Views,
+}
+
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let scenario = args.source.load()?;
-    let report = play(&scenario, args.seed)?;
-    let printed = if args.json { output::json(&report) } else { output::raw(&describe(&report)) };
+    let run = play(&scenario, args.seed, &times(&scenario, &args.at)?)?;
+    let printed = match args.json {
+        true => output::json(&run),
+        false => output::line(&run.describe(args.metrics, &Terminal::now())),
+    };
+    let report = &run.report;
     if report.outcome().is_good() {
         return printed;
     }
     Err(Failure::Unmet(format!("{} with seed {} failed", report.scenario, report.seed)))
 }
 
-/// Runs a scenario in steps, so that a long run can print its progress.
-fn play(scenario: &Scenario, seed: u64) -> Result<Report, Failure> {
-    let begun = Instant::now();
-    let mut simulation = Simulation::new(scenario, seed).map_err(unusable)?;
-    let end = Time::ZERO + scenario.duration;
-    let mut printed_at = begun;
-    while simulation.now() + STEP < end {
-        simulation.run_for(STEP);
-        if printed_at.elapsed() > PROGRESS_EVERY {
-            printed_at = Instant::now();
-            let done = simulation.now().since(Time::ZERO).as_secs_f64();
-            let all = scenario.duration.as_secs_f64();
-            output::note(&format!("{} seed {seed}: {done:.1} of {all:.1} s", scenario.name));
-        }
+/// The times at which views are shown, in order.
+fn times(scenario: &Scenario, at: &[Duration]) -> Result<Vec<Time>, Failure> {
+    if let Some(late) = at.iter().find(|at| **at > scenario.duration) {
+        let [late, end] = [*late, scenario.duration].map(|time| time.as_secs_f64());
+        let problem =
+            format!("is after the end at {end}s; use an earlier time, or --set duration={late}s");
+        return Err(Failure::input(format!("--at {late}s"), problem));
     }
-    Ok(simulation.run().took(begun.elapsed()))
+    let mut times: Vec<Time> =
+        at.iter().chain([&scenario.duration]).map(|at| Time::ZERO + *at).collect();
+    times.sort_unstable();
+    times.dedup();
+    Ok(times)
 }
 
-fn describe(report: &Report) -> String {
-    let width = report.metrics.keys().map(String::len).max().unwrap_or(0);
-    let metrics: Vec<String> =
-        report.metrics.iter().map(|(name, value)| format!("  {name:width$}  {value}\n")).collect();
-    format!("{report}{}  in {:.2} s of real time\n", metrics.concat(), report.wall_s)
+/// Runs a scenario in steps, so that a long run can print its progress.
+fn play(scenario: &Scenario, seed: u64, times: &[Time]) -> Result<Run, Failure> {
+    let begun = Instant::now();
+    let mut simulation = Simulation::new(scenario, seed).map_err(unusable)?;
+    let (mut printed_at, mut moments) = (begun, Vec::new());
+    for at in times {
+        while simulation.now() + STEP < *at {
+            simulation.run_for(STEP);
+            if printed_at.elapsed() > PROGRESS_EVERY {
+                printed_at = Instant::now();
+                let (done, all) = (simulation.now().as_secs_f64(), scenario.duration.as_secs_f64());
+                output::note(&format!("{} seed {seed}: {done:.1} of {all:.1} s", scenario.name));
+            }
+        }
+        simulation.run_until(*at);
+        moments.push(Moment { at_s: at.as_secs_f64(), views: views::of(&simulation) });
+    }
+    let report = simulation.run().took(begun.elapsed());
+    Ok(Run { report, fast_crash_detection: scenario.wills.enabled, views: moments })
+}
+
+impl Run {
+    fn describe(&self, all_metrics: bool, terminal: &Terminal) -> String {
+        let Run { report, fast_crash_detection, views } = self;
+        let mut lines = vec![report.to_string().trim_end().to_owned()];
+        let took = format!("  in {:.2} s of real time", report.wall_s);
+        if all_metrics || terminal.height.is_none() {
+            let width = report.metrics.keys().map(String::len).max().unwrap_or(0);
+            let metrics = report.metrics.iter();
+            lines.extend(metrics.map(|(name, value)| format!("  {name:width$}  {value}")));
+            lines.push(took);
+        } else {
+            let rows = HEADLINES.iter().filter_map(|(name, meaning)| {
+                let value = short(*report.metrics.get(*name)?);
+                Some(vec![format!("  {name}").into(), value.into(), (*meaning).into()])
+            });
+            lines.push(format!("\n{}", fit_cells(&rows.collect::<Vec<_>>(), terminal)));
+            lines.push(format!("{took}; --metrics prints all {} metrics", report.metrics.len()));
+        }
+        if !fast_crash_detection {
+            lines.push(terminal.wrap(&format!("  {SLOW_CRASH_DETECTION}"), 2));
+        }
+        for (number, Moment { at_s, views: table }) in views.iter().enumerate() {
+            let end = if number + 1 == views.len() { ", the end" } else { "" };
+            lines.push(format!("\nat {at_s} s{end}:\n{}", table.text(terminal)));
+        }
+        lines.join("\n")
+    }
 }

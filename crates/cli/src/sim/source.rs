@@ -4,17 +4,31 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use clap::builder::ArgPredicate;
 use headcount::text;
 use headcount_sim::{Class, Scenario, ScenarioError, swarm};
 
 use crate::failure::Failure;
+use crate::input;
+use crate::sim::{built_in, memory};
 
-const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The limit of [`Scenario::load`].
+const FILE_BYTES_MAX: u64 = 4 << 20;
+
+/// The note on a scenario that does not enable fast crash detection.
+pub(super) const SLOW_CRASH_DETECTION: &str =
+    "fast crash detection is off, unlike in real nodes; --set wills.enabled=true turns it on";
 
 /// A scenario file with changed settings.
 #[derive(clap::Args)]
 pub struct Source {
-    /// A scenario file
+    /// A scenario file, or the name of a built-in scenario (see `headcount sim list`). With --nodes
+    /// alone: a cluster without faults
+    #[arg(
+        required = false,
+        required_unless_present = "nodes",
+        default_value_if("nodes", ArgPredicate::IsPresent, built_in::CLUSTER)
+    )]
     pub scenario: PathBuf,
 
     #[command(flatten)]
@@ -28,34 +42,81 @@ pub struct Changes {
     /// repeated
     #[arg(long = "set", value_name = "PATH=VALUE")]
     settings: Vec<String>,
+
+    /// Number of nodes at the start; short for --set nodes=N
+    #[arg(long, value_name = "N", value_parser = input::count)]
+    nodes: Option<usize>,
+
+    /// Runs a scenario even if its estimated memory is more than this process can get
+    #[arg(long)]
+    no_memory_check: bool,
 }
 
 impl Source {
     /// Loads the scenario with the changed settings.
     pub fn load(&self) -> Result<Scenario, Failure> {
-        self.changes.load(&self.scenario)
+        let scenario = self.changes.load(&self.scenario)?;
+        self.changes.check_memory(&scenario).map_err(unusable)?;
+        Ok(scenario)
     }
 }
 
 impl Changes {
     /// Loads a scenario with the changed settings.
     pub fn load(&self, file: &Path) -> Result<Scenario, Failure> {
-        with_settings("--set", &read(file)?, &self.settings)
+        let changed = with_settings("--set", &read(file)?, &self.all());
+        changed.map_err(|failure| match failure {
+            Failure::Input(text) if self.nodes.is_some() => {
+                Failure::Input(text.replacen("--set nodes=", "--nodes ", 1))
+            }
+            other => other,
+        })
     }
 
     /// The flags that repeat them, each after a space.
     pub fn flags(&self) -> String {
-        self.settings.iter().map(|setting| format!(" --set '{setting}'")).collect()
+        self.all().iter().map(|setting| format!(" --set '{setting}'")).collect()
     }
 
     /// Draws the scenario of a seed, with the changed settings.
     pub fn draw(&self, seed: u64) -> Result<Scenario, ScenarioError> {
-        swarm::draw(seed)?.with_settings(&self.settings)
+        let scenario = swarm::draw(seed)?.with_settings(&self.all())?;
+        self.check_memory(&scenario)?;
+        Ok(scenario)
+    }
+
+    /// Refuses a scenario for which the memory cannot suffice.
+    pub(super) fn check_memory(&self, scenario: &Scenario) -> Result<(), ScenarioError> {
+        if self.no_memory_check {
+            return Ok(());
+        }
+        let field = scenario.name.clone();
+        memory::check(scenario).map_err(|problem| ScenarioError {
+            file: None,
+            line: None,
+            field,
+            problem,
+        })
+    }
+
+    /// The settings, including that of `--nodes`.
+    fn all(&self) -> Vec<String> {
+        let nodes = self.nodes.map(|nodes| format!("nodes={nodes}"));
+        nodes.into_iter().chain(self.settings.iter().cloned()).collect()
     }
 }
 
-/// Loads a scenario without changes.
+/// Loads a scenario without changes: a file, or else a built-in scenario of that name.
 pub fn read(file: &Path) -> Result<Scenario, Failure> {
+    let name = file.to_string_lossy();
+    if !file.exists() || file.is_dir() {
+        if let Some(text) = built_in::text(&name) {
+            return Scenario::from_toml(text).map_err(unusable);
+        }
+        let error = Scenario::load(file).err().map(|error| error.to_string()).unwrap_or_default();
+        let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+        return Err(Failure::Input(format!("{error}, or a name: {}", built_in::advice(&stem))));
+    }
     // The simulator itself reads only plain UTF-8.
     Scenario::load(file).or_else(|error| {
         let Ok(text) = text::read_toml(file, FILE_BYTES_MAX) else { return Err(unusable(error)) };

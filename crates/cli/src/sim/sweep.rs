@@ -14,13 +14,14 @@ use crate::output;
 use crate::show::table;
 use crate::sim::batch::{self, Job};
 use crate::sim::hashes::Comparison;
+use crate::sim::memory;
 use crate::sim::progress::Progress;
-use crate::sim::source::{Changes, jobs, processors, seeds, seeds_of};
+use crate::sim::source::{Changes, jobs, processors, seeds, seeds_of, unusable};
 
 /// The flags of `headcount sim sweep`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Scenario files or directories
+    /// Scenario files, directories, or names of built-in scenarios
     #[arg(default_values = ["simulations/scenarios", "simulations/regressions"])]
     scenarios: Vec<PathBuf>,
 
@@ -36,7 +37,7 @@ pub(crate) struct Args {
     #[arg(long, default_value = "quick", value_parser = ["quick", "long", "huge", "all"])]
     class: String,
 
-    /// Number of parallel runs. Default: one per CPU
+    /// Number of parallel runs. Default: one per CPU, as memory allows
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 
@@ -145,7 +146,8 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
     let mut progress = Progress::new(jobs.len());
     let mut failures: Vec<(usize, Unexpected<'a>)> = Vec::new();
     let mut hashes = BTreeMap::new();
-    batch::run(&jobs, args.jobs.unwrap_or_else(processors), batch::play, |number, result| {
+    let threads = memory::jobs(args.jobs, processors(), scenarios);
+    batch::run(&jobs, threads, batch::play, |number, result| {
         let job = jobs[number];
         if let Some(row) = row_of(&job) {
             rows[row].counts.add(&result);
@@ -302,6 +304,7 @@ fn scenarios(args: &Args) -> Result<Vec<Scenario>, Failure> {
         for file in files(path)? {
             let scenario = args.changes.load(&file)?;
             if !path.is_dir() || is_wanted(scenario.class, &args.class) {
+                args.changes.check_memory(&scenario).map_err(unusable)?;
                 scenarios.push(scenario);
             }
         }

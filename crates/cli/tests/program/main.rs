@@ -25,6 +25,7 @@ mod screen;
 mod sessions;
 mod sim;
 mod sim_guide;
+mod sim_views;
 mod socket;
 mod state;
 mod support;

@@ -75,11 +75,15 @@ fn a_page_is_well_formed_and_self_contained() {
     let dir = tempfile::tempdir().expect("a directory");
     let (html, json) = page(dir.path(), &[]);
     let elements = elements(&html).expect("well-formed");
-    for foreign in ["script", "link", "img", "iframe", "object", "embed", "base", "use", "image"] {
+    for foreign in ["link", "img", "iframe", "object", "embed", "base", "use", "image"] {
         assert!(!elements.iter().any(|element| element == foreign), "{foreign}");
     }
+    // The browser test shows that the scripts of the replay ask for nothing.
+    let (before, rest) = html.split_once("<script").expect("a replay");
+    let outside = [before, rest.rsplit_once("</script>").expect("a script").1].concat();
+    assert!(!html.contains("src="));
     for reference in ["http:", "https:", "//", "src=", "href=", "url(", "@import", "javascript:"] {
-        assert!(!html.contains(reference), "{reference}");
+        assert!(!outside.contains(reference), "{reference}");
     }
     assert!(html.contains("<h1>in &lt;b&gt;bold&lt;/b&gt;, seeds 1 to 2</h1>"));
     assert!(html.contains("5 &lt; 6 &amp; &quot;so on&quot;"));
@@ -89,8 +93,10 @@ fn a_page_is_well_formed_and_self_contained() {
     }
     assert_eq!(elements.iter().filter(|element| *element == "details").count(), PLOTS.len());
     assert!(html.contains("prefers-color-scheme: dark"));
-    let fields = ["description", "first_seed", "last_seed", "nodes", "page", "passed", "replay"];
-    assert_eq!(keys(&json), [&fields[..], &["scenario", "stories"]].concat());
+    assert!(html.contains("fast crash detection is off"));
+    let fields =
+        ["description", "fast_crash_detection", "first_seed", "last_seed", "nodes", "page"];
+    assert_eq!(keys(&json), [&fields[..], &["passed", "replay", "scenario", "stories"]].concat());
     let story = &json["stories"][1];
     assert_eq!(keys(story), ["changes", "seed", "timelines", "traffic", "virtual_s"]);
     assert_eq!(story["seed"], 2);
@@ -141,6 +147,36 @@ fn a_browser_renders_the_page() {
     assert!(dom.contains("As n0 saw the members, in the run with seed 1"));
     assert_eq!(dom.matches("role=\"img\"").count(), PLOTS.len());
     assert!(dom.matches("class=\"failed\"").count() >= 2, "n4 is not shown as failed");
+}
+
+#[test]
+fn every_node_that_had_to_learn_of_a_restart_counts_as_knowing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let out = dir.path().join("report.html");
+    let restart = r#"faults=[{kind="restart",at="10s",nodes=["n1","n2"]}]"#;
+    let args = ["sim", "plot", "--nodes", "5", "--set", restart, "--seeds", "1..2", "--json"];
+    let json = headcount(&[&args[..], &["--out", out.to_str().expect("text")]].concat()).json();
+    let changes = json["stories"][0]["changes"].as_array().expect("a list");
+    let crashes = changes.iter().filter(|change| change["kind"] == "crash");
+    let counts: Vec<_> = crashes
+        .map(|it| (it["observers"].as_u64(), it["known_after_s"].as_array().map(Vec::len)))
+        .collect();
+    assert_eq!(counts, [(Some(3), Some(3)); 2]);
+}
+
+#[test]
+fn the_replay_of_100_nodes_with_five_minutes_of_churn_is_under_2_mb() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let out = dir.path().join("report.html");
+    let churn =
+        r#"faults=[{kind="churn",at="5s",until="295s",interval="15s",join=0,most_down=10}]"#;
+    let args = ["sim", "plot", "--nodes", "100", "--set", "duration=5min", "--set", churn];
+    let ended = headcount(
+        &[&args[..], &["--seeds", "1..2", "--out", out.to_str().expect("text")]].concat(),
+    );
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    let html = fs::read_to_string(out).expect("it is there");
+    assert!(html.contains("\"frames\":[[0,") && html.len() < 2_000_000, "{} bytes", html.len());
 }
 
 #[test]

@@ -67,10 +67,12 @@ fn the_same_seed_gives_the_same_trace() {
         run(&["sim", "run", &path(&dir, "calm.toml"), "--seed", seed, "--json"], 0).json()
     };
     let (first, again, other) = (report("7"), report("7"), report("8"));
-    let fields =
-        ["checks", "metrics", "nodes", "scenario", "seed", "trace_hash", "virtual_s", "wall_s"];
-    assert_eq!(keys(&first), fields);
-    assert_eq!(keys(&first["checks"][0]), ["detail", "name", "pass"]);
+    let fields = ["checks", "fast_crash_detection", "metrics", "nodes", "scenario", "seed"];
+    assert_eq!(
+        keys(&first),
+        [&fields[..], &["trace_hash", "views", "virtual_s", "wall_s"]].concat()
+    );
+    assert_eq!(keys(&first["checks"][0]), ["detail", "name", "pass", "skipped"]);
     assert_eq!(first["trace_hash"], again["trace_hash"]);
     assert_ne!(first["trace_hash"], other["trace_hash"]);
     assert_eq!(first["virtual_s"], 5.0);

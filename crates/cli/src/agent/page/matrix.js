@@ -1,4 +1,4 @@
-// Which member sees which other one, and how.
+// Which member sees which other one, and how. The replay of `headcount sim plot` uses `grid` and `views` too.
 
 import { h } from "./dom.js";
 import { short } from "./names.js";
@@ -10,6 +10,7 @@ const COLUMNS_MAX = 40;
 /** With more columns, their titles are turned. */
 const UPRIGHT_MAX = 8;
 const NAMES_MAX = 12;
+const VIEWS_MAX = 5;
 
 const WORST = ["alive", "left", "suspect", "failed"];
 
@@ -41,7 +42,8 @@ function cell(reporter, column, link) {
   if (reporter === column) return signCell("self", "itself");
   if (!link?.status) return signCell("none", "unknown to it");
   if (state.measure === "status") {
-    const { status } = link;
+    const { status, remark } = link;
+    if (remark) return signCell("known strained", remark);
     return signCell(`known ${status}`, STATUS[status] ?? status);
   }
   const { text, shade } = MEASURES[state.measure];
@@ -51,7 +53,7 @@ function cell(reporter, column, link) {
 }
 
 /** Members by the view they hold. */
-function views({ reports, silent }) {
+export function views({ reports, silent }) {
   const groups = [...Map.groupBy(reports, ({ view_id }) => view_id)].sort((a, b) => b[1].length - a[1].length);
   const names = (members) => {
     const more = members.length - NAMES_MAX;
@@ -69,7 +71,8 @@ function views({ reports, silent }) {
       reports.length > 1 &&
       h("p", null, h("b", { class: "sign alive" }, `All ${reports.length} that answered hold the same view`)),
     groups.length > 1 && h("p", null, h("b", { class: "sign suspect" }, `${groups.length} different views`)),
-    groups.length > 1 && h("ul", null, groups.map(group)),
+    groups.length > 1 && h("ul", null, groups.slice(0, VIEWS_MAX).map(group)),
+    groups.length > VIEWS_MAX && h("p", { class: "note" }, `and ${count(groups.length - VIEWS_MAX, "more view")}`),
     silent.length > 0 && h("p", null, h("b", { class: "sign suspect" }, `No answer from ${names(silent)}`)),
   ];
 }
@@ -87,18 +90,8 @@ function columnsOf(rows, order) {
   return { columns: names.sort((a, b) => order(a) - order(b)), all: worst.size };
 }
 
-/** The matrix, and who holds which view. */
-export function matrix() {
-  const { links, measure, view } = state;
-  if (!links) return h("p", { class: "note" }, "Members are being asked.");
-  const places = new Map(view.members.map(({ name }, index) => [name, index]));
-  const order = (name) => places.get(name) ?? places.size;
-  const rows = links.reports.map(({ node, links }) => ({
-    node,
-    by: new Map(links.map((link) => [link.name, link])),
-  }));
-  rows.sort((a, b) => order(a.node) - order(b.node));
-  const { columns, all } = columnsOf(rows, order);
+/** The table. Each row has a `node`, and its links `by` the names of the columns. */
+export function grid(rows, columns) {
   const title = (name, scope) => h("th", { key: name, scope }, memberLink(name, short(name)));
   const head = h(
     "tr",
@@ -115,11 +108,26 @@ export function matrix() {
     ),
   );
   const turned = columns.length > UPRIGHT_MAX ? " turned" : "";
+  return h("table", { class: `${state.measure}${turned}` }, h("thead", null, head), h("tbody", null, body));
+}
+
+/** The matrix, and who holds which view. */
+export function matrix() {
+  const { links, measure, view } = state;
+  if (!links) return h("p", { class: "note" }, "Members are being asked.");
+  const places = new Map(view.members.map(({ name }, index) => [name, index]));
+  const order = (name) => places.get(name) ?? places.size;
+  const rows = links.reports.map(({ node, links }) => ({
+    node,
+    by: new Map(links.map((link) => [link.name, link])),
+  }));
+  rows.sort((a, b) => order(a.node) - order(b.node));
+  const { columns, all } = columnsOf(rows, order);
   return [
     h(
       "div",
       { class: "scroll", tabindex: 0, role: "group", "aria-labelledby": "matrix-title" },
-      h("table", { class: `${measure}${turned}` }, h("thead", null, head), h("tbody", null, body)),
+      grid(rows, columns),
     ),
     h(
       "div",

@@ -3,6 +3,7 @@
 pub mod chart;
 pub mod curves;
 pub mod page;
+mod replay;
 mod timeline;
 
 use std::fs;
@@ -16,8 +17,10 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::sim::batch::{self, Job};
+use crate::sim::memory;
 use crate::sim::progress::Progress;
 use crate::sim::source::{Source, jobs, processors, seeds, unusable};
+use replay::history::{self, History};
 
 /// The flags of `headcount sim plot`.
 #[derive(clap::Args)]
@@ -37,7 +40,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "n3")]
     observer: Option<String>,
 
-    /// Number of parallel runs. Default: one per CPU
+    /// Number of parallel runs. Default: one per CPU, as memory allows
     #[arg(long, value_parser = jobs)]
     jobs: Option<usize>,
 
@@ -60,6 +63,7 @@ struct Plot<'a> {
     replay: String,
     /// Number of runs that passed all checks.
     passed: usize,
+    fast_crash_detection: bool,
     /// Path of the HTML file.
     page: String,
     /// The complete runs, sorted by seed.
@@ -69,20 +73,29 @@ struct Plot<'a> {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let scenario = args.source.load()?;
     let observer = observer(&scenario, args)?;
-    let work = |job: &Job<'_>| play(job.scenario, job.seed, observer);
+    let work = |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == args.seeds.start);
     let jobs = batch::jobs([(&scenario, args.seeds.clone())]);
     let mut progress = Progress::new(jobs.len());
     let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
-    batch::run(&jobs, args.jobs.unwrap_or_else(processors), work, |number, result| {
-        progress.step(result.as_ref().is_ok_and(|(_, good)| *good));
-        match result {
-            Ok((story, good)) => {
-                passed += usize::from(good);
-                stories.push(story);
+    let mut replay = String::new();
+    batch::run(
+        &jobs,
+        memory::jobs(args.jobs, processors(), [&scenario]),
+        work,
+        |number, result| {
+            progress.step(result.as_ref().is_ok_and(|(_, good, _)| *good));
+            match result {
+                Ok((story, good, history)) => {
+                    if let Some(history) = history {
+                        replay = replay::section(&scenario, story.seed, &history);
+                    }
+                    passed += usize::from(good);
+                    stories.push(story);
+                }
+                Err(problem) => broken.push((scenario.replay(jobs[number].seed), problem)),
             }
-            Err(problem) => broken.push((scenario.replay(jobs[number].seed), problem)),
-        }
-    });
+        },
+    );
     progress.end();
     stories.sort_by_key(|story| story.seed);
     let plot = Plot {
@@ -94,10 +107,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         observer: args.observer.as_deref(),
         replay: scenario.replay(args.seeds.start),
         passed,
+        fast_crash_detection: scenario.wills.enabled,
         page: args.out.display().to_string(),
         stories,
     };
-    fs::write(&args.out, page::html(&plot)).map_err(|error| {
+    fs::write(&args.out, page::html(&plot, &replay)).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--out {}", args.out.display()), problem)
     })?;
@@ -119,15 +133,18 @@ fn observer(scenario: &Scenario, args: &Args) -> Result<Option<usize>, Failure> 
     found.map(Some).ok_or_else(missing)
 }
 
-/// Runs a scenario. Returns the plotted data, and whether all checks passed.
+/// Runs a scenario. Returns the plotted data, whether all checks passed, and the views over time
+/// if the run `is_replayed`.
 fn play(
     scenario: &Scenario,
     seed: u64,
     observer: Option<usize>,
-) -> Result<(RunSummary, bool), ScenarioError> {
+    is_replayed: bool,
+) -> Result<(RunSummary, bool, Option<History>), ScenarioError> {
     let mut simulation = Simulation::new(scenario, seed)?;
     simulation.measure_traffic();
+    let history = is_replayed.then(|| history::record(&mut simulation, scenario.duration));
     simulation.run_until(Time::ZERO + scenario.duration);
-    let passed = simulation.report().passed();
-    Ok((simulation.run_summary(observer), passed))
+    let summary = simulation.run_summary(observer);
+    Ok((summary, simulation.run().passed(), history))
 }

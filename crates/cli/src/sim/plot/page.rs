@@ -4,12 +4,13 @@ use crate::show::html::{self, escape, table};
 use crate::sim::plot::chart::{Chart, Shape};
 use crate::sim::plot::curves::{self, Curve};
 use crate::sim::plot::{Plot, timeline};
+use crate::sim::source::SLOW_CRASH_DETECTION;
 
-/// Formats the page.
-pub(super) fn html(plot: &Plot<'_>) -> String {
+/// Formats the page. `replay` is its first section.
+pub(super) fn html(plot: &Plot<'_>, replay: &str) -> String {
     let title = title(plot);
     let sections = [knowledge(plot), detection(plot), traffic(plot), senders(plot), members(plot)];
-    html::document(&title, &format!("{}{}", introduction(plot), sections.concat()))
+    html::document(&title, &format!("{}{replay}{}", introduction(plot), sections.concat()))
 }
 
 fn title(plot: &Plot<'_>) -> String {
@@ -23,9 +24,13 @@ fn title(plot: &Plot<'_>) -> String {
 fn introduction(plot: &Plot<'_>) -> String {
     let Plot { description, nodes, passed, replay, stories, .. } = plot;
     let seconds = stories.first().map_or(0.0, |story| story.virtual_s);
+    let note = match plot.fast_crash_detection {
+        true => String::new(),
+        false => format!("<p>Note: {SLOW_CRASH_DETECTION}.</p>\n"),
+    };
     format!(
         "<p>{}</p>\n<p>{nodes} nodes at the start, {seconds} s of virtual time; {passed} of {} runs passed all checks. \
-         To repeat the first run: <code>{}</code></p>\n",
+         To repeat the first run: <code>{}</code></p>\n{note}",
         escape(description),
         stories.len(),
         escape(replay),
@@ -35,7 +40,8 @@ fn introduction(plot: &Plot<'_>) -> String {
 fn knowledge(plot: &Plot<'_>) -> String {
     let curves = curves::knowledge(&plot.stories);
     let text = "How fast crashes, leaves and joins spread: the share of nodes that know a change, over all \
-                changes and runs. Counts the other nodes that ran from the change to the end.";
+                changes and runs. Counts the other nodes that ran from the change to the end, and for a \
+                crash or leave only those that had the member as live.";
     let chart = Chart {
         title: "Nodes that know",
         x: "time since the change (s)",

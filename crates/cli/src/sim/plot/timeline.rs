@@ -9,6 +9,9 @@ use crate::sim::statistics::short;
 /// Maximum number of strips.
 const ROWS: usize = 40;
 
+/// All strips take at most about this many bytes. Those of a busier run get wider steps.
+const STRIPS_BYTES_MAX: usize = 400_000;
+
 const STRIP: f64 = 16.0;
 const GAP: f64 = 5.0;
 const TOP: f64 = 10.0;
@@ -47,15 +50,17 @@ pub(super) fn svg(timelines: &[&Timeline], virtual_s: f64, title: &str) -> Strin
             top + STRIP - 4.0,
             escape(&timeline.member)
         ));
-        svg.push_str(&strip(timeline, top, virtual_s, &x));
+        let widths = (0..12).map(|doublings| 0.5 * f64::from(1 << doublings));
+        let mut strips = widths.map(|step_pixels| strip(timeline, top, virtual_s, &x, step_pixels));
+        svg.extend(strips.find(|strip| strip.len() <= STRIPS_BYTES_MAX / timelines.len()));
     }
     svg.push_str("</svg>\n");
     svg
 }
 
-fn strip(timeline: &Timeline, top: f64, virtual_s: f64, x: &Axis) -> String {
+fn strip(timeline: &Timeline, top: f64, virtual_s: f64, x: &Axis, step_pixels: f64) -> String {
     let observers = timeline.steps.iter().map(known).max().unwrap_or(0).max(1) as f64;
-    let steps = merged(&timeline.steps, x);
+    let steps = merged(&timeline.steps, x, step_pixels);
     let ends = steps.iter().skip(1).map(|step| step.at_s).chain([virtual_s]);
     let mut svg = String::new();
     for (step, end) in steps.iter().zip(ends) {
@@ -82,12 +87,12 @@ fn strip(timeline: &Timeline, top: f64, virtual_s: f64, x: &Axis) -> String {
     svg
 }
 
-/// Merges steps that are less than half a pixel apart. The last one wins.
-fn merged(steps: &[Step], x: &Axis) -> Vec<Step> {
+/// Merges steps that are less than `step_pixels` apart. The last one wins.
+fn merged(steps: &[Step], x: &Axis, step_pixels: f64) -> Vec<Step> {
     let mut merged: Vec<Step> = Vec::new();
     for step in steps {
         match merged.last_mut() {
-            Some(last) if x.at(step.at_s) - x.at(last.at_s) < 0.5 => {
+            Some(last) if x.at(step.at_s) - x.at(last.at_s) < step_pixels => {
                 *last = Step { at_s: last.at_s, ..*step };
             }
             _ => merged.push(*step),
@@ -155,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_strip_is_filled_by_the_shares_of_the_observers() {
-        let drawn = strip(&timeline("lost", 1), 0.0, 10.0, &Axis::new(10.0, 0.0, 100.0));
+        let drawn = strip(&timeline("lost", 1), 0.0, 10.0, &Axis::new(10.0, 0.0, 100.0), 0.5);
         let alive = "<rect class=\"alive\" x=\"90.0\" y=\"4.00\" width=\"10.0\" height=\"12.00\"/>";
         let failed =
             "<rect class=\"failed\" x=\"90.0\" y=\"0.00\" width=\"10.0\" height=\"4.00\"/>";

@@ -1,0 +1,122 @@
+//! `headcount sim` without a file: built-in scenarios, who sees whom, and the limits of a run.
+
+use std::fs::{self, File};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::screen::Terminal;
+use crate::support::{Finished, assert_refused, headcount};
+
+fn sim(args: &[&str]) -> Finished {
+    let ended = headcount(&[&["sim"], args].concat());
+    assert_eq!(ended.code, Some(0), "{args:?}: {}{}", ended.stdout, ended.stderr);
+    ended
+}
+
+#[test]
+fn a_number_of_nodes_is_enough_to_run_a_cluster() {
+    let text = sim(&["run", "--nodes", "20"]).stdout;
+    let end = "1 view among 20 nodes: converged\nseen by  n0-n19\nn0-n19   alive\n";
+    assert!(text.ends_with(end) && !text.contains("fast crash detection is off"), "{text}");
+    assert_refused(&["sim", "run", "--nodes", "0"], &["--nodes 0", "1 to 1000000"]);
+    assert_refused(&["sim", "run"], &["SCENARIO"]);
+}
+
+#[test]
+fn views_are_shown_at_each_requested_time_and_change_nothing() {
+    let plain = sim(&["run", "partition-heal", "--json"]).json();
+    let run = sim(&["run", "partition-heal", "--at", "30s", "--at", "0s", "--json"]).json();
+    assert_eq!((&run["trace_hash"], &run["metrics"]), (&plain["trace_hash"], &plain["metrics"]));
+    let views = run["views"].as_array().expect("a list");
+    let summary = |it: &Value| json!([it["at_s"], it["converged"], it["groups"][0]["observers"]]);
+    let expected = [
+        json!([0.0, false, ["n0"]]),
+        json!([30.0, false, ["n0", "n1", "n2"]]),
+        json!([200.0, true, ["n0", "n1", "n2", "n3", "n4", "n5"]]),
+    ];
+    assert_eq!(views.iter().map(summary).collect::<Vec<_>>(), expected);
+    assert_eq!(views[1]["members"][5]["status"], "failed");
+    assert_eq!(views[1]["groups"][1]["differences"][5]["status"], "alive");
+    assert_refused(
+        &["sim", "run", "partition-heal", "--at", "201s"],
+        &["--at 201s", "end at 200s"],
+    );
+}
+
+#[test]
+fn a_terminal_gets_a_few_metrics_and_a_pipe_all() {
+    let shown = |more: &[&str]| {
+        let args = [&["sim", "run", "--nodes", "3"], more].concat();
+        Terminal::run(&args, 100, 40, ("NO_COLOR", "1")).finish().0
+    };
+    let brief = shown(&[]);
+    assert!(brief.contains("converged_s") && !brief.contains("datagrams_sent"), "{brief}");
+    assert!(brief.lines().count() <= 24, "{brief}");
+    assert!(shown(&["--metrics"]).contains("datagrams_sent"));
+    assert!(sim(&["run", "--nodes", "3"]).stdout.contains("datagrams_sent"));
+}
+
+#[test]
+fn every_scenario_of_the_repository_is_built_in() {
+    let listed = sim(&["list", "--json"]).json();
+    let names: Vec<&Value> =
+        listed.as_array().expect("a list").iter().map(|it| &it["name"]).collect();
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/scenarios");
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let file = entry.expect("a file").file_name().into_string().expect("text");
+        let name = file.strip_suffix(".toml");
+        assert!(name.is_none_or(|name| names.contains(&&json!(name))), "add {file} to simulations/src/built_in.rs");
+    }
+    assert!(sim(&["list"]).stdout.contains("\npartition-heal "));
+    for command in ["run", "new"] {
+        assert_refused(&["sim", command, "partition-heel"], &["mean partition-heal?", "sim list"]);
+    }
+}
+
+#[test]
+fn a_new_scenario_passes_and_has_fast_crash_detection() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("new.toml");
+    fs::write(&file, sim(&["new"]).stdout).expect("written");
+    let run = sim(&["run", file.to_str().expect("text"), "--json"]).json();
+    assert_eq!(run["fast_crash_detection"], true);
+    assert!(run["metrics"]["first_failed_s"].as_f64().is_some_and(|it| it < 0.1), "{run}");
+    assert!(sim(&["run", "partition-heal"]).stdout.contains("fast crash detection is off"));
+}
+
+#[test]
+fn a_check_that_measured_nothing_is_skipped() {
+    let settings = ["engine.voters=[\"n0-n2\"]", "network.loss=0.001", "expect.detect_within=1s"];
+    let args = [vec!["run", "--nodes", "3"], settings.map(|it| ["--set", it]).concat()].concat();
+    let text = sim(&args).stdout;
+    let run = sim(&[&args[..], &["--json"]].concat()).json();
+    let checks = run["checks"].as_array().expect("a list").iter();
+    let skipped: Vec<&Value> =
+        checks.filter(|it| it["skipped"] == true).map(|it| &it["name"]).collect();
+    assert_eq!(skipped, ["detection", "quorum_on_one_side", "quorum_where_it_should_be"]);
+    assert!(text.contains("\n  skipped quorum_where_it_should_be: "), "{text}");
+}
+
+#[test]
+fn a_scenario_that_is_too_large_is_refused() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("large.toml");
+    File::create(&file).and_then(|file| file.set_len(100_000_000)).expect("written");
+    assert_refused(&["sim", "run", file.to_str().expect("text")], &["100000000 bytes", "4 MiB"]);
+    let join = r#"faults=[{kind="join",at="1s",count=20000}]"#;
+    for args in [
+        &["run", "--nodes", "1000000"][..],
+        &["run", "cluster", "--set", join],
+        &["sweep", "crash-10000"],
+        &["compare", "cluster", "--b", "nodes=20000"],
+        &["swarm", "--nodes", "20000"],
+    ] {
+        let limited =
+            ["-c", "ulimit -v 1500000 && exec \"$0\" sim \"$@\"", env!("CARGO_BIN_EXE_headcount")];
+        let ended = Command::new("sh").args(limited).args(args).output().expect("sh runs");
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(ended.status.code(), Some(2), "{args:?}: {error}");
+        assert!(error.contains("GiB of memory") && error.contains("1.4 GiB"), "{args:?}: {error}");
+    }
+}

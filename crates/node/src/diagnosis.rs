@@ -251,6 +251,9 @@ impl Facts<'_> {
             return Problem::new("failed_but_heard", text);
         }
         let text = match member.evidence().map(|evidence| evidence.reason) {
+            Some(Reason::Refused) if member.is_session() => format!(
+                "failed {ago} ago: its session expired, or its agent is gone; renew the session, or {forget}"
+            ),
             Some(Reason::Refused) => {
                 format!("failed {ago} ago: its process is gone; restart it, or {forget}")
             }

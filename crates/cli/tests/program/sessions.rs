@@ -80,6 +80,14 @@ fn an_expired_session_fails_and_returns_with_a_new_generation() {
     });
     eventually("it is failed everywhere", || is(&a, "job", "failed") && is(&b, "job", "failed"));
     assert!(a.request("GET", "/metrics", "").1.contains("headcount_sessions_expired_total 1\n"));
+    eventually("the log has the failure", || b.log().contains("job failed"));
+    let shown = |command| headcount(&[command, "--agent", &b.http]).stdout;
+    // The process behind a session may still run. On a busy machine, the reason may be silence.
+    let is_refused = member(&b, "job").expect("seen")["accusation"]["reason"] == "refused";
+    for text in [b.log(), shown("events"), shown("doctor")] {
+        assert!(!text.contains("process is gone"), "{text}");
+        assert!(text.contains("its session expired") || !is_refused, "{text}");
+    }
     let (status, second) = put(&a, "job?ttl=1m", "");
     assert_eq!(status, 201, "{second}");
     assert_ne!(first["address"], second["address"]);

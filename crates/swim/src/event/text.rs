@@ -26,9 +26,9 @@ impl Event {
             Event::Updated(_) => {
                 write!(f, "{name} changed its address, tags, zone or serving state")
             }
-            Event::Suspected(_) => write!(f, "{name} is suspect{}", Cause(member.evidence())),
+            Event::Suspected(_) => write!(f, "{name} is suspect{}", Cause(member)),
             Event::Refuted(_) => write!(f, "{name} refuted the suspicion"),
-            Event::Failed(_) => write!(f, "{name} failed{}", Cause(member.evidence())),
+            Event::Failed(_) => write!(f, "{name} failed{}", Cause(member)),
             Event::Recovered(_) => write!(f, "{name} is back after a failure"),
             Event::Restarted(_) => write!(f, "{name} restarted as a new process at {address}"),
             Event::NameTaken { from, .. } => write!(
@@ -190,12 +190,15 @@ Event::NotReached { address } => write!(
 }
 
 /// Why a member is suspect or failed, after a colon. Empty if nobody said.
-struct Cause<'a>(Option<&'a Evidence>);
+struct Cause<'a>(&'a Member);
 
 impl fmt::Display for Cause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
+        match self.0.evidence() {
             None => Ok(()),
+            Some(Evidence { reason: Reason::Refused, .. }) if self.0.is_session() => {
+                f.write_str(": its session expired, or its agent is gone")
+            }
             Some(Evidence { reason: Reason::Refused, .. }) => f.write_str(": its process is gone"),
             Some(Evidence { reason: Reason::Link, .. }) => f.write_str(": its link loses too much"),
             Some(Evidence { last_ack_age: Duration::ZERO, .. }) => f.write_str(": it is silent"),

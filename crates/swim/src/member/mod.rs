@@ -124,6 +124,13 @@ impl Member {
         self.observed.proven_dead
     }
 
+    /// Whether an agent runs this member for a process that renews a session over HTTP. That process may still run
+    /// when the member's ports are closed.
+    #[doc(hidden)]
+    pub fn is_session(&self) -> bool {
+        self.tags().contains_key("session")
+    }
+
     /// Whether this node may send work to the member: it is live, its application is ready, it is
     /// not recovering, and this node can reach it.
     pub fn is_serving(&self) -> bool {

@@ -76,6 +76,8 @@ struct Pending<'a> {
     limit: Duration,
     has_waited: bool,
     is_waiting: bool,
+    /// It may take a kept connection.
+    may_reuse: bool,
 }
 
 impl Requester {
@@ -118,6 +120,7 @@ impl Requester {
             limit: delivery.deadline.unwrap_or(self.limits.dial + self.limits.total),
             has_waited: false,
             is_waiting: false,
+            may_reuse: false,
         };
         let mut slot = self.slots[class].request(lane);
         if !slot.is_granted() {
@@ -136,6 +139,8 @@ impl Requester {
         let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
         loop {
             let sent = pending.elapsed();
+            // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
+            pending.may_reuse = is_call && !slot.is_stuck();
             let reply = pending.send(&bytes, class, is_call, delivery.is_repeatable).await;
             let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed));
             slot.set_stuck(is_unanswered && pending.elapsed() >= sent + LONG_WAIT);
@@ -223,7 +228,7 @@ impl Pending<'_> {
             (Turn { request: request.clone(), reply }, answer)
         };
         // If the member's host is dead, a new connection fails sooner than a kept one.
-        let may_reuse = is_call && member.is_live();
+        let may_reuse = self.may_reuse && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
         let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();

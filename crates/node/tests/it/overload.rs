@@ -50,6 +50,17 @@ async fn answers_promptly(caller: &Node, member: &str, service: &str) {
     assert!(matches!(answer, Ok(Ok(_))), "{} to {service} of {member}: {answer:?}", caller.name());
 }
 
+/// A new connection takes a round trip of 40 ms more than a kept one.
+async fn encrypted_and_distant<const N: usize>(names: [&str; N]) -> Cluster {
+    let mut cluster = Cluster::new(0);
+    for name in names {
+        cluster.add(name, |it| it.keys(Key::from_bytes([7; Key::BYTES]).to_text())).await;
+    }
+    cluster.agreement().await;
+    cluster.delay(Duration::from_millis(20), names, names);
+    cluster
+}
+
 fn is_overloaded(node: &Node) -> bool {
     node.problems().iter().any(|problem| problem.kind == "overloaded")
 }
@@ -83,12 +94,7 @@ async fn one_call_to_each_of_200_members_succeeds() {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_encrypted_connections_from_distant_callers_is_accepted_whole() {
-    let (mut cluster, names) = (Cluster::new(0), ["a", "b", "c", "d"]);
-    for name in names {
-        cluster.add(name, |it| it.keys(Key::from_bytes([7; Key::BYTES]).to_text())).await;
-    }
-    cluster.agreement().await;
-    cluster.delay(Duration::from_millis(20), names, names);
+    let cluster = encrypted_and_distant(["a", "b", "c", "d"]).await;
     serve_after(cluster.node("a"), "echo", Duration::ZERO);
     let mut calls = Calls::new();
     for caller in cluster.nodes().skip(1) {
@@ -150,6 +156,27 @@ async fn the_successors_of_stuck_calls_do_not_all_connect_at_once() {
     assert!(runs.load(Ordering::Relaxed) <= 128 + 10, "{runs:?}");
     sleep(SECOND * 2).await;
     assert_eq!(runs.load(Ordering::Relaxed), 256);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_successors_of_stuck_calls_leave_another_service_its_connection() {
+    let (cluster, mut calls) = (encrypted_and_distant(["a", "b"]).await, Calls::new());
+    let (member, caller) = (cluster.node("a"), cluster.node("b"));
+    member.serve("stuck", |_| pending());
+    serve_after(member, "echo", Duration::ZERO);
+    for _ in 0..2 {
+        start_calls(&mut calls, 128, caller, "a", "stuck");
+        sleep(SECOND * 4).await;
+    }
+    let mut times = Vec::new();
+    for _ in 0..50 {
+        let start = Instant::now();
+        caller.try_call("a", "echo", "").await.unwrap();
+        times.push(start.elapsed());
+        sleep(PROMPT * 5).await;
+    }
+    let with_handshake = times.iter().filter(|time| **time >= times[0]).count();
+    assert_eq!(with_handshake, 1, "{times:?}");
 }
 
 #[tokio::test(start_paused = true)]

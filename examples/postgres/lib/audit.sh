@@ -5,6 +5,9 @@
 # A replay that is further behind than this is reported.
 REPLAY_LAG_SECONDS=5
 
+# A replica is reported if it has not confirmed WAL that the primary wrote this long ago.
+CONFIRM_SECONDS=5
+
 SURVEY_INTERVAL_SECONDS=10
 
 # Each line is a problem, a semicolon and the remedy.
@@ -33,6 +36,9 @@ find_audit() {
             from (values ('synchronous_standby_names', array['$QUORUM']), ('fsync', array['on']),
                          ('synchronous_commit', array['on', 'remote_apply'])) safe (key, allowed)
             where $SYNC > 0 and $has_role and current_setting(key) <> all (allowed)
+            union all
+            select 'a former primary cannot be rewound while full_page_writes is off on the new one; turn it on'
+            where current_setting('full_page_writes') = 'off'
             union all
             select case when error = 'setting could not be applied'
                 then format('the server would not start again, because %s at %s is invalid; correct it', key, place)
@@ -65,10 +71,39 @@ failover may fail; let the user postgres log in to the database postgres"
     problems=$'\n'${problems//$'\t'/$'\n'}
     [[ $problems != *$'\n!'* ]] || blocks=1
     warn "${problems//$'\n!'/$'\n'}"
-    [[ $MODE != primary ]] || return 0
-    [[ ! $2 ]] || report_replay_lag "$2"
-    [[ ! -e $NOTES.survey ]] || warn "$(<"$NOTES.survey")"
-    [[ ! $blocks ]] || fail "this replica could not stop replicating, so it cannot lead"
+    [[ $MODE == primary || ! $2 ]] || report_replay_lag "$2"
+    report_survey "$MODE"
+    [[ $MODE == primary || ! $blocks ]] || fail "this replica could not stop replicating, so it cannot lead"
+}
+
+# Sets LAGGARDS to a column that names the other hosts that have not confirmed the primary's last sampled offset. The
+# state in pg_stat_replication is not enough: it stays `streaming` for a minute after the network has failed.
+find_laggards() {
+    local offset=0
+    read -r _ offset _ 2>/dev/null <"$NOTES.confirmed" || true
+    LAGGARDS="(select coalesce(string_agg(host, ','), '-') from unnest(string_to_array('$HOSTS', ' ')) host
+        where host <> '$NAME' and not exists (select from pg_stat_replication where state = 'streaming'
+            and lower(application_name) = lower(host::name) and flush_lsn - '0/0' >= ${offset:-0}))"
+}
+
+# report_laggards HOSTS: takes a sample on the primary when one is due, and reports the result of the last comparison.
+report_laggards() {
+    local server='' since=0 hosts=- names confirming
+    read -r server _ since hosts 2>/dev/null <"$NOTES.confirmed" || true
+    if [[ $server != "$POSTMASTER" ]]; then
+        # The replicas of a new primary need a moment to connect.
+        hosts=-
+        echo "$POSTMASTER $OFFSET $EPOCHSECONDS $hosts" >"$NOTES.confirmed" || true
+    elif ((EPOCHSECONDS < since || EPOCHSECONDS > since + CONFIRM_SECONDS)); then
+        hosts=$1
+        echo "$POSTMASTER $OFFSET $EPOCHSECONDS $hosts" >"$NOTES.confirmed" || true
+    fi
+    [[ $hosts != - ]] || return 0
+    IFS=, read -ra names <<<"$hosts"
+    confirming=$((${#MEMBERS[@]} - 1 - ${#names[@]}))
+    hosts="replication to ${hosts//,/, } has stopped or is more than $CONFIRM_SECONDS s behind"
+    ((confirming >= SYNC)) || hosts="commits wait, because SYNC is $SYNC and $hosts"
+    warn "$hosts; check the server and its log there, and the network to port $PGPORT of $NAME"
 }
 
 # Remembers an offset that the server has received but not replayed, and since when.
@@ -85,11 +120,13 @@ for long queries, a paused replay or a slow disk on this replica"
     fi
 }
 
-# The survey connects to other hosts, so no hook waits for it.
-start_survey() {
+# report_survey MODE: reports the last survey, and starts one if that is due. It connects to other hosts, so no hook
+# waits for it.
+report_survey() {
     local at=0
+    [[ ! -e $SURVEY ]] || warn "$(<"$SURVEY")"
     read -r at 2>/dev/null <"$NOTES.surveyed" || true
     ((EPOCHSECONDS < at || EPOCHSECONDS >= at + SURVEY_INTERVAL_SECONDS)) || return 0
     echo "$EPOCHSECONDS" >"$NOTES.surveyed" || return 0
-    timeout 60 "$SELF" survey &>/dev/null &
+    timeout 60 "$SELF" survey "$1" &>/dev/null &
 }

@@ -87,6 +87,8 @@ load_config() {
     BIN=/usr/lib/postgresql/${CLUSTER%/*}/bin ETC=/etc/postgresql/$CLUSTER STATE=$DATA.headcount
     DEFAULTS=$ETC/conf.d/00-headcount.conf ROLE=$ETC/conf.d/zz-headcount.conf
     NOTES=/run/postgresql/${CLUSTER/\//-}.headcount
+    # Unlike the notes, this outlasts a restart of the server.
+    SURVEY=$NOTES-survey
     # The defaults of the server, the database and the role are made for applications.
     PGOPTIONS='-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c search_path=pg_catalog'
     PGOPTIONS+=' -c default_transaction_isolation=read\ committed -c default_transaction_read_only=off'

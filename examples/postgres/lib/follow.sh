@@ -26,7 +26,7 @@ on_follow() {
     mark_as_standby
     note_timeline
     [[ -e $STATE/in-sync ]] || write "$STATE/in-sync"
-    rm -f "$NOTES.survey"
+    rm -f "$SURVEY"
     # The survey repeats this, and reports a failure.
     (ask 0 "$(keep_slots "$LEADER")") || true
     say "streams from $LEADER"

@@ -42,15 +42,19 @@ on_position() {
 }
 
 current_position() {
-    local replayed problems
+    local replayed laggards problems
     warn "${CONFIG_WARNINGS-}"
+    # A replica that the primary refuses is stopped between its attempts to follow.
+    is_running || report_survey stopped
     find_audit
-    ask_server "case when pg_is_in_recovery() then $RECEIVED else $WRITTEN end, coalesce($REPLAYED, 0), $AUDIT"
-    read -r OFFSET replayed problems <<<"$DETAILS"
+    find_laggards
+    ask_server "case when pg_is_in_recovery() then $RECEIVED else $WRITTEN end, coalesce($REPLAYED, 0), $LAGGARDS,
+        $AUDIT"
+    read -r OFFSET replayed laggards problems <<<"$DETAILS"
     [[ $DETAILS ]] || scan_new_wal
     if [[ $MODE != primary && -e $DATA/standby.signal && ! -e $STATE/promoting ]]; then mark_as_standby; fi
+    [[ $MODE != primary || ! $DETAILS ]] || report_laggards "$laggards"
     report_problems "$problems" "$replayed"
-    [[ $MODE != streaming ]] || start_survey
 }
 
 # The old primary may only have stood still. No commit of it is confirmed after this position.

@@ -1,24 +1,30 @@
-# Keeps a replica ready for a failover: it retains the WAL that the other replicas need, and can log in to each host.
+# Keeps a host ready for a failover: it can log in to each other host, and a replica retains the WAL that the other
+# replicas need.
 # shellcheck shell=bash
 
-# Leaves its warnings in $NOTES.survey.
+# survey MODE: leaves its warnings in $SURVEY.
 survey() {
-    local host answer problems=''
-    is_attached || return 0
+    local host answer upstream='' problems=''
+    if [[ $1 == streaming ]] && is_attached; then upstream=$UPSTREAM; fi
     for host in "${MEMBERS[@]}"; do
         [[ $host != "$NAME" ]] || continue
         connect_to "$host"
         if answer=$(remote_sql "select coalesce(json_object_agg(slot_name, restart_lsn), '{}')
                                 from pg_replication_slots" 2>&1); then
-            if [[ $host == "$UPSTREAM" ]] && ! answer=$(sql "$(keep_slots "$host" "${answer##*$'\n'}")" 2>&1); then
+            if [[ $host == "$upstream" ]] && ! answer=$(sql "$(keep_slots "$host" "${answer##*$'\n'}")" 2>&1); then
                 problems+="this replica cannot keep WAL for the others ($(reason_in "$answer")); see $LOG"$'\n'
             fi
-        elif "$BIN/pg_isready" -q -h "$host" -U headcount -d postgres; then
-            problems+="$host refuses the role headcount ($(reason_in "$answer")), so this replica could not follow it"
-            problems+="; check pg_hba.conf and PASSWORD"$'\n'
+            # pg_hba.conf has separate rules for physical replication.
+            if answer=$("$BIN/psql" "${PSQL[@]}" --dbname="$SOURCE replication=true" -c IDENTIFY_SYSTEM 2>&1); then
+                continue
+            fi
+        fi
+        if "$BIN/pg_isready" -q -h "$host" -U headcount -d postgres; then
+            problems+="$host refuses the role headcount ($(reason_in "$answer")), so this host cannot follow it"
+            problems+="; check pg_hba.conf and PASSWORD on $host"$'\n'
         fi
     done
-    echo "$problems" >"$NOTES.survey"
+    echo "$problems" >"$SURVEY"
 }
 
 # keep_slots PRIMARY [POSITIONS]: prints a statement that gives this replica a slot for each other replica, so that it

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use super::group::{Group, LEASE, until, with_hosts};
 use super::steps::{
     RELOAD, START, STOP, admit_the_hooks, append, doctor, refuse_the_hooks, runs_all_variants,
-    start_time,
+    start_time, stop_sender,
 };
 
 const MAIN: &str = "$ETC/postgresql.conf";
@@ -48,7 +48,7 @@ fn doctor_reports_what_would_spoil_a_failover() {
             a_read_only_folder_is_reported(group);
         }
         a_late_replay_and_a_refused_replica_are_reported(group);
-        a_stopped_replica_is_reported(group);
+        a_stopped_and_a_silent_replica_are_reported(group);
         a_primary_that_refuses_the_check_stays(group);
         a_crashed_agent_is_back_within_the_lease(group);
         assert_eq!((group.write("still the primary"), start_time(group, 0)), (0, started));
@@ -86,7 +86,8 @@ fn settings_that_lose_rows_are_reported(group: &Group) {
         (0, AUTO, "synchronous_commit = local"),
         (1, MAIN, "fsync = off"),
         (1, MAIN, "restore_command = 'false'"),
-        (2, AUTO, "recovery_min_apply_delay = 1h"),
+        (2, AUTO, "full_page_writes = off"),
+        (2, MAIN, "recovery_min_apply_delay = 1h"),
         (2, MAIN, "recovery_target = immediate"),
     ];
     let words = [
@@ -94,6 +95,7 @@ fn settings_that_lose_rows_are_reported(group: &Group) {
         "synchronous_commit is 'local'",
         "fsync is 'off'",
         "restore_command at",
+        "full_page_writes is off",
         "recovery_min_apply_delay at",
         "recovery_target at",
     ];
@@ -122,16 +124,32 @@ fn a_late_replay_and_a_refused_replica_are_reported(group: &Group) {
     group.sql(1, "select pg_wal_replay_pause()");
     group.write("not replayed");
     group.run(2, &format!("sed -i '1i host all headcount all reject' $ETC/pg_hba.conf; {RELOAD}"));
-    expect_report(group, &["behind the received WAL", "pg3 refuses the role headcount"], || {
+    // This rule leaves the queries of the other hosts alone, and refuses only their streaming.
+    group
+        .run(1, &format!("sed -i '1i host replication all all reject' $ETC/pg_hba.conf; {RELOAD}"));
+    let words = [
+        "behind the received WAL",
+        "pg3 refuses the role headcount",
+        "pg2 refuses the role headcount",
+    ];
+    expect_report(group, &words, || {
         group.sql(1, "select pg_wal_replay_resume()");
-        group.run(2, &format!("sed -i 1d $ETC/pg_hba.conf; {RELOAD}"));
+        for host in [1, 2] {
+            group.run(host, &format!("sed -i 1d $ETC/pg_hba.conf; {RELOAD}"));
+        }
     });
 }
 
-fn a_stopped_replica_is_reported(group: &Group) {
+fn a_stopped_and_a_silent_replica_are_reported(group: &Group) {
     group.await_replicas();
+    // The primary still lists this replica as streaming.
+    let sender = stop_sender(group, 0, 1);
+    group.sql(0, "checkpoint");
     group.run(2, STOP);
-    expect_report(group, &[NO_FAILOVER], || drop(group.run(2, START)));
+    expect_report(group, &[NO_FAILOVER, "commits wait", "replication to pg2, pg3"], || {
+        group.run(0, &format!("kill -CONT {sender}"));
+        group.run(2, START);
+    });
 }
 
 fn a_primary_that_refuses_the_check_stays(group: &Group) {

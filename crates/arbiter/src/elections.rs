@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use headcount::{Node, NodeError, Problem, WeakNode};
+use headcount::{CallFailure, Node, NodeError, Problem, WeakNode};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::Client;
 use crate::inner::Inner;
 use crate::network::Network;
-use crate::published::publish;
+use crate::published::{compare_lists, publish};
 use crate::start::StartError;
 use crate::voter::Voter;
 use crate::voters::Voters;
@@ -51,7 +51,14 @@ impl Network for Streams {
         let node = self.0.upgrade().ok_or(NodeError::Stopped).map_err(io::Error::other)?;
         // Voters tolerate duplicate requests, so the connection can be reused.
         let answer = node.call_repeatable(voter, Elections::SERVICE, request).await;
-        answer.map(Vec::from).map_err(io::Error::other)
+        answer.map(Vec::from).map_err(|error| match error {
+            NodeError::NoAnswer { problem, .. }
+                if problem.ends_with(&CallFailure::UnknownService.to_string()) =>
+            {
+                io::Error::other("it is not a voter (start it with --arbiter)")
+            }
+            error => io::Error::other(error),
+        })
     }
 }
 
@@ -131,6 +138,7 @@ impl Elections {
 
 /// Owns the voter and publishes its state, until the node stops. It does not keep the node running.
 fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
+    let of_lists = node.problem_reporter();
     let (reporter, mut events, node) = (node.problem_reporter(), node.events(), node.downgrade());
     async move {
         let mut stopped = pin!(async { while events.next().await.is_some() {} });
@@ -140,6 +148,7 @@ fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
             // The voter logs its problem itself.
             let problem = voter.problem().map(|it| Problem::custom("voters", it.to_string()));
             reporter.set_without_log(problem);
+            of_lists.set(compare_lists(&node, &voter.0.voters));
             publish(&node, voter.groups());
         }
     }

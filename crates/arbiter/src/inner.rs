@@ -54,6 +54,11 @@ impl<N: Network> Inner<N> {
         Some((leader, name.clone()))
     }
 
+    /// False before the voters' first start, and after this voter has lost its disk.
+    pub(crate) fn has_log(&self) -> bool {
+        self.running().raft.metrics().borrow().membership_config.nodes().next().is_some()
+    }
+
     pub(crate) fn leads(&self) -> bool {
         self.leader().is_some_and(|(id, _)| id == self.id)
     }

@@ -47,6 +47,9 @@ pub(crate) async fn tend<N: Network>(voter: Weak<Inner<N>>) {
         let misses_voters = voter.leads() && !silent.is_empty();
         incomplete = if misses_voters { PATIENCE.min(incomplete + 1) } else { 0 };
         voter.problem.set(match (leaderless, incomplete) {
+            (PATIENCE, _) if !silent.is_empty() && !voter.has_log() => {
+                Some(VoterProblem::NoLog(silent))
+            }
             (PATIENCE, _) => Some(VoterProblem::NoMajority(silent)),
             (_, PATIENCE) => Some(VoterProblem::Silent(silent)),
             _ => voter.short_lease(),

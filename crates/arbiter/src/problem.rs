@@ -36,6 +36,12 @@ pub enum VoterProblem {
     /// This voter has ended, usually because it cannot write to its disk.
     #[error("this voter has stopped ({0}); check its disk, and restart it")]
     Stopped(String),
+    /// This voter has no Raft log yet, and these voters do not answer. A new log needs all of them.
+    #[error(
+        "this voter has no Raft log yet, and the first start needs all voters, not only a majority ({0}); start all of \
+         them with the same list, and check the network between them"
+    )]
+    NoLog(String),
 }
 
 /// The problem that a voter has at present.

@@ -1,11 +1,35 @@
-//! The state of groups as the voters publish it by gossip. It is for display, and decides nothing.
+//! The state of groups and the list of voters, as the voters publish them by gossip. They are for display, and decide
+//! nothing.
 
 use std::collections::BTreeMap;
 
-use headcount::Node;
+use headcount::{Node, Problem};
 use headcount_lead::ledger::Status;
 
+use crate::voters::Voters;
+
 const PREFIX: &str = "ledger/";
+
+/// The key of a voter's list. It is among the reserved keys, and no group has an empty name.
+const LIST_KEY: &str = PREFIX;
+
+/// Publishes this voter's list, and compares it with those of all other voters in the cluster. Voters whose lists have
+/// no name in common never call each other, so only gossip shows that each set elects its own leaders.
+pub(crate) fn compare_lists(node: &Node, voters: &Voters) -> Option<Problem> {
+    let (store, own) = (node.store(), voters.to_string());
+    if store.get(node.name(), LIST_KEY).is_none_or(|known| known != own) {
+        // The next call tries again.
+        let _ = store.set(LIST_KEY, own.clone());
+    }
+    let mut lists = store.prefix(LIST_KEY).into_iter();
+    let (member, _, other) = lists.find(|(_, key, list)| **key == *LIST_KEY && *list != own)?;
+    let message = format!(
+        "this voter has the list of voters {own:?}, but {member} has {:?}, so a group may have TWO LEADERS or none",
+        String::from_utf8_lossy(&other)
+    );
+    let remedy = "give all members the same list; see \"Changing the voters\" in docs/leaders.md";
+    Some(Problem::custom("voters", format!("{message}; {remedy}")))
+}
 
 /// Publishes the groups whose state has changed.
 pub(crate) fn publish(node: &Node, groups: BTreeMap<String, Status>) {

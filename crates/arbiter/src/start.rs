@@ -49,7 +49,10 @@ pub enum StartError {
         source: io::Error,
     },
     /// Its directory is that of another voter, or of another list.
-    #[error("{file} belongs to {owner}: use another directory")]
+    #[error(
+        "{file} belongs to {owner}; give each voter its own directory. If you have corrected this voter's list to match \
+         the other voters, delete the file. For a new list, see \"Changing the voters\" in docs/leaders.md"
+    )]
     Foreign {
         /// The file.
         file: PathBuf,

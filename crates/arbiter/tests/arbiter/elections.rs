@@ -209,3 +209,38 @@ async fn a_leader_that_cannot_announce_itself_keeps_its_lease_until_it_has_stopp
     assert!(!next.is_finished(), "the lease passed on while its holder was leading");
     timeout(LEASE * 2, next).await.expect("n0 keeps the lease").unwrap();
 }
+
+fn voters_problems(node: &Node) -> String {
+    node.problems().into_iter().filter(|it| it.kind == "voters").map(|it| it.text).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_whose_lists_have_nothing_in_common_report_each_other() {
+    let (mut cluster, disk) = (Cluster::start(2).await, tempfile::tempdir().unwrap());
+    for name in ["n0", "n1"] {
+        let alone = Voters::new([name]).unwrap();
+        Elections::voter(cluster.node(name), alone, disk.path().join(name)).await.unwrap();
+    }
+    sleep(LEASE * 3).await;
+    assert!(voters_problems(cluster.node("n0")).contains(r#""n0", but n1 has "n1""#));
+    assert!(voters_problems(cluster.node("n1")).contains(r#""n1", but n0 has "n0""#));
+    assert!(published_groups(cluster.node("n0")).is_empty());
+    cluster.kill("n1").await;
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(voters_problems(cluster.node("n0")), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_start_names_the_member_that_is_not_a_voter_yet() {
+    let (cluster, disk) = (Cluster::start(3).await, tempfile::tempdir().unwrap());
+    let first = voter(&cluster, &disk, "n0").await.unwrap();
+    voter(&cluster, &disk, "n1").await.unwrap();
+    sleep(LEASE * 3).await;
+    let refusal = first.order("g", &Order::Look).await.unwrap_err().to_string();
+    assert!(refusal.contains("--arbiter"), "{refusal}");
+    let text = voters_problems(cluster.node("n1"));
+    assert!(text.contains("first start needs all") && text.contains("--arbiter"), "{text}");
+    voter(&cluster, &disk, "n2").await.unwrap();
+    sleep(LEASE * 3).await;
+    assert_eq!(VOTERS.map(|name| voters_problems(cluster.node(name))), [""; 3]);
+}

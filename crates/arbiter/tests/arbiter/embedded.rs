@@ -322,7 +322,7 @@ async fn a_wrong_configuration_is_told() {
         }
     };
     assert!(
-        refused.ends_with("belongs to the voter a of a, b, c: use another directory"),
+        refused.contains("belongs to the voter a of a, b, c; give each voter its own directory"),
         "{refused}"
     );
 }

@@ -19,7 +19,7 @@ pub struct Record {
     pub is_promoted: bool,
 }
 
-/// A record, and when it was written.
+/// A record, and until when its guard counts as [alive](crate::Service::alive_until).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     pub at: Time,

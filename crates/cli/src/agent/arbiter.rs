@@ -25,7 +25,17 @@ impl AgentArbiter {
     /// # Errors
     /// This agent cannot be a voter, and its options say that it is one.
     pub(crate) async fn start(node: &Node, options: &Options) -> Result<Contest<Self>, Failure> {
-        let voters = match (Voters::new(options.voters()), options.arbiter()) {
+        let names = options.voters();
+        let is_voter = names.iter().any(|name| name == node.name());
+        if let Some(list) = names.iter().find(|name| name.contains(','))
+            && options.arbiter().is_some()
+            && !is_voter
+        {
+            let options: Vec<_> = list.split(',').map(|name| format!("--voter {name}")).collect();
+            let problem = format!("{list:?} counts as one name; write {}", options.join(" "));
+            return Err(Failure::input("voter", problem));
+        }
+        let voters = match (Voters::new(names), options.arbiter()) {
             (Ok(voters), _) => voters,
             (Err(error), Some(_)) => return Err(Failure::input("voter", error)),
             (Err(error), None) => {

@@ -6,32 +6,47 @@ use std::time::Duration;
 use headcount::{Node, ProblemReporter};
 use tokio::time::timeout;
 
-use crate::agent::groups::{self, PAUSED};
+use crate::agent::groups::{self, NO_LEADER, PAUSED};
 use crate::agent::warnings;
 use crate::api::leaders::LeaderView;
 
 /// Candidates stand again soon after a change of the leader. So a group counts only if it has none twice in a row.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Every failover leaves the seat vacant for a moment. So that, too, counts only twice in a row.
+/// Every failover leaves a group without a replica for a moment. So that, too, counts only twice in a row.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A group without a leader counts after this many earlier looks.
+const VACANT_LOOKS: u32 = 2;
+
+/// After this many, it is not an ordinary failover, and the remedy may be to accept a loss.
+const STUCK_LOOKS: u32 = 5;
 
 /// Reports the problems of groups and the warnings of their hooks, until the node stops.
 pub(crate) async fn watch_groups(node: Node) {
-    let mut reporters: BTreeMap<String, ProblemReporter> = BTreeMap::new();
+    let mut reporters: BTreeMap<String, (u32, ProblemReporter)> = BTreeMap::new();
     while timeout(GROUP_INTERVAL, node.stopped()).await.is_err() {
         let mut before = std::mem::take(&mut reporters);
-        let of_groups = groups::problems(&node).map(|(group, problem)| {
-            (format!("{group}\n{}", problem.kind), problem.kind == PAUSED, problem)
+        let name = |group: &str, kind: &str| format!("{group}\n{kind}");
+        let is_stuck = |group: &str| {
+            before.get(&name(group, NO_LEADER)).is_some_and(|(looks, _)| *looks >= STUCK_LOOKS)
+        };
+        let of_groups = groups::problems(&node, is_stuck).into_iter().map(|(group, problem)| {
+            let needed = match problem.kind.as_str() {
+                PAUSED => 0,
+                NO_LEADER => VACANT_LOOKS,
+                _ => 1,
+            };
+            (name(&group, &problem.kind), needed, problem)
         });
-        let of_hooks = warnings::problems(&node).into_iter().map(|(name, it)| (name, true, it));
-        for (name, counts_at_once, problem) in of_groups.chain(of_hooks) {
-            let counts = counts_at_once || before.contains_key(&name);
-            let reporter = before.remove(&name).unwrap_or_else(|| node.problem_reporter());
-            reporter.set(counts.then_some(problem));
-            reporters.insert(name, reporter);
+        let of_hooks = warnings::problems(&node).into_iter().map(|(name, it)| (name, 0, it));
+        for (name, needed, problem) in of_groups.chain(of_hooks) {
+            let (looks, reporter) =
+                before.remove(&name).unwrap_or_else(|| (0, node.problem_reporter()));
+            reporter.set((looks >= needed).then_some(problem));
+            reporters.insert(name, (looks.saturating_add(1), reporter));
         }
-        before.values().for_each(|reporter| reporter.set(None));
+        before.values().for_each(|(_, reporter)| reporter.set(None));
     }
 }
 

@@ -1,15 +1,24 @@
-//! What all members know of groups with positions or a pause. Voters tell it by gossip. It decides nothing.
+//! What all members know of groups from gossip, and what is wrong with them. It decides nothing.
+
+use std::collections::BTreeMap;
 
 use headcount::text::shell_word;
 use headcount::{Node, Problem};
 use headcount_arbiter::published_groups;
 use headcount_lead::ledger::{Member, Obstacle, Status};
 
-use crate::api::groups::{CandidateView, GroupView};
+use crate::agent::warnings;
+use crate::api::groups::{CandidateView, GroupView, nobody_leads};
 use crate::show::format::list;
 
 /// The kind of the problem of a paused group.
 pub(crate) const PAUSED: &str = "group_paused";
+
+/// The kind of the problem of a group without a leader.
+pub(crate) const NO_LEADER: &str = "no_leader";
+
+/// A problem names at most this many different failures of candidates.
+const FAILURES_MAX: usize = 3;
 
 /// The groups that have positions or are paused, sorted by name.
 fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
@@ -17,23 +26,66 @@ fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
     groups.filter(|(_, it)| it.is_paused || it.rule.is_some())
 }
 
-/// The groups that need an operator, and why.
-pub(crate) fn problems(node: &Node) -> impl Iterator<Item = (String, Problem)> {
-    statuses(node).filter_map(|(group, status)| problem(&group, &status).map(|it| (group, it)))
+/// The groups that need an operator, and why. Only a group that `is_stuck` is advised to accept a loss.
+pub(crate) fn problems(node: &Node, is_stuck: impl Fn(&str) -> bool) -> Vec<(String, Problem)> {
+    let (mut problems, mut failures) = (Vec::new(), warnings::failures(node));
+    for (group, status) in statuses(node) {
+        if let Some(problem) = problem(&group, &status, is_stuck(&group)) {
+            if [PAUSED, NO_LEADER].contains(&problem.kind.as_str()) {
+                failures.remove(&group);
+            }
+            problems.push((group, problem));
+        }
+    }
+    for (group, failures) in failures {
+        // A candidate whose promotions fail holds the lease for a moment, again and again.
+        if headcount_lead::leader(node, &group).is_none_or(|it| failures.contains_key(&it.member)) {
+            let problem = all_fail(&group, &failures);
+            problems.push((group, problem));
+        }
+    }
+    problems
+}
+
+/// The problem of a group without a leader, whose candidates have these failures.
+fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
+    let mut members: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (member, failure) in failures {
+        members.entry(failure).or_default().push(member.clone());
+    }
+    let reasons = members.iter().map(|(failure, at)| format!("on {}, {failure}", list(at)));
+    let reasons: Vec<_> = reasons.take(FAILURES_MAX).collect();
+    let remedy = "correct that on one candidate at least, whose `headcount lead` logs the details";
+    Problem::custom(NO_LEADER, format!("{}{}; {remedy}", nobody_leads(group), reasons.join(" / ")))
+}
+
+/// What to show beside a group at once. A group has no leader during every switchover, so the remedy for that comes only
+/// with the agent's problem, once it has lasted.
+fn warning(node: &Node, group: &str, status: &Status) -> Option<String> {
+    let problem = problem(group, status, false)?;
+    if problem.kind != NO_LEADER {
+        return Some(problem.text);
+    }
+    let message = crate::failure::split_remedy(&problem.text).0;
+    match node.problems().into_iter().find(|it| it.text.starts_with(&format!("{message}; "))) {
+        Some(lasting) => Some(lasting.text),
+        // The new leader announces itself sooner than the voters publish it.
+        None => headcount_lead::leader(node, group).is_none().then(|| message.to_owned()),
+    }
 }
 
 impl GroupView {
     /// All of them, sorted by name.
     pub(crate) fn all(node: &Node) -> Vec<GroupView> {
-        statuses(node).map(GroupView::new).collect()
+        statuses(node).map(|it| GroupView::new(node, it)).collect()
     }
 
     pub(crate) fn of(node: &Node, group: &str) -> Option<GroupView> {
         GroupView::all(node).into_iter().find(|it| it.group == group)
     }
 
-    fn new((group, status): (String, Status)) -> GroupView {
-        let warning = problem(&group, &status).map(|problem| format!("WARNING: {}", problem.text));
+    fn new(node: &Node, (group, status): (String, Status)) -> GroupView {
+        let warning = warning(node, &group, &status).map(|text| format!("WARNING: {text}"));
         let Status { leader, is_paused: paused, waits_for, members, .. } = status;
         let members = members.into_iter().map(|(member, Member { stands, position, lag, .. })| {
             CandidateView {
@@ -49,25 +101,24 @@ impl GroupView {
     }
 }
 
-fn problem(group: &str, status: &Status) -> Option<Problem> {
+fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
     match status.leader.as_deref() {
         leader if status.is_paused => {
             let (leader, word) = (leader.unwrap_or("nobody"), shell_word(group));
-            let text = format!(
-                "{group} is PAUSED: {leader} leads, and nothing fails over; end that with `headcount resume {word}`"
-            );
-            Some(Problem::custom(PAUSED, text))
+            let message = format!("{group} is PAUSED: {leader} leads, and nothing fails over");
+            let remedy = format!("end that with `headcount resume {word}`");
+            Some(Problem::custom(PAUSED, format!("{message}; {remedy}")))
         }
-        Some(leader) => why_no_failover(leader, status).map(|why| {
-            let text = format!("{group} cannot fail over if {leader} fails: {why}");
-            Problem::custom("no_failover", text)
+        Some(leader) => why_no_failover(leader, status).map(|(why, remedy)| {
+            let message = format!("{group} cannot fail over if {leader} fails: {why}");
+            Problem::custom("no_failover", format!("{message}; {remedy}"))
         }),
-        None => why_no_leader(group, status).map(|text| Problem::custom("no_leader", text)),
+        None => no_leader(group, status, is_stuck),
     }
 }
 
 /// Why no host would be promoted if the leader's host failed now, and what to do.
-fn why_no_failover(leader: &str, status: &Status) -> Option<String> {
+fn why_no_failover(leader: &str, status: &Status) -> Option<(String, String)> {
     let rule = status.rule.as_ref()?;
     let is_candidate = |host: &String| status.members.get(host).is_some_and(|it| it.stands);
     let replicas = rule.hosts.iter().filter(|host| *host != leader).cloned();
@@ -78,39 +129,46 @@ fn why_no_failover(leader: &str, status: &Status) -> Option<String> {
     }
     let needed = if rule.sync > 0 { rule.hosts.len().saturating_sub(rule.sync) } else { 1 };
     if ready.len() < needed {
-        return Some(format!(
-            "it needs {needed} healthy replicas, and has {}; start `headcount lead` on {}, or see in its log why a \
-             hook fails",
-            ready.len(),
-            list(&missing)
+        return Some((
+            format!("it needs {needed} healthy replicas, and has {}", ready.len()),
+            format!(
+                "start `headcount lead` on {}, or see in its log why a hook fails",
+                list(&missing)
+            ),
         ));
     }
     let lags = ready.iter().map(|host| status.members[host].lag.unwrap_or_default().bytes);
     let (least, limit) = (lags.min()?, rule.max_lag?);
     (least > limit).then(|| {
-        format!(
-            "every replica is at least {least} bytes behind, and --max-lag is {limit}; check the replication"
-        )
+        let why =
+            format!("every replica is at least {least} bytes behind, and --max-lag is {limit}");
+        (why, "check the replication".to_owned())
     })
 }
 
-fn why_no_leader(group: &str, status: &Status) -> Option<String> {
+fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
     let (hosts, word) = (list(&status.waits_for), shell_word(group));
-    let why = match status.obstacle? {
-        Obstacle::NoFounder => format!(
-            "it is new, and none of {hosts} is a healthy primary; start `headcount lead` on the primary"
+    let (why, remedy) = match status.obstacle? {
+        Obstacle::NoFounder => (
+            format!("it is new, and none of {hosts} is a healthy primary"),
+            "start `headcount lead` on the primary",
         ),
         Obstacle::TooFew(count) if count < status.waits_for.len() => {
-            format!("it waits for the position of {count} of {hosts}; start them")
+            (format!("it waits for the position of {count} of {hosts}"), "start them")
         }
-        Obstacle::TooFew(_) => format!("it waits for the position of {hosts}; start them"),
+        Obstacle::TooFew(_) => (format!("it waits for the position of {hosts}"), "start them"),
         Obstacle::Behind => {
-            "all candidates exceed --max-lag; bring the last leader back".to_owned()
+            ("all candidates exceed --max-lag".to_owned(), "bring the last leader back")
         }
-        _ => "no candidate has enough data; see why --check fails on the most up-to-date host"
-            .to_owned(),
+        _ => (
+            "no candidate has enough data".to_owned(),
+            "see why --check fails on the most up-to-date host",
+        ),
     };
-    Some(format!(
-        "nobody leads {group}: {why}, or risk lost writes with `headcount lead --group {word} --accept-loss`"
-    ))
+    let mut remedy = remedy.to_owned();
+    if is_stuck {
+        remedy +=
+            &format!(", or risk lost writes with `headcount lead --group {word} --accept-loss`");
+    }
+    Some(Problem::custom(NO_LEADER, format!("{}{why}; {remedy}", nobody_leads(group))))
 }

@@ -1,41 +1,60 @@
-//! The warnings of the hooks of `headcount lead`. Its agent passes them to all members in the key-value store.
+//! The warnings and failures of the hooks of `headcount lead`. Its agent passes them to all members in the key-value
+//! store.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount::{Node, Problem};
 
-use crate::api::groups::{WARNINGS_PER_HOOK, printable};
+use crate::api::groups::{Findings, WARNINGS_PER_HOOK, printable};
 
-/// `--check` and `--position` can warn.
-const HOOKS: usize = 2;
+/// `--check` and `--position` can warn, and `headcount lead` has one warning of its own.
+const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 1;
 
 const PREFIX: &str = "hook-warning/";
 
-/// Warnings outlast the last report by this time and one lease. Reports come every second.
+/// Findings outlast the last report by this time and one lease. Reports come every second.
 const LIFETIME: Duration = Duration::from_secs(5);
 
-/// Replaces the warnings of this member in a group.
-pub(crate) fn publish(node: &Node, group: &str, warnings: &[String], lease: Duration) {
+/// Replaces the findings of this member in a group.
+pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Duration) {
     let (store, key) = (node.store(), format!("{PREFIX}{group}"));
     // A full store costs only the display.
-    if !warnings.is_empty() {
-        let _ = store.set_for(key, warnings.join("\n"), LIFETIME + lease);
+    if *findings != Findings::default() {
+        let text = serde_json::to_string(findings).unwrap_or_default();
+        let _ = store.set_for(key, text, LIFETIME + lease);
     } else if store.get(node.name(), &key).is_some() {
         let _ = store.delete(key);
     }
 }
 
+/// The findings of all members, each with its group and its member.
+fn published(node: &Node) -> impl Iterator<Item = (String, String, Findings)> + use<> {
+    node.store().prefix(PREFIX).into_iter().filter_map(|(member, key, value)| {
+        let findings = serde_json::from_slice(&value).ok()?;
+        Some((printable(&key[PREFIX.len()..]), member.to_string(), findings))
+    })
+}
+
+/// Why candidates cannot lead, by group and member.
+pub(crate) fn failures(node: &Node) -> BTreeMap<String, BTreeMap<String, String>> {
+    let mut groups: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for (group, member, findings) in published(node) {
+        if let Some(failure) = findings.failure {
+            groups.entry(group).or_default().insert(member, printable(&failure));
+        }
+    }
+    groups
+}
+
 /// The warnings of all members, each with a name that stays the same while the warning lasts.
 pub(crate) fn problems(node: &Node) -> Vec<(String, Problem)> {
     let mut problems = Vec::new();
-    for (member, key, value) in node.store().prefix(PREFIX) {
-        let (group, text) = (printable(&key[PREFIX.len()..]), String::from_utf8_lossy(&value));
-        for (index, line) in text.lines().take(HOOKS * WARNINGS_PER_HOOK).enumerate() {
+    for (group, member, findings) in published(node) {
+        for (index, line) in findings.warnings.iter().take(WARNINGS_MAX).enumerate() {
             let text = format!("{member} in group {group}: {}", printable(line));
-            problems.push((
-                format!("{group}\n{member}\n{index}"),
-                Problem::custom("hook_warning", text),
-            ));
+            let problem = Problem::custom("hook_warning", text);
+            problems.push((format!("{group}\n{member}\n{index}"), problem));
         }
     }
     problems

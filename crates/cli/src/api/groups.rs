@@ -74,14 +74,25 @@ impl GroupView {
     }
 }
 
-/// What `headcount lead` sends to its agent. Agents of earlier releases ignore the warnings.
+/// What `headcount lead` sends to its agent. Agents of earlier releases ignore the findings.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReportRequest {
     #[serde(flatten)]
     pub(crate) report: Report,
-    /// The lasting problems that its hooks have found.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(flatten)]
+    pub(crate) findings: Findings,
+}
+
+/// What is wrong with the service of a `headcount lead`.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Findings {
+    /// The lasting problems that its hooks have found, and the risk of a second primary.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
+    /// Why the service cannot lead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<String>,
 }
 
 /// # Errors
@@ -97,6 +108,11 @@ pub(crate) fn check_rule(rule: Option<&Rule>) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// How the problem of a group without a leader begins.
+pub(crate) fn nobody_leads(group: &str) -> String {
+    format!("nobody leads {group}: ")
 }
 
 /// One line of at most [`WARNING_BYTES`], without terminal escapes.

@@ -1,6 +1,9 @@
 //! `headcount leaders`: who leads, how far the others are, and what a group waits for.
 
-use crate::api::groups::GroupView;
+use headcount::Problem;
+use headcount::view::View;
+
+use crate::api::groups::{GroupView, nobody_leads};
 use crate::api::leaders::LeaderView;
 use crate::client::Agent;
 use crate::failure::Failure;
@@ -8,6 +11,10 @@ use crate::output;
 use crate::show::format::moment;
 use crate::show::table;
 use crate::show::terminal::Terminal;
+use crate::show::verdict::Doubt;
+
+/// The kinds of the agent's problems that concern leaders, and are not among the warnings of a group or a leader.
+const PROBLEMS: [&str; 5] = ["no_leader", "voters", "no_quorum", "cannot_lead", "hook_warning"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -26,16 +33,50 @@ pub(crate) struct Args {
 /// Lists the leaders.
 ///
 /// # Errors
-/// No agent answers.
+/// No agent answers, or it lists a leader that it may have lost contact with.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.groups {
         return output::json(&args.agent.get::<Vec<GroupView>>("/v1/groups").await?);
     }
     let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
+    let view: View = args.agent.get("/v1/view").await?;
+    let doubt = Doubt::of(&view).map(|doubt| {
+        format!("WARNING: {}, so this list may be out of date", doubt.sentence(&view))
+    });
+    let is_unsure = doubt.is_some() && leaders.iter().any(|it| it.member != view.node);
     if args.json {
-        return output::json(&leaders);
+        output::json(&leaders)?;
+        if let Some(doubt) = &doubt {
+            output::note(doubt);
+        }
+    } else {
+        let groups: Option<Vec<GroupView>> = args.agent.get_if_known("/v1/groups").await?;
+        let groups = groups.unwrap_or_default();
+        let warnings = doubt.into_iter().chain(warnings(&leaders, &groups, &view.problems));
+        print(&leaders, &groups, warnings)?;
     }
-    let groups: Vec<GroupView> = args.agent.get_if_known("/v1/groups").await?.unwrap_or_default();
+    if is_unsure { Err(Failure::Reported) } else { Ok(()) }
+}
+
+fn warnings(leaders: &[LeaderView], groups: &[GroupView], problems: &[Problem]) -> Vec<String> {
+    // The agent's problems are a moment older than its groups and leaders.
+    let warned = groups.iter().filter(|it| it.warning.is_some()).map(|it| &it.group);
+    let shown: Vec<_> =
+        warned.chain(leaders.iter().map(|it| &it.group)).map(|it| nobody_leads(it)).collect();
+    let problems = problems.iter().filter(|problem| {
+        PROBLEMS.contains(&problem.kind.as_str())
+            && !shown.iter().any(|it| problem.text.starts_with(it))
+    });
+    let of_groups = groups.iter().filter_map(|group| group.warning.clone());
+    let of_leaders = leaders.iter().filter_map(LeaderView::warning);
+    of_groups.chain(of_leaders).chain(problems.map(|it| format!("WARNING: {it}"))).collect()
+}
+
+fn print(
+    leaders: &[LeaderView],
+    groups: &[GroupView],
+    mut warnings: impl Iterator<Item = String>,
+) -> Result<(), Failure> {
     let terminal = Terminal::now();
     let rows = leaders.iter().map(|LeaderView { group, member, token, since_ms, .. }| {
         vec![group.clone(), member.clone(), token.to_string(), moment(*since_ms)]
@@ -49,7 +90,5 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if !rows.is_empty() {
         output::line(&format!("\n{}", table::fit(GroupView::COLUMNS, rows, &terminal)))?;
     }
-    let warnings = groups.into_iter().filter_map(|group| group.warning);
-    let mut warnings = warnings.chain(leaders.iter().filter_map(LeaderView::warning));
     warnings.try_for_each(|warning| output::line(&terminal.wrap(&warning, 2)))
 }

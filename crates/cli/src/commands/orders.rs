@@ -20,6 +20,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// How often it looks meanwhile.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The voters refuse more than this for all keys and values of a group.
+const VALUES_BYTES: usize = 4096;
+
 #[derive(clap::Args)]
 pub(crate) struct Group {
     #[command(flatten)]
@@ -182,6 +185,12 @@ pub(crate) struct ResumeArgs {
 /// The arbiter does not answer or refuses, or the leader does not confirm.
 pub(crate) async fn resume(ResumeArgs { of, force, forget }: ResumeArgs) -> Result<(), Failure> {
     let group = &of.group;
+    if of.order(Order::Look).await? == Status::default() {
+        // This is no error, because a script may resume a group before its first candidate has started.
+        return output::line(&format!(
+            "{group} is not paused, and has no leader and no candidate; check its name"
+        ));
+    }
     if forget {
         // Candidates that have just stopped still count.
         of.wait(|it| !it.is_paused || it.members.values().all(|member| !member.runs)).await?;
@@ -238,6 +247,13 @@ pub(crate) struct ValueArgs {
 /// The arbiter does not answer, or refuses.
 pub(crate) async fn value(args: ValueArgs) -> Result<(), Failure> {
     let key = args.key.clone();
+    let bytes = key.len() + args.value.as_ref().map_or(0, String::len);
+    if args.value.is_some() && bytes > VALUES_BYTES {
+        let problem = format!(
+            "has {bytes} bytes with its key, and the values of a group take {VALUES_BYTES} bytes at most; store less"
+        );
+        return Err(Failure::input("value", problem));
+    }
     let order = match args.value {
         Some(value) if args.if_absent => Order::SetIfAbsent(key, value),
         Some(value) => Order::Set(key, value),

@@ -23,7 +23,7 @@ use super::lock::{Lock, Paths, read};
 use super::saver::Saver;
 use super::seats::Seats;
 use super::{Args, RESUME, say};
-use crate::api::groups::ReportRequest;
+use crate::api::groups::{Findings, ReportRequest, printable};
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
@@ -263,13 +263,18 @@ impl Guard {
             }
             Action::Report(mut report) => {
                 let (seats, mut saver) = (self.seats.clone(), self.saver.clone());
-                let warnings = self.warnings.values().flatten().cloned().collect();
+                let own = service.split_brain_warning().map(str::to_owned);
+                let warnings = own.into_iter().chain(self.warnings.values().flatten().cloned());
+                let findings = Findings {
+                    warnings: warnings.collect(),
+                    failure: service.failure().map(printable),
+                };
                 self.report = Some(Box::pin(async move {
                     if !saver.is_saved_within(report.lease / 2).await {
                         // A restart would undo what it confirms.
                         report.pause_id = 0;
                     }
-                    seats.report(&ReportRequest { report, warnings }).await
+                    seats.report(&ReportRequest { report, findings }).await
                 }));
             }
             Action::Withdraw => self.claim = None,
@@ -321,7 +326,7 @@ impl Guard {
         }
         // The lock file is in memory, so this does not block. If it fails, the next guard of a killed `headcount lead`
         // demotes the service, but does not fence it.
-        let _ = lock.write(time_since_boot(), self.seat);
+        let _ = lock.write(service.alive_until(time_since_boot()), self.seat);
     }
 }
 

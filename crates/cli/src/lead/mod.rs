@@ -61,7 +61,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) commands: Commands,
 
-    /// File that remembers a pause across restarts of this host. Default: one in /var/tmp
+    /// File that remembers a pause across restarts of this host. Required with --position. Otherwise the default is a
+    /// file in /var/tmp
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 

@@ -73,7 +73,7 @@ fn lasting_warnings_are_problems() {
         ("unknown_variables", "HEADCOUNT_ZONES"),
         ("state_file", &state),
         ("key_file", &keys),
-        ("voters", "no majority"),
+        ("voters", "the first start needs all"),
         ("refused_peer", "ignores 127.0.0.1"),
     ] {
         assert_told_everywhere(&agent, kind, text);

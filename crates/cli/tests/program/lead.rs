@@ -147,6 +147,10 @@ fn what_cannot_work_is_refused_with_a_remedy() {
     let free = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     let two = ["--voter", "a", "--voter", "b", "--arbiter", "."];
     assert_refused(&[&free[..], &two].concat(), &["2 voters", "name 3"]);
+    let commas = ["--voter", "a,b,c", "--arbiter", "."];
+    assert_refused(&[&free[..], &commas].concat(), &["--voter a --voter b --voter c"]);
+    let value = "v".repeat(50_000);
+    assert_refused(&[&["value", "g", "k", &value][..], &at].concat(), &["4096 bytes at most"]);
     let long = format!("/v1/leaders/{}/claim", "g".repeat(201));
     let (status, body) = agent.send("POST", &long, r#"{"term": 1, "lease_ms": 1000}"#);
     assert!(status == 409 && body.contains("1 to 200 bytes"), "{status} {body}");
@@ -194,5 +198,17 @@ fn a_key_that_looks_like_the_notice_of_a_leader_names_no_leader() {
     let agent = Agent::start("a", &[]);
     let at = ["--agent", &agent.http];
     headcount(&[&["state", "set", "leader/db", r#"{"token":9,"since_ms":1}"#][..], &at].concat());
-    assert_eq!(headcount(&[&["leaders"][..], &at].concat()).stdout, "no group has a leader\n");
+    let said = headcount(&[&["leaders"][..], &at].concat()).stdout;
+    assert!(said.starts_with("no group has a leader\n"), "{said}");
+}
+
+#[test]
+fn the_longest_value_is_stored_and_an_unknown_group_is_named() {
+    let voter = Voter::start();
+    let run = |words: &[&str]| headcount(&[words, &["--agent", &voter.agent.http]].concat());
+    let value = "\"".repeat(4095);
+    eventually("it is stored", || run(&["value", "g", "k", &value]).stdout.trim() == value);
+    assert!(run(&["value", "g", "l", ""]).stderr.contains("4096 bytes at most"));
+    let resumed = run(&["resume", "other"]);
+    assert!(resumed.code == Some(0) && resumed.stdout.contains("check its name"));
 }

@@ -1,6 +1,7 @@
 //! Groups whose hosts tell their positions, and the orders of their operator.
 
 use std::os::unix::net::UnixListener;
+use std::time::Instant;
 
 use crate::doctor::problem;
 use crate::lead::Voter;
@@ -81,8 +82,14 @@ fn a_replica_founds_a_group_only_by_order_and_is_given_back_as_it_is() {
     let agent = &voter.agent;
     until(agent, "value g id 7", "7");
     voter.write("a", "1 70");
-    let mut lead = candidate(&voter, agent, "a");
-    until(agent, "leaders", "nobody leads g: it is new");
+    let (started, mut lead) = (Instant::now(), candidate(&voter, agent, "a"));
+    let mut first = String::new();
+    eventually("the vacancy is shown", || {
+        first = run(agent, "leaders");
+        first.contains("nobody leads g: it is new")
+    });
+    // An ordinary switchover looks the same for a moment.
+    assert!(!first.contains("--accept-loss") || started.elapsed().as_secs() >= 10, "{first}");
     run(agent, "lead --group g --accept-loss");
     eventually("it leads", || leads(agent) == [200; 2]);
     until(agent, "pause g", "PAUSED");

@@ -171,11 +171,16 @@ impl Service {
                 result.map(drop)
             }
         };
+        if result.is_ok() && matches!(hook, Hook::Demote(..) | Hook::Fence) {
+            self.was_demoted_late = false;
+        }
         let option = hook.option();
         match result {
             Ok(()) => _ = self.told.remove(option),
             Err(problem) if matches!(hook, Hook::Promote(..)) => {
-                self.step_down(now, Reason::Unhealthy, &format!("{option} {problem}"));
+                let text = format!("{option} {problem}");
+                self.step_down(now, Reason::Unhealthy, &text);
+                self.told.insert(option, (now, text));
             }
             Err(problem) => self.complain(now, option, &format!("{option} {problem}")),
         }
@@ -264,7 +269,10 @@ impl Service {
                     (self.demotion.is_done, self.demotion.was_tried, self.followed) =
                         (false, false, Token(0))
                 }
-                false => self.demoted(),
+                false => {
+                    self.was_demoted_late = false;
+                    self.demoted();
+                }
             }
         }
         Ok(())

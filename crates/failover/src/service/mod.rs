@@ -12,6 +12,7 @@
 //! During a pause the role does not change.
 
 mod commands;
+mod diagnosis;
 mod reports;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -148,6 +149,9 @@ pub struct Service {
     /// `is_done` only while the service is known not to be a primary. Reset by a grant, by the end of a pause, and by a
     /// candidate's `--position` that prints `primary`.
     demotion: Demotion,
+    /// A lease has expired before the service was demoted or fenced. A later `--on-follow` does not clear this, because
+    /// it does not show that `--on-demote` works. It decides nothing.
+    was_demoted_late: bool,
 
     /// Failed checks in a row. At [`CHECKS_FAILED`] a leader steps down and a candidate does not compete. Each candidacy
     /// starts there, so it begins with a successful check.
@@ -177,8 +181,8 @@ pub struct Service {
 
     /// Why the program must exit. Never cleared. Once it is set, no candidacy begins.
     stops: Option<String>,
-    /// When each lasting problem was last logged.
-    told: BTreeMap<&'static str, Time>,
+    /// When each lasting problem was last logged, and its latest text.
+    told: BTreeMap<&'static str, (Time, String)>,
     /// Actions that are decided, in order. `poll` decides nothing new until all have been taken.
     next: VecDeque<Action>,
     /// The earliest deadline that the last `poll` has seen, at most [`LOOK_INTERVAL`] after it.
@@ -223,6 +227,7 @@ impl Service {
             has_asked: false,
             running: None,
             demotion: Demotion::default(),
+            was_demoted_late: false,
             seat,
             releasing: None,
             failed_checks: if leads { 0 } else { CHECKS_FAILED },
@@ -309,6 +314,12 @@ impl Service {
         let is_candidate = matches!(self.role, Role::Candidate { .. });
         let is_idle = self.running.is_none() && !self.demotion.is_done;
         self.stops.is_some() && is_candidate && is_idle
+    }
+
+    /// The time to write beside the [seat](Service::seat). The guard cannot write while it waits for its next attempt to
+    /// demote, because it gives up its lock then. So the [`Watch`](crate::Watch) must expect nothing before that attempt.
+    pub fn alive_until(&self, now: Time) -> Time {
+        if self.only_tries_to_demote() { self.demotion.retry.at().max(now) } else { now }
     }
 
     /// Ends leadership, and then the program.
@@ -402,6 +413,7 @@ impl Service {
                         (_, true) => "neither demoted nor fenced: TWO PRIMARIES are possible",
                         _ => "not demoted: TWO PRIMARIES are possible; --fence prevents that",
                     };
+                    self.was_demoted_late |= self.demotion.fencing != Fencing::Done;
                     let text = format!("another can lead, and this service is {risk}");
                     self.next.push_back(Action::Say(text));
                     self.stand_again(now);
@@ -513,8 +525,9 @@ impl Service {
 
     /// Writes a problem to the log, once a minute while it lasts.
     fn complain(&mut self, now: Time, about: &'static str, problem: &str) {
-        if self.told.get(about).is_none_or(|told| now >= *told + REMINDER) {
-            self.told.insert(about, now);
+        let logged = self.told.get(about).map(|(at, _)| *at).filter(|at| now < *at + REMINDER);
+        self.told.insert(about, (logged.unwrap_or(now), problem.to_owned()));
+        if logged.is_none() {
             self.next.push_back(Action::Say(problem.to_owned()));
         }
     }

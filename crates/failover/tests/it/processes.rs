@@ -371,7 +371,8 @@ impl World {
     fn write(&mut self, at: usize, id: u64, service: &Service) {
         let (now, host) = (self.now, &mut self.hosts[at]);
         if host.lock == Some(id) {
-            host.written = service.seat().map(|record| Written { at: now, record });
+            host.written =
+                service.seat().map(|record| Written { at: service.alive_until(now), record });
         }
     }
 
@@ -528,4 +529,51 @@ fn a_service_follows_however_late_its_demotion_has_succeeded() {
             "{end:?}: {actions:?}"
         );
     }
+}
+
+#[test]
+fn a_guard_that_waits_for_its_next_demotion_is_not_stalled() {
+    let (start, token) = (Time::ZERO, Token(7));
+    let seat = Record { term: 1, token, until: start, free_at: start + LEASE, is_promoted: true };
+    let mut service = Service::new(start, rules(false), 2, Some(seat), false);
+    service.stop("it must");
+    let (watch, mut written, mut has_lock) = (Watch::new(LEASE, LEASE), None, true);
+    for now in (0..30_000).step_by(10).map(Time::from_millis) {
+        while let Some(action) = service.poll(now) {
+            if let Action::Run(_) = action {
+                has_lock = true;
+                service.ended(now, Err("failed".to_owned()));
+            }
+        }
+        if has_lock {
+            written = service.seat().map(|record| Written { at: service.alive_until(now), record });
+        }
+        has_lock &= !service.only_tries_to_demote();
+        assert_eq!(watch.look(now, written), Step::Wait, "{now:?}");
+    }
+    assert_eq!(watch.look(Time::from_millis(36_000), written), Step::Kill, "it missed an attempt");
+}
+
+#[test]
+fn a_failing_demotion_is_reported_from_the_end_of_the_lease_until_it_succeeds() {
+    let (start, token) = (Time::ZERO, Token(1));
+    let seat = Record { term: 1, token, until: start, free_at: start + LEASE, is_promoted: true };
+    let mut service = Service::new(start, rules(false), 2, Some(seat), false);
+    let mut times = (0..).step_by(10).map(Time::from_millis);
+    let mut run = |service: &mut Service, time: Duration, demotes: bool| {
+        let mut warning = None;
+        for now in times.by_ref().take(usize::try_from(time.as_millis() / 10).unwrap()) {
+            while let Some(action) = service.poll(now) {
+                if let Action::Run(hook) = action {
+                    let fails = matches!(hook, Hook::Demote(..)) && !demotes;
+                    service.ended(now, if fails { Err(String::new()) } else { Ok(String::new()) });
+                }
+            }
+            warning = service.split_brain_warning();
+        }
+        warning.unwrap_or_default()
+    };
+    assert_eq!(run(&mut service, LEASE / 2, false), "", "nobody else can lead yet");
+    assert!(run(&mut service, LEASE, false).contains("are possible"));
+    assert_eq!(run(&mut service, Duration::from_secs(6), true), "");
 }

@@ -16,8 +16,8 @@ use crate::agent::warnings;
 use crate::api::groups::{GroupView, ReportRequest, check_rule};
 use crate::api::leaders::check_lease;
 
-/// Enough for a report with the longest names and warnings.
-const REPORT_BYTES: usize = 32 << 10;
+/// Enough for a report with the longest names and warnings, and for an order with the longest value.
+const REQUEST_BYTES: usize = 32 << 10;
 
 pub(super) fn routes() -> Routes<Arc<App>> {
     // The paths of ledgers are no part of the API.
@@ -25,9 +25,12 @@ pub(super) fn routes() -> Routes<Arc<App>> {
         router
             .route(
                 "/ledgers/{group}/report",
-                post(report).layer(DefaultBodyLimit::max(REPORT_BYTES)),
+                post(report).layer(DefaultBodyLimit::max(REQUEST_BYTES)),
             )
-            .route("/ledgers/{group}/order", post(order))
+            .route(
+                "/ledgers/{group}/order",
+                post(order).layer(DefaultBodyLimit::max(REQUEST_BYTES)),
+            )
     })
 }
 
@@ -40,13 +43,13 @@ async fn groups(State(app): State<Arc<App>>) -> Json<Vec<GroupView>> {
 async fn report(
     State(app): State<Arc<App>>,
     Path(group): Path<String>,
-    JsonBody(ReportRequest { mut report, warnings }): JsonBody<ReportRequest>,
+    JsonBody(ReportRequest { mut report, findings }): JsonBody<ReportRequest>,
 ) -> Result<Json<Advice>, Refusal> {
     check_lease(report.lease).map_err(|problem| Refusal::invalid(format!("lease {problem}")))?;
     check_rule(report.rule.as_ref()).map_err(Refusal::invalid)?;
     report.member = app.node.name().to_owned();
     app.leases.reported(&group, &report);
-    warnings::publish(&app.node, &group, &warnings, report.lease);
+    warnings::publish(&app.node, &group, &findings, report.lease);
     app.contest.report(&group, &report).await.map(Json).map_err(refusal)
 }
 

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use headcount::{CallFailure, Node, NodeError, Problem, WeakNode};
+use headcount::{CallFailure, Node, NodeError, WeakNode};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
@@ -146,7 +146,7 @@ fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
             && let Some(node) = node.upgrade()
         {
             // The voter logs its problem itself.
-            let problem = voter.problem().map(|it| Problem::custom("voters", it.to_string()));
+            let problem = voter.problem().map(|it| it.to_problem());
             reporter.set_without_log(problem);
             of_lists.set(compare_lists(&node, &voter.0.voters));
             publish(&node, voter.groups());

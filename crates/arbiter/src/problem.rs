@@ -1,24 +1,19 @@
 //! What is wrong with the voters.
 
+use std::fmt;
 use std::mem::discriminant;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use headcount::Problem;
 
 /// What is wrong with the voters.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum VoterProblem {
     /// This voter cannot reach a majority.
-    #[error(
-        "no majority of the voters answers, so nobody can become leader ({0}); start them, and check the network \
-         between them"
-    )]
     NoMajority(String),
     /// The network or the disks are too slow for this lease.
-    #[error(
-        "the voters are far from each other or have slow disks, so a lease of {lease:?} may end when one of them fails; \
-         use leases of {least:?} or more, or other voters"
-    )]
     ShortLease {
         /// The group with the shortest lease.
         group: String,
@@ -28,20 +23,53 @@ pub enum VoterProblem {
         least: Duration,
     },
     /// This voter leads a majority, and does not reach the others.
-    #[error(
-        "not all voters answer, so fewer of them may fail ({0}); start them as voters with the same list, and check \
-         the network between them"
-    )]
     Silent(String),
     /// This voter has ended, usually because it cannot write to its disk.
-    #[error("this voter has stopped ({0}); check its disk, and restart it")]
     Stopped(String),
     /// This voter has no Raft log yet, and these voters do not answer. A new log needs all of them.
-    #[error(
-        "this voter has no Raft log yet, and the first start needs all voters, not only a majority ({0}); start all of \
-         them with the same list, and check the network between them"
-    )]
     NoLog(String),
+}
+
+impl VoterProblem {
+    /// This problem as a node lists it.
+    pub(crate) fn to_problem(&self) -> Problem {
+        let (message, remedy) = match self {
+            VoterProblem::NoMajority(why) => (
+                format!("no majority of the voters answers, so nobody can become leader ({why})"),
+                "start them, and check the network between them".to_owned(),
+            ),
+            VoterProblem::ShortLease { lease, least, .. } => (
+                format!(
+                    "the voters are far from each other or have slow disks, so a lease of {lease:?} may end when one \
+                     of them fails"
+                ),
+                format!("use leases of {least:?} or more, or other voters"),
+            ),
+            VoterProblem::Silent(why) => (
+                format!("not all voters answer, so fewer of them may fail ({why})"),
+                "start them as voters with the same list, and check the network between them"
+                    .to_owned(),
+            ),
+            VoterProblem::NoLog(why) => (
+                format!(
+                    "this voter has no Raft log yet, and the first start needs all voters, not only a majority ({why})"
+                ),
+                "start all of them with the same list, and check the network between them"
+                    .to_owned(),
+            ),
+            VoterProblem::Stopped(why) => (
+                format!("this voter has stopped ({why})"),
+                "check its disk, and restart it".to_owned(),
+            ),
+        };
+        Problem::custom("voters", message).with_remedy(remedy)
+    }
+}
+
+impl fmt::Display for VoterProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.to_problem().text)
+    }
 }
 
 /// The problem that a voter has at present.

@@ -28,7 +28,7 @@ pub(crate) fn compare_lists(node: &Node, voters: &Voters) -> Option<Problem> {
         String::from_utf8_lossy(&other)
     );
     let remedy = "give all members the same list; see \"Changing the voters\" in docs/leaders.md";
-    Some(Problem::custom("voters", format!("{message}; {remedy}")))
+    Some(Problem::custom("voters", message).with_remedy(remedy))
 }
 
 /// Publishes the groups whose state has changed.

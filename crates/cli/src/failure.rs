@@ -11,7 +11,7 @@ pub enum Failure {
     Reported,
     /// The input is invalid. The text says what to change. Exit code 2.
     Input(String),
-    /// No agent answers. The text says what to change. Exit code 3.
+    /// The agent or the node does not answer. The text says what to change. Exit code 3.
     NoAnswer(String),
     /// The reader closed the standard output, as `head` does. This is not an error. Exit code 0.
     Closed,
@@ -50,10 +50,4 @@ impl From<io::Error> for Failure {
             _ => Failure::input("standard output", error),
         }
     }
-}
-
-/// Splits a sentence of the form "problem; remedy". The libraries write their errors and problems in this form, and
-/// agents of every release send problems in it. Nothing else in this program takes a sentence apart.
-pub(crate) fn split_remedy(text: &str) -> (&str, Option<&str>) {
-    text.split_once("; ").map_or((text, None), |(problem, remedy)| (problem, Some(remedy)))
 }

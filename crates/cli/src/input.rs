@@ -1,11 +1,24 @@
 //! Parsers for values on the command line, in configuration files and in HTTP queries.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use headcount::Name;
 use headcount::config::{Detector, Exchange};
 use headcount::text;
+
+/// A ticket is much shorter than this.
+const TICKET_BYTES_MAX: u64 = 16 * 1024;
+
+/// Reads the text of a ticket from a file, or from the standard input if the path is `-`.
+pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
+    let text = match path.to_str() {
+        Some("-") => text::decode(std::io::stdin(), TICKET_BYTES_MAX),
+        _ => text::read(path, TICKET_BYTES_MAX),
+    };
+    text.map_err(|error| format!("{} cannot be read: {error}", path.display()))
+}
 
 /// Parses a duration with its unit: `200ms`, `5s`, `1m 30s`.
 pub fn duration(text: &str) -> Result<Duration, String> {

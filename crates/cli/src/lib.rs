@@ -11,6 +11,7 @@ mod client;
 mod commands;
 pub mod failure;
 mod filter;
+mod help;
 pub mod input;
 mod lead;
 mod local;
@@ -20,6 +21,7 @@ pub mod report;
 mod show;
 mod signals;
 pub mod sim;
+mod ui;
 mod version;
 mod watch;
 
@@ -27,11 +29,11 @@ use std::io;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
     bans, diff, events, explain, health, keys, leaders, members, operate, orders, package, quorum,
-    rtt, state, view,
+    rtt, state, view, wait,
 };
 use crate::failure::Failure;
 use crate::show::terminal::Terminal;
@@ -41,7 +43,7 @@ pub use crate::version::set_commit;
 /// Cluster membership over gossip: which members are alive, and do all nodes agree?
 ///
 /// Exit codes: 0 all is well; 1 it is not, or a check failed; 2 invalid input, with a message that says what
-/// to change; 3 no agent answers.
+/// to change; 3 the agent or node does not answer.
 #[derive(Parser)]
 #[command(name = "headcount", version, long_version = version::with_commit())]
 #[command(arg_required_else_help = true)]
@@ -62,12 +64,16 @@ enum Command {
     Health(health::Args),
     /// Prints what happened to a member, who reported it, and what to do
     Explain(explain::Args),
-    /// Prints what is wrong at an agent and in its cluster, and what to do
+    /// Prints what is wrong at a node and in its cluster, and what to do
     Doctor(health::Args),
     /// Prints whether all members have the same view, and how their views differ
     View(view::Args),
     /// Prints how the views of two members differ
     Diff(diff::Args),
+    /// Serves the web UI for any node, such as one embedded in a service
+    Ui(ui::Args),
+    /// Waits until a cluster has enough members, or until all their views are equal
+    Wait(wait::Args),
     /// Prints the round-trip time, jitter and packet loss between two members
     Rtt(rtt::Args),
     /// Prints recent membership events, or follows new ones
@@ -138,7 +144,8 @@ enum Command {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    finish(run(Cli::parse().command))
+    let cli = Cli::from_arg_matches(&help::grouped(Cli::command()).get_matches());
+    finish(run(cli.unwrap_or_else(|error| error.exit()).command))
 }
 
 /// Prints the error of a command, if it has a message, and returns the exit code of the process.
@@ -190,6 +197,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Events(args) => block_on(events::run(args)),
         Command::Watch(args) => block_on(watch::run(args)),
         Command::Diff(args) => block_on(diff::run(args)),
+        Command::Ui(args) => block_on(ui::run(args)),
+        Command::Wait(args) => block_on(wait::run(args)),
         Command::Rtt(args) => block_on(rtt::run(args)),
         Command::Join(args) => block_on(operate::join(args)),
         Command::Leave(args) => block_on(operate::leave(args)),

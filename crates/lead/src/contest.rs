@@ -180,9 +180,10 @@ impl<A: Arbiter> Contest<A> {
     }
 
     fn report_no_room(&self, group: &str, error: &store::Error) {
-        let text =
+        let message =
             format!("this member cannot lead {group}, because it cannot announce that: {error}");
-        self.problem.set(Some(Problem::custom("cannot_lead", text)));
+        let problem = Problem::custom("cannot_lead", message);
+        self.problem.set(Some(problem.with_remedy("make room among the keys of this member")));
     }
 
     /// A member that was asked to resign would ask again before the others know that the seat is free. So it waits up

@@ -110,8 +110,8 @@ impl AddressWatch {
                     .to_owned()
             }
         };
-        let text = format!("the advertised address {} has left this host; {remedy}", address.ip());
-        Problem::new("address_lost", text)
+        let message = format!("the advertised address {} has left this host", address.ip());
+        Problem::new("address_lost", message, remedy)
     }
 }
 

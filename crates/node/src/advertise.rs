@@ -58,18 +58,17 @@ pub(crate) async fn choose(
 /// The problem of a node that listens to other hosts, and tells them an address that they cannot reach.
 pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem> {
     if matches!(address.ip(), IpAddr::V6(ip) if ip.is_unicast_link_local()) {
-        let text = format!(
+        let message = format!(
             "other members cannot reach this node at the link-local address {address}, because they do not know its \
-             interface; advertise a global or a unique local address"
+             interface"
         );
-        return Some(Problem::new("local_address", text));
+        let remedy = "advertise a global or a unique local address";
+        return Some(Problem::new("local_address", message, remedy));
     }
     (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
-        let text = format!(
-            "other hosts cannot reach this node at {address}; advertise an address that they reach, or bind to \
-             {address} if all members are on this host"
-        );
-        Problem::new("local_address", text)
+        let message = format!("other hosts cannot reach this node at {address}");
+let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
+Problem::new("local_address", message, remedy)
     })
 }
 

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::capacity::{Class, PerClass};
 use crate::connection::{Connection, ConnectionError};
+use crate::inspections::Inspections;
 use crate::kept::ANSWERER_TIME;
 use crate::remote_view;
 use crate::request::{self, Reply, read};
@@ -49,6 +50,7 @@ pub(crate) struct Answers {
     pub(crate) store: Store,
     pub(crate) services: Services,
     pub(crate) room: Room,
+    pub(crate) inspections: Inspections,
 }
 
 /// The permits of the connections.
@@ -134,6 +136,10 @@ impl Answers {
             return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
         };
         drop((bytes, large));
+        if header.is_inspection {
+            drop(reading);
+            return self.answer_inspector(connection).await;
+        }
 
         let (class, lane) = self.classify(&header, &request);
         let is_for_another = header.callee.as_ref().is_some_and(|callee| *callee != self.name);
@@ -164,6 +170,25 @@ impl Answers {
         Ok(idle.map_or(Next::Close, Next::Idle))
     }
 
+    /// An inspector takes none of the members' slots, and its connection is not kept open.
+    async fn answer_inspector<S>(
+        &self,
+        connection: &mut Connection<S>,
+    ) -> Result<Next<'_>, ConnectionError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let Some(_admitted) = self.inspections.admit() else {
+            self.shared.overload.refused_inspector();
+            return refuse(connection).await;
+        };
+        let members = self.shared.members().len() + self.shared.missing.load().len();
+        if let Some(reply) = self.inspections.reply(&self.name, members).await {
+            request::write_reply(connection, 0, &reply).await?;
+        }
+        Ok(Next::Close)
+    }
+
     async fn refuse_unread<S>(
         &self,
         connection: &mut Connection<S>,
@@ -172,9 +197,7 @@ impl Answers {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         self.shared.overload.refused(None);
-        let refusal = encode_refusal(&Refusal::Overloaded);
-        request::write_reply(connection, CALL_FAILURE_BIT, &refusal).await?;
-        Ok(Next::Close)
+        refuse(connection).await
     }
 
     fn classify(&self, header: &RequestHeader, request: &Request) -> (Class, Lane) {
@@ -187,7 +210,10 @@ impl Answers {
 
     async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
-            Request::View => encode_view_reply(&remote_view::reply(&self.name, &self.shared)),
+            Request::View => {
+                let listing = self.shared.listing();
+                encode_view_reply(&remote_view::reply(&self.name, &self.shared, &listing))
+            }
             Request::Store(message) => encode_store_message(&self.store.answer(&message)),
             Request::Call { service, body } => {
                 let scope = CallScope::of_handler(header.depth);
@@ -200,4 +226,14 @@ impl Answers {
             }
         })
     }
+}
+
+/// Tells the caller that there is no room for its request.
+async fn refuse<S>(connection: &mut Connection<S>) -> Result<Next<'static>, ConnectionError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let refusal = encode_refusal(&Refusal::Overloaded);
+    request::write_reply(connection, CALL_FAILURE_BIT, &refusal).await?;
+    Ok(Next::Close)
 }

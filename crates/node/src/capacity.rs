@@ -108,11 +108,9 @@ impl Overload {
     /// A request of this node has waited for so long that it is a problem.
     pub(crate) fn waits_long(&self, member: &str, service: &str) {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
-            let text = format!(
-                "calls to its service {service} find no room; make fewer calls at once, or find out why they take \
-                 long"
-            );
-            Problem::new("overloaded", text).about(member)
+            let message = format!("calls to its service {service} find no room");
+            let remedy = "make fewer calls at once, or find out why they take long";
+            Problem::new("overloaded", message, remedy).about(member)
         });
     }
 
@@ -122,19 +120,27 @@ impl Overload {
         self.waits_long(member, service);
     }
 
+    /// This node has refused an inspector. That is no problem of the node, because no member is affected.
+    pub(crate) fn refused_inspector(&self) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// This node has refused a request. `service` is `None` if the request was not read.
     pub(crate) fn refused(&self, service: Option<&str>) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let mut fault = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         fault.occurred(Default::default(), || {
-            let text = match service {
-                Some(service) => format!(
-                    "this node has no room for more calls to its service {service:.64}; find out why its handlers \
-                     take long, or spread the calls over more members"
+            let (message, remedy) = match service {
+                Some(service) => (
+                    format!("this node has no room for more calls to its service {service:.64}"),
+                    "find out why its handlers take long, or spread the calls over more members",
                 ),
-                None => "this node receives too many large calls at once; send fewer or smaller ones".to_owned(),
+                None => (
+                    "this node receives too many large calls at once".to_owned(),
+                    "send fewer or smaller ones",
+                ),
             };
-            Problem::new("overloaded", text)
+            Problem::new("overloaded", message, remedy)
         });
     }
 }

@@ -1,5 +1,6 @@
 //! A connection to a peer: encrypted with a key of the cluster, or plain if it has none.
 
+use std::fmt;
 use std::io;
 use std::time::Duration;
 
@@ -42,8 +43,39 @@ pub(crate) struct Connection<S> {
 #[derive(Debug)]
 pub(crate) enum ConnectionError {
     Io(io::Error),
-    /// The two nodes have no key in common. The text names the keys of both.
-    Keys(String),
+    Keys(KeyMismatch),
+}
+
+/// The keys of two processes that have none in common.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyMismatch {
+    pub(crate) own: KeyIds,
+    pub(crate) theirs: KeyIds,
+}
+
+impl KeyMismatch {
+    pub(crate) const SAME_IDS: &str =
+        "these are different keys with the same id, or the clusters have different names";
+    pub(crate) const OTHER_IDS: &str = "start both with the same ticket or key file";
+
+    /// Whether both have a key of some id. A handshake also depends on the name of the cluster.
+    pub(crate) fn has_same_id(self) -> bool {
+        self.own.as_slice().iter().any(|id| *id != KeyId::PLAIN && self.theirs.contains(*id))
+    }
+
+    pub(crate) fn message(self) -> String {
+        format!("it has {}, and this node has {}", key_names(self.theirs), key_names(self.own))
+    }
+
+    pub(crate) fn remedy(self) -> &'static str {
+        if self.has_same_id() { KeyMismatch::SAME_IDS } else { KeyMismatch::OTHER_IDS }
+    }
+}
+
+impl fmt::Display for KeyMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.message(), self.remedy())
+    }
 }
 
 impl From<io::Error> for ConnectionError {
@@ -81,14 +113,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         keys: &StreamKeys,
         connect: impl IntoIterator<Item = impl Future<Output = io::Result<S>>>,
     ) -> Result<Connection<S>, ConnectionError> {
-        let mut refused = None;
+        let mut refused = KeyMismatch { own: keys.keyring.ids(), theirs: KeyIds::PLAIN };
         for (key, connecting) in keys.order.iter().zip(connect) {
             match Connection::call(keys, *key, connecting.await?).await {
-                Err(ConnectionError::Keys(text)) => refused = Some(text),
+                Err(ConnectionError::Keys(keys)) => refused = keys,
                 result => return result,
             }
         }
-        Err(ConnectionError::Keys(refused.unwrap_or_default()))
+        Err(ConnectionError::Keys(refused))
     }
 
     fn new(stream: S, channel: Option<Channel>, own_keys: KeyIds) -> Connection<S> {
@@ -138,7 +170,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let opened = preamble.to_vec();
             return Ok(Connection { opened, ..Connection::new(stream, None, own_keys) });
         }
-        let mut problem = "it has no key; start it with the cluster's ticket or keys".to_owned();
+        let mut theirs = KeyIds::PLAIN;
         if sealed {
             let mut message = [0; HANDSHAKE_BYTES];
             stream.read_exact(&mut message).await?;
@@ -147,12 +179,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     stream.write_all(&reply).await?;
                     return Ok(Connection::new(stream, Some(channel), own_keys));
                 }
-                problem = no_common_key(own_keys, KeyIds::new([key]));
+                theirs = KeyIds::new([key]);
             }
         }
         stream.write_all(&refusal(own_keys)).await?;
         linger(stream).await;
-        Err(ConnectionError::Keys(problem))
+        Err(ConnectionError::Keys(KeyMismatch { own: own_keys, theirs }))
     }
 
     pub(crate) async fn write_all(&mut self, bytes: &[u8]) -> Result<(), ConnectionError> {
@@ -254,30 +286,21 @@ async fn refused_by_peer(
     match stream.read_exact(&mut ids).await {
         Ok(_) => {
             let theirs = KeyIds::new(ids.into_iter().map(KeyId::from_u8));
-            ConnectionError::Keys(no_common_key(own, theirs))
+            ConnectionError::Keys(KeyMismatch { own, theirs })
         }
         Err(error) => error.into(),
     }
 }
 
-/// Says which keys the two nodes have, and what to do.
-fn no_common_key(own: KeyIds, theirs: KeyIds) -> String {
-    let names = |keys: KeyIds| {
-        let sealed = keys.as_slice().iter().filter(|id| **id != KeyId::PLAIN);
-        let names: Vec<String> = sealed.map(ToString::to_string).collect();
-        match &names[..] {
-            [] => "no key".to_owned(),
-            [one] => format!("the key {one}"),
-            _ => format!("the keys {}", names.join(", ")),
-        }
-    };
-    let (own_names, their_names) = (names(own), names(theirs));
-    let shared = own.as_slice().iter().any(|id| *id != KeyId::PLAIN && theirs.contains(*id));
-    let fix = match shared {
-        true => "these are different keys with the same id, or the clusters have different names",
-        false => "start both with the same ticket or key file",
-    };
-    format!("it has {their_names}, and this node has {own_names}; {fix}")
+/// The ids of keys, as part of a sentence.
+pub(crate) fn key_names(keys: KeyIds) -> String {
+    let sealed = keys.as_slice().iter().filter(|id| **id != KeyId::PLAIN);
+    let names: Vec<String> = sealed.map(ToString::to_string).collect();
+    match &names[..] {
+        [] => "no key".to_owned(),
+        [one] => format!("the key {one}"),
+        _ => format!("the keys {}", names.join(", ")),
+    }
 }
 
 /// Closes a connection after the peer has read the last bytes. Dropping it with unread bytes would

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
 use headcount_swim::{Member, Members, SeedError};
 
+use crate::connection::KeyMismatch;
 use crate::problem::Problem;
 use crate::quorum::{Basis, Quorum};
 use crate::stats::{Condition, Part};
@@ -15,6 +16,16 @@ use crate::text;
 /// At most this many members are named one by one.
 const MEMBERS_MAX: usize = 16;
 
+/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
+const SEED_REMEDIES: [&str; 6] = [
+    "check the address, or start the seed",
+    "use another member as a seed",
+    "use the member's gossip port, not its HTTP port",
+    "use the same --cluster",
+    KeyMismatch::SAME_IDS,
+    KeyMismatch::OTHER_IDS,
+];
+
 /// Names that have quotes or blanks around them, probably by accident. They stay as they are, because other members
 /// know them so.
 pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
@@ -22,11 +33,10 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
     let quoted = names.into_iter().filter(|(_, name, _)| text::clean(name) != *name);
     let problem = |(what, name, who)| {
         let clean = text::clean(name);
-        let text = format!(
-            "the name of this {what} is {name:?}, with quotes or blanks around it; if that is an accident, restart \
-             {who} with {clean:?}"
-        );
-        Problem::new("quoted_name", text)
+        let message =
+            format!("the name of this {what} is {name:?}, with quotes or blanks around it");
+        let remedy = format!("if that is an accident, restart {who} with {clean:?}");
+        Problem::new("quoted_name", message, remedy)
     };
     quoted.map(problem).collect()
 }
@@ -59,17 +69,21 @@ pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
         SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
         _ => "seed_silent",
     };
-    Problem::new(kind, error.to_string()).about(seed)
+    Problem::ending_in(kind, &error.to_string(), &SEED_REMEDIES).about(seed)
 }
 
 pub(crate) fn unresolved_seed(error: &str) -> Problem {
-    Problem::new("seed_unresolved", format!("the seed {error}; check the name and the name server"))
+    Problem::new(
+        "seed_unresolved",
+        format!("the seed {error}"),
+        "check the name and the name server",
+    )
 }
 
 pub(crate) fn seed_is_itself() -> Problem {
-    let text = "all seeds are this node itself; add another member as a seed, or remove all seeds to start the \
-                cluster here";
-    Problem::new("seed_is_itself", text)
+    let message = "all seeds are this node itself";
+    let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
+    Problem::new("seed_is_itself", message, remedy)
 }
 
 /// What a node knows when it is asked for its problems.
@@ -111,8 +125,8 @@ impl Facts<'_> {
         listed.truncate(MEMBERS_MAX);
         problems.extend(listed);
         if more > 0 {
-            let text = format!("{more} more members have problems; `headcount members` lists them");
-            problems.push(Problem::new("more_members", text));
+            let message = format!("{more} more members have problems");
+            problems.push(Problem::new("more_members", message, "`headcount members` lists them"));
         }
         problems
     }
@@ -120,15 +134,12 @@ impl Facts<'_> {
     fn of_process(&self) -> Option<Problem> {
         let Condition { running, stalled, last_tick, .. } = self.condition;
         if !running {
-            return Some(Problem::new("stopped", "the node has stopped; restart its process"));
+            return Some(Problem::new("stopped", "the node has stopped", "restart its process"));
         }
         stalled.then(|| {
-            let text = format!(
-                "the protocol has not run for {:.1} s; do not block the async runtime, and give the process \
-                 more CPU time",
-                last_tick.as_secs_f64()
-            );
-            Problem::new("stalled", text)
+            let message = format!("the protocol has not run for {:.1} s", last_tick.as_secs_f64());
+            let remedy = "do not block the async runtime, and give the process more CPU time";
+            Problem::new("stalled", message, remedy)
         })
     }
 
@@ -138,10 +149,8 @@ impl Facts<'_> {
         match self.condition.standing {
             Standing::Displaced { .. } => {
                 let owner = owner.map_or_else(String::new, |address| format!(" at {address}"));
-                let text = format!(
-                    "another live process{owner} has the name {name}; stop one of the two, or rename it"
-                );
-                Some(Problem::new("displaced", text))
+                let message = format!("another live process{owner} has the name {name}");
+                Some(Problem::new("displaced", message, "stop one of the two, or rename it"))
             }
             Standing::Evicted => {
                 let (until, why) = self.ban.clone().unwrap_or_default();
@@ -149,16 +158,14 @@ impl Facts<'_> {
                 let left = rough_duration(Duration::from_millis(until).saturating_sub(now));
                 let why = if why.is_empty() { why } else { format!(" ({why})") };
                 let name = text::shell_word(name.as_ref());
-                let text = format!(
-                    "an operator evicted this node for another {left}{why}; `headcount unban {name}` lets it \
-                     return"
-                );
-                Some(Problem::new("evicted", text))
+                let message = format!("an operator evicted this node for another {left}{why}");
+                let remedy = format!("`headcount unban {name}` lets it return");
+                Some(Problem::new("evicted", message, remedy))
             }
             Standing::BackingOff if !self.condition.not_reached => {
-                let text = "the other members declared this node failed; it rejoins once its links are good, so \
-                            check its network and the load of its machine";
-                Some(Problem::new("backing_off", text))
+                let message = "the other members declared this node failed";
+                let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
+                Some(Problem::new("backing_off", message, remedy))
             }
             _ => None,
         }
@@ -169,34 +176,33 @@ impl Facts<'_> {
         let mut problems = Vec::new();
         if not_reached {
             let own = self.members.get(self.name.as_str()).map(|own| own.address().to_string());
-            let text = format!(
-                "no member reaches this node at its address {}, although it receives their packets; advertise \
-                 another address, or open the port for {}",
-                own.unwrap_or_default(),
-                if self.tcp_only { "TCP" } else { "UDP and TCP" }
+            let message = format!(
+                "no member reaches this node at its address {}, although it receives their packets",
+                own.unwrap_or_default()
             );
-            problems.push(Problem::new("not_reached", text));
+            let protocols = if self.tcp_only { "TCP" } else { "UDP and TCP" };
+            let remedy = format!("advertise another address, or open the port for {protocols}");
+            problems.push(Problem::new("not_reached", message, remedy));
         }
         if isolated {
-            let text = "this node has no contact with any other member; check its network";
-            problems.push(Problem::new("isolated", text));
+            let message = "this node has no contact with any other member";
+            problems.push(Problem::new("isolated", message, "check its network"));
         }
         if late {
-            let text = "this process wakes up late; give it or its machine more CPU time";
-            problems.push(Problem::new("late", text));
+            let remedy = "give it or its machine more CPU time";
+            problems.push(Problem::new("late", "this process wakes up late", remedy));
         }
         if self.condition.loses_large_datagrams {
-            let text = "large datagrams get lost and small ones arrive; correct the MTU of the network, or start \
-                        the agents with --datagram-budget 1200";
-            problems.push(Problem::new("mtu", text));
+            let message = "large datagrams get lost and small ones arrive";
+            let remedy =
+                "correct the MTU of the network, or start the agents with --datagram-budget 1200";
+            problems.push(Problem::new("mtu", message, remedy));
         }
         if clock_difference_ms != 0 {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
-            let text = format!(
-                "the clock of this node is {by} {side} those of its peers; correct the one that is wrong"
-            );
-            problems.push(Problem::new("clock", text));
+            let message = format!("the clock of this node is {by} {side} those of its peers");
+            problems.push(Problem::new("clock", message, "correct the one that is wrong"));
         }
         problems
     }
@@ -213,10 +219,9 @@ impl Facts<'_> {
                 Some(name) => format!("if it is the member {name:?}, write exactly that name"),
                 None => "start it, or correct its name".to_owned(),
             };
-            let text = format!(
-                "the voter {voter:?} matches no member; {remedy} in the voters of all members"
-            );
-            Problem::new("unknown_voter", text)
+            let message = format!("the voter {voter:?} matches no member");
+            let remedy = format!("{remedy} in the voters of all members");
+            Problem::new("unknown_voter", message, remedy)
         })
     }
 
@@ -235,7 +240,7 @@ impl Facts<'_> {
     /// Members that failed so long ago that their records are gone.
     fn of_missing(&self) -> impl Iterator<Item = Problem> {
         let gone = self.missing.iter().filter(|it| self.members.get(it.name().as_str()).is_none());
-        gone.map(|member| Problem::new("missing", self.of_failed(member).text).about(member.name()))
+        gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
     }
 
     fn of_failed(&self, member: &Member) -> Problem {
@@ -244,28 +249,24 @@ impl Facts<'_> {
         let forget =
             format!("`headcount forget {}` if it does not return", text::shell_word(name.as_str()));
         if let Some(host) = member.heard_from() {
-            let text = format!(
-                "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are \
-                 bad; `headcount doctor` there tells which"
+            let message = format!(
+                "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
             );
-            return Problem::new("failed_but_heard", text);
+            return Problem::new(
+                "failed_but_heard",
+                message,
+                "`headcount doctor` there tells which",
+            );
         }
-        let text = match member.evidence().map(|evidence| evidence.reason) {
-            Some(Reason::Refused) if member.is_session() => format!(
-                "failed {ago} ago: its session expired, or its agent is gone; renew the session, or {forget}"
-            ),
-            Some(Reason::Refused) => {
-                format!("failed {ago} ago: its process is gone; restart it, or {forget}")
+        let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
+            Some(Reason::Refused) if member.is_session() => {
+                ("its session expired, or its agent is gone".to_owned(), "renew the session")
             }
-            Some(Reason::Link) => {
-                format!("failed {ago} ago: its link loses too much; check its network, or {forget}")
-            }
-            _ => format!(
-                "failed {ago} ago: nothing answers at {address}; check its machine and its network, or \
-                 {forget}"
-            ),
+            Some(Reason::Refused) => ("its process is gone".to_owned(), "restart it"),
+            Some(Reason::Link) => ("its link loses too much".to_owned(), "check its network"),
+            _ => (format!("nothing answers at {address}"), "check its machine and its network"),
         };
-        Problem::new("failed", text)
+        Problem::new("failed", format!("failed {ago} ago: {why}"), format!("{remedy}, or {forget}"))
     }
 }
 
@@ -280,67 +281,60 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
         return None;
     }
     let (heard, of, need) = (quorum.heard(), quorum.of(), quorum.need());
-    let text = match quorum.excess() {
-        0 => format!(
-            "this node has no quorum: it reaches {heard} of {of} voters and needs {need}; start the others, and \
-             check the network to them"
+    let (message, remedy) = match quorum.excess() {
+        0 => (
+            format!("this node has no quorum: it reaches {heard} of {of} voters and needs {need}"),
+            "start the others, and check the network to them",
         ),
-        excess => format!(
-            "no node has a quorum: the cluster exceeds its expected size by {excess}; let members leave, or restart \
-             all with a larger expected size"
+        excess => (
+            format!("no node has a quorum: the cluster exceeds its expected size by {excess}"),
+            "let members leave, or restart all with a larger expected size",
         ),
     };
-    Some(Problem::new("no_quorum", text))
+    Some(Problem::new("no_quorum", message, remedy))
 }
 
 /// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The other parts are queues,
 /// which empty by themselves.
 fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
-        let text = format!(
-            "the member table holds {len} of at most {bound} records; let restarted members keep their names, or \
-             shorten --tombstone-ttl"
-        );
-        Problem::new("table_full", text)
+        let message = format!("the member table holds {len} of at most {bound} records");
+        let remedy = "let restarted members keep their names, or shorten --tombstone-ttl";
+        Problem::new("table_full", message, remedy)
     })
 }
 
 /// The problem of a TCP-only node with a member that answers streams and no datagrams.
 pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
-    let text = "it accepts streams, but does not answer the pings of this TCP-only node; start all members with \
-                --tcp-only, and upgrade those that are behind a proxy";
-    Problem::new("no_datagrams", text).about(member.name())
+    let message = "it accepts streams, but does not answer the pings of this TCP-only node";
+    let remedy = "start all members with --tcp-only, and upgrade those that are behind a proxy";
+    Problem::new("no_datagrams", message, remedy).about(member.name())
 }
 
 fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
     let port = member.address().port();
     if let Some(host) = member.namesake() {
-        let text = format!(
-            "a process at {host} has the same name and waits for it; stop that process, or rename it"
-        );
-        return Some(Problem::new("name_conflict", text));
+        let message = format!("a process at {host} has the same name and waits for it");
+        return Some(Problem::new("name_conflict", message, "stop that process, or rename it"));
     }
     if member.is_unreachable() {
-        let text = "this node cannot reach it, and the cluster has not declared it failed; check its machine, and \
-                    the network between the two";
-        return Some(Problem::new("unreachable", text));
+        let message = "this node cannot reach it, and the cluster has not declared it failed";
+        let remedy = "check its machine, and the network between the two";
+        return Some(Problem::new("unreachable", message, remedy));
     }
     if member.has_lost_datagrams() && tcp_only {
         return Some(no_datagrams_over_tcp(member));
     }
     if member.has_lost_datagrams() {
-        let text = format!(
-            "no UDP passes between it and this node, and TCP does; open port {port} for UDP in both directions, \
-             and use one family of addresses"
-        );
-        return Some(Problem::new("no_datagrams", text));
+        let message = "no UDP passes between it and this node, and TCP does";
+        let remedy =
+            format!("open port {port} for UDP in both directions, and use one family of addresses");
+        return Some(Problem::new("no_datagrams", message, remedy));
     }
     let reporters = member.unreachable_from().len();
     (reporters > 0).then(|| {
-        let text = format!(
-            "{reporters} members do not reach it, though others do; `headcount explain` names them"
-        );
-        Problem::new("partially_reachable", text)
+        let message = format!("{reporters} members do not reach it, though others do");
+        Problem::new("partially_reachable", message, "`headcount explain` names them")
     })
 }
 
@@ -416,6 +410,7 @@ mod tests {
             let found = problems(condition, &none);
             assert_eq!(found.len(), 1, "{found:?}");
             assert!(found[0].kind == kind && found[0].text.contains(text), "{found:?}");
+            assert!(found[0].remedy.is_some(), "{found:?}");
         }
         assert_eq!(problems(condition(), &none), []);
     }
@@ -441,6 +436,7 @@ mod tests {
         let kinds: Vec<&str> = found.iter().map(|problem| problem.kind.as_str()).collect();
         assert_eq!(kinds, ["seed_refused", "seed_unresolved"]);
         assert_eq!(found[0].about.as_deref(), Some("127.0.0.1:9"));
+        assert_eq!(found[0].remedy.as_deref(), Some("check the address, or start the seed"));
         assert_eq!(problems(condition(), &seeds), found[1..]);
     }
 }

@@ -106,8 +106,8 @@ impl Source {
             Err(error) => Some(error.to_string()),
         };
         self.problem = problem.map(|error| {
-            let text = format!("this node keeps the seeds that it has: {error}");
-            Problem::new("seed_source", text).or_remedy("check the seed file or the source")
+            let message = format!("this node keeps the seeds that it has: {error}");
+            Problem::new("seed_source", message, "check the seed file or the source")
         });
     }
 }

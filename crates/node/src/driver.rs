@@ -250,8 +250,8 @@ impl<T: Transport> Driver<T> {
                 }
                 return;
             }
-            StreamInput::Rejected { from, error: ConnectionError::Keys(problem) } => {
-                return self.sealing.refused_stream(from, &problem);
+            StreamInput::Rejected { from, error: ConnectionError::Keys(keys) } => {
+                return self.sealing.refused_stream(from, keys);
             }
             StreamInput::Rejected { .. } => return self.endpoint.stats.streams_failed += 1,
             StreamInput::Next { id, reply } => (id, reply),
@@ -505,7 +505,8 @@ impl<T: Transport> Driver<T> {
                 }
             }
             Event::WillUsed => {
-                let problem = Problem::new("will_used", event.to_string());
+                let remedy = "if a proxy carries the traffic between members, set --will off";
+                let problem = Problem::ending_in("will_used", &event.to_string(), &[remedy]);
                 self.answers.shared.problems.report_until_restart(problem);
             }
             Event::Departed { .. } => {

@@ -134,11 +134,10 @@ impl ErrorBackoff {
         let fields = LogFields { peer, direction: Some(direction), error: Some(error) };
         self.fault.occurred(fields, || {
             let to = peer.map_or_else(String::new, |peer| format!(" to {peer}"));
-            let text = format!(
-                "a socket of this node cannot {direction}{to}: {error}; check the routes and the firewall of this \
-                 host, and its limit of open files"
-            );
-            Problem::new("socket", text)
+            let message = format!("a socket of this node cannot {direction}{to}: {error}");
+            let remedy =
+                "check the routes and the firewall of this host, and its limit of open files";
+            Problem::new("socket", message, remedy)
         });
     }
 

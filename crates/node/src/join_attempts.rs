@@ -94,10 +94,12 @@ impl JoinAttempts {
         if self.alone_at.is_some_and(|at| at <= now) {
             self.alone_at = None;
             if !self.joined {
-                let text = "no peer of the last run answers, and there are no seeds, so this node is a cluster of one \
-                            until they do; start them, or stop this node and delete its state file if they are gone";
+                let message = "no peer of the last run answers, and there are no seeds, so this node is a cluster of \
+                               one until they do";
+                let remedy =
+                    "start them, or stop this node and delete its state file if they are gone";
                 if let Some(alone) = &self.alone {
-                    alone.set(Some(Problem::new("old_peers_silent", text)));
+                    alone.set(Some(Problem::new("old_peers_silent", message, remedy)));
                 }
                 self.set_founder();
             }

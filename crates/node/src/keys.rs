@@ -144,8 +144,9 @@ pub(crate) async fn watch(
                 None
             }
             Err(error) => {
-                let text = format!("this node keeps its keys, and would not start again: {error}");
-                Some(Problem::new("key_file", text).or_remedy("restore the file"))
+                let message =
+                    format!("this node keeps its keys, and would not start again: {error}");
+                Some(Problem::new("key_file", message, "restore the file"))
             }
         };
         reporter.set(problem);

@@ -43,9 +43,8 @@
 //!
 //! # Features
 //! All are off by default.
-//! - `serde`: members, events and statuses are `Serialize`, and the module `view` has documents of what a
-//!   node knows.
-//! - `openapi`: these documents have schemas for `utoipa`.
+//! - `serde`: members, events and statuses are `Serialize`.
+//! - `openapi`: the documents of the module [`view`] have schemas for `utoipa`.
 //! - `metrics`: the module `metrics` adds those of a node to a registry of `prometheus-client`.
 //! - `testing`: the module `testing` runs clusters in memory, for your own tests.
 //!
@@ -79,6 +78,9 @@ mod error;
 mod event_log;
 mod events;
 mod history;
+mod inspections;
+#[doc(hidden)]
+pub mod inspector;
 pub mod join;
 mod join_attempts;
 mod kept;
@@ -115,7 +117,6 @@ pub mod testing;
 pub mod text;
 pub mod transport;
 mod unproven;
-#[cfg(feature = "serde")]
 pub mod view;
 mod wills;
 

@@ -199,7 +199,6 @@ impl Node {
         self.inner.shared.report.load().health
     }
 
-    #[cfg(any(feature = "metrics", feature = "serde"))]
     pub(crate) fn listing(&self) -> crate::listing::Listing {
         self.inner.shared.listing()
     }
@@ -539,7 +538,6 @@ impl Node {
         &self.inner.requester
     }
 
-    #[cfg(feature = "testing")]
     pub(crate) fn shared(&self) -> &Shared {
         &self.inner.shared
     }

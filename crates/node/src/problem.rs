@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::field::display;
 
@@ -15,18 +16,38 @@ const BURST: Duration = Duration::from_secs(1);
 /// A recurring fault is over when it has not occurred for this long.
 const QUIET: Duration = Duration::from_secs(30);
 
-/// A problem, in one sentence that also says what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+/// A problem, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(from = "ProblemDocument")]
 #[non_exhaustive]
 pub struct Problem {
     /// The kind, in lower case with underscores. Stable.
     pub kind: String,
     /// The member or the seed that it is about. `None`: the node itself.
     pub about: Option<String>,
-    /// What is wrong, and what to do.
+    /// The message and the remedy in one sentence.
     pub text: String,
+    /// What is wrong.
+    pub message: String,
+    /// What to do, if that is known apart from the message.
+    pub remedy: Option<String>,
+}
+
+/// A problem in the JSON of any release. The first two have only the text.
+#[derive(Deserialize)]
+struct ProblemDocument {
+    kind: String,
+    about: Option<String>,
+    text: String,
+    message: Option<String>,
+    remedy: Option<String>,
+}
+
+impl From<ProblemDocument> for Problem {
+    fn from(ProblemDocument { kind, about, text, message, remedy }: ProblemDocument) -> Problem {
+        Problem { kind, about, message: message.unwrap_or_else(|| text.clone()), text, remedy }
+    }
 }
 
 impl Problem {
@@ -79,34 +100,50 @@ impl Problem {
         "no_follower",
         "no_failover",
         "no_leader",
+        "cannot_lead",
         "group_paused",
         "hook_warning",
         "setting_ignored",
         "configuration",
         "unknown_variables",
+        "check_failing",
+        "persistent_drain",
     ];
 
-    /// A problem of what is built on the cluster. Write the kind in lower case with underscores, and the text as
-    /// "what is wrong; what to do". A [`ProblemReporter`] reports it.
+    /// A problem of what is built on the cluster. Write the kind in lower case with underscores. The text says what is
+    /// wrong, and [`Problem::with_remedy`] adds what to do. A [`ProblemReporter`] reports it.
     pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
-        Problem { kind: kind.to_owned(), about: None, text: text.into() }
+        let text = text.into();
+        Problem { kind: kind.to_owned(), about: None, message: text.clone(), text, remedy: None }
     }
 
-    pub(crate) fn new(kind: &str, text: impl Into<String>) -> Problem {
+    /// Sets what to do about this problem.
+    #[must_use]
+    pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
+        let remedy = remedy.into();
+        Problem { text: format!("{}; {remedy}", self.message), remedy: Some(remedy), ..self }
+    }
+
+    pub(crate) fn new(
+        kind: &str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Problem {
         debug_assert!(Problem::KINDS.contains(&kind), "{kind} is not in the list");
-        Problem::custom(kind, text)
+        Problem::custom(kind, message).with_remedy(remedy)
+    }
+
+    /// For the text of an error or an event, which may end with one of these remedies.
+    pub(crate) fn ending_in(kind: &str, text: &str, remedies: &[&str]) -> Problem {
+        let with = |remedy: &&str| {
+            let message = text.strip_suffix(format!("; {remedy}").as_str())?;
+            Some(Problem::new(kind, message, *remedy))
+        };
+        remedies.iter().find_map(with).unwrap_or_else(|| Problem::custom(kind, text))
     }
 
     pub(crate) fn about(self, about: impl ToString) -> Problem {
         Problem { about: Some(about.to_string()), ..self }
-    }
-
-    /// Adds what to do, unless the text ends with an error that says it.
-    pub(crate) fn or_remedy(mut self, remedy: &str) -> Problem {
-        if !self.text.contains("; ") {
-            self.text.extend(["; ", remedy]);
-        }
-        self
     }
 
     /// Writes the warning about this problem.
@@ -185,7 +222,7 @@ impl ReportedProblems {
 /// # async fn main() -> Result<(), headcount::NodeError> {
 /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").start().await?;
 /// let index = node.problem_reporter();
-/// index.set(Some(headcount::Problem::custom("index", "the index is damaged; rebuild it")));
+/// index.set(Some(headcount::Problem::custom("index", "the index is damaged").with_remedy("rebuild it")));
 /// assert_eq!(node.problems()[0].kind, "index");
 /// index.set(None);
 /// assert_eq!(node.problems(), []);
@@ -202,10 +239,7 @@ impl ProblemReporter {
         match (self.replace(problem.clone(), None), problem) {
             (Some(old), Some(new)) if old.kind == new.kind => {}
             (_, Some(new)) => new.log(LogFields::default()),
-            (Some(old), None) => {
-                let what = old.text.split("; ").next().unwrap_or_default();
-                tracing::info!(problem = %old.kind, "solved: {what}");
-            }
+            (Some(old), None) => tracing::info!(problem = %old.kind, "solved: {}", old.message),
             (None, None) => {}
         }
     }
@@ -276,9 +310,22 @@ mod tests {
 
     #[test]
     fn a_problem_reads_as_a_sentence() {
-        let problem = Problem::new("failed", "failed 2 s ago").about("orders-1");
-        assert_eq!(problem.to_string(), "orders-1: failed 2 s ago");
-        assert_eq!(Problem::new("late", "it is late").to_string(), "it is late");
+        let problem = Problem::new("failed", "failed 2 s ago", "restart it").about("orders-1");
+        assert_eq!(problem.to_string(), "orders-1: failed 2 s ago; restart it");
+        assert_eq!(Problem::custom("late", "it is late").to_string(), "it is late");
+    }
+
+    #[test]
+    fn json_has_the_message_and_the_remedy_beside_the_text() {
+        let problem = Problem::new("late", "a; b is late", "wake 'a; b'");
+        let json = serde_json::json!({
+            "kind": "late", "about": null, "text": "a; b is late; wake 'a; b'",
+            "message": "a; b is late", "remedy": "wake 'a; b'",
+        });
+        assert_eq!(serde_json::to_value(&problem).unwrap(), json);
+        assert_eq!(serde_json::from_value::<Problem>(json).unwrap(), problem);
+        let released = serde_json::from_str(r#"{"kind": "late", "about": null, "text": "a; b"}"#);
+        assert_eq!(released.ok(), Some(Problem::custom("late", "a; b")));
     }
 
     #[test]
@@ -299,7 +346,7 @@ mod tests {
     async fn a_fault_is_a_problem_while_it_recurs() {
         let problems = ReportedProblems::default();
         let mut fault = RecurringFault::new(&problems);
-        let mut occur = || fault.occurred(LogFields::default(), || Problem::new("socket", ""));
+        let mut occur = || fault.occurred(LogFields::default(), || Problem::custom("socket", ""));
         occur();
         occur();
         assert_eq!(problems.list(), [], "one burst");

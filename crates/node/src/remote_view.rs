@@ -9,6 +9,7 @@ use headcount_swim::Member;
 use headcount_wire::{LinkReport, ViewReply};
 
 use crate::contact::Contact;
+use crate::listing::Listing;
 use crate::shared::Shared;
 
 /// What another member sees.
@@ -41,8 +42,8 @@ pub struct RemoteLink {
 }
 
 /// What this node sees.
-pub(crate) fn reply(name: &Name, shared: &Shared) -> ViewReply {
-    let (now, listing) = (shared.now(), shared.listing());
+pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewReply {
+    let now = shared.now();
     let link = |(member, contact): &(MemberId, Contact)| {
         let link = contact.link.unwrap_or_default();
         LinkReport {
@@ -85,6 +86,6 @@ impl RemoteView {
 
     /// The view of this node itself.
     pub(crate) fn own(name: &Name, shared: &Arc<Shared>) -> RemoteView {
-        RemoteView::new(reply(name, shared), shared.now())
+        RemoteView::new(reply(name, shared, &shared.listing()), shared.now())
     }
 }

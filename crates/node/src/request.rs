@@ -80,7 +80,9 @@ where
     }
 }
 
-async fn read_reply<S>(connection: &mut Connection<S>) -> Result<(Reply, bool), ConnectionError>
+pub(crate) async fn read_reply<S>(
+    connection: &mut Connection<S>,
+) -> Result<(Reply, bool), ConnectionError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -143,7 +145,7 @@ pub(crate) fn end_of_error(error: ConnectionError) -> StreamEnd {
             StreamEnd::Refused
         }
         ConnectionError::Io(error) => StreamEnd::Failed(error.to_string()),
-        ConnectionError::Keys(problem) => StreamEnd::NoCommonKey(problem),
+        ConnectionError::Keys(keys) => StreamEnd::NoCommonKey(keys.to_string()),
     }
 }
 

@@ -258,12 +258,12 @@ async fn try_write(
     let (saved, file) = (saved.clone(), path.to_owned());
     let result = spawn_blocking(move || write(&saved, &file)).await;
     let error = result.map_err(io::Error::other).flatten().err()?;
-    let text = format!(
-        "this node cannot write its state file {}, so it may not find its cluster after a restart: {error}; make \
-         sure that the folder exists, is writable and has room",
+    let message = format!(
+        "this node cannot write its state file {}, so it may not find its cluster after a restart: {error}",
         path.display()
     );
-    Some(Problem::new("state_file", text))
+    let remedy = "make sure that the folder exists, is writable and has room";
+    Some(Problem::new("state_file", message, remedy))
 }
 
 /// Keeps the file up to date until the node has stopped.

@@ -1,11 +1,13 @@
 //! Encrypts and decrypts the datagrams of the driver, and counts refused ones.
 
+use std::fmt;
 use std::net::SocketAddr;
 
 use headcount_seal::{KeyList, Keyring, Refused, Sealer};
 use headcount_state::{Instance, MemberId, Table, Time};
 use headcount_wire::ClusterId;
 
+use crate::connection::KeyMismatch;
 use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
 use crate::stats::SealStats;
 use crate::transport::udp::canonical;
@@ -65,18 +67,22 @@ impl Sealing {
                     Refused::Altered(_) => &mut self.stats.refused_altered,
                     Refused::Replayed => &mut self.stats.refused_replayed,
                 } += 1;
-                if refused != Refused::Replayed {
-                    report(&mut self.refusals, from, &refused);
-                }
+                let reason: &dyn fmt::Display = match &refused {
+                    Refused::Replayed => return None,
+                    Refused::Plain => &"it is not encrypted",
+                    other => other,
+                };
+                let remedy = "give both the same keys, or stop that process";
+                report(&mut self.refusals, from, reason, remedy);
                 None
             }
         }
     }
 
     /// A peer opened a stream and did not prove that it has a key.
-    pub(crate) fn refused_stream(&mut self, from: SocketAddr, problem: &str) {
+    pub(crate) fn refused_stream(&mut self, from: SocketAddr, keys: KeyMismatch) {
         self.stats.streams_without_key += 1;
-        report(&mut self.refusals, from, &problem);
+        report(&mut self.refusals, from, &keys.message(), keys.remedy());
     }
 
     /// Takes new keys.
@@ -104,10 +110,14 @@ impl Sealing {
     }
 }
 
-fn report(refusals: &mut RecurringFault, from: SocketAddr, reason: &dyn std::fmt::Display) {
+fn report(
+    refusals: &mut RecurringFault,
+    from: SocketAddr,
+    reason: &dyn fmt::Display,
+    remedy: &str,
+) {
     let from = canonical(from);
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
-        let problem = Problem::new("refused_peer", format!("this node ignores {from}: {reason}"));
-        problem.or_remedy("give both the same keys, or stop that process")
+        Problem::new("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
     });
 }

@@ -104,8 +104,8 @@ impl Seeds {
         if found.is_none()
             && let Some(Err(error)) = self.resolver.try_join_next()
         {
-            let text = format!("this node has stopped looking for seeds: {error}; restart it");
-            self.stopped.set(Some(Problem::new("seed_source", text)));
+            let message = format!("this node has stopped looking for seeds: {error}");
+            self.stopped.set(Some(Problem::new("seed_source", message, "restart it")));
         }
         found
     }

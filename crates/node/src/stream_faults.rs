@@ -134,8 +134,10 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
         Outcome::NotOpened(reason) => Problem::new(
             "no_streams",
             format!(
-                "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}; open \
-                 port {} for TCP, or large values and calls do not arrive",
+                "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}"
+            ),
+            format!(
+                "open port {} for TCP, or large values and calls do not arrive",
                 address.port()
             ),
         ),
@@ -143,9 +145,9 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
             "mtu",
             format!(
                 "it answers pings and accepts connections, but transfers have stalled for {span}{others}: the \
-                 network probably drops large packets (an MTU black hole); lower the MTU of the hosts' \
-                 interfaces, or let ICMP \"packet too big\" messages pass"
+                 network probably drops large packets (an MTU black hole)"
             ),
+            "lower the MTU of the hosts' interfaces, or let ICMP \"packet too big\" messages pass",
         ),
     }
 }

@@ -63,7 +63,10 @@ pub use stream::{
 };
 pub use target::{Process, Target};
 pub use update::update_bytes;
-pub use view::{LinkReport, ViewReply, decode_view_reply, encode_view_reply};
+pub use view::{
+    LinkReport, ViewReply, decode_view_reply, decode_view_reply_with, encode_view_reply,
+    encode_view_reply_with,
+};
 pub use will::Will;
 
 use headcount_state::ProtocolRange;

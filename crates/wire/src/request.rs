@@ -39,6 +39,8 @@ pub struct RequestHeader {
     pub callee: Option<Name>,
     /// The number of handlers that wait for this request.
     pub depth: u8,
+    /// The caller of a [`Request::View`] is an inspector, not a member. It asks for details, and may get a [`Refusal`].
+    pub is_inspection: bool,
 }
 
 /// A request.
@@ -86,7 +88,7 @@ pub fn encode_request_with(
     let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
     let (caller, callee, depth) = (text(&header.caller), text(&header.callee), header.depth.into());
     let kind = match request {
-        Request::View => Kind::View(proto::ViewRequest {}),
+        Request::View => Kind::View(proto::ViewRequest { details: header.is_inspection }),
         Request::Store(message) => Kind::Store(store::to_proto(message)),
         Request::Call { service, body } => {
             Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
@@ -141,13 +143,14 @@ pub fn decode_request_with(bytes: &[u8]) -> Result<(RequestHeader, Request), Dec
         caller: name(&caller, "request.caller")?,
         callee: name(&callee, "request.callee")?,
         depth: u8::try_from(depth).unwrap_or(u8::MAX),
+        is_inspection: matches!(kind, Some(Kind::View(proto::ViewRequest { details: true }))),
     };
     Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
 }
 
 fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
     match kind {
-        Kind::View(proto::ViewRequest {}) => Ok(Request::View),
+        Kind::View(_) => Ok(Request::View),
         Kind::Will(_) => Err(DecodeError::invalid("request.kind")),
         Kind::Store(message) if !message.deltas.is_empty() || !message.entries.is_empty() => {
             Err(DecodeError::invalid("request.store"))

@@ -43,12 +43,19 @@ pub struct LinkReport {
 
 /// Encodes a reply, without the length before it.
 pub fn encode_view_reply(reply: &ViewReply) -> Vec<u8> {
+    encode_view_reply_with(reply, None)
+}
+
+/// As [`encode_view_reply`], with the details for an inspector.
+#[doc(hidden)]
+pub fn encode_view_reply_with(reply: &ViewReply, details: Option<String>) -> Vec<u8> {
     let ViewReply { name, view_id, joined, links, updates } = reply;
     let message = proto::ViewReply {
         name: name.to_string(),
         view_id: *view_id,
         joined: *joined,
         links: links.iter().map(link_to_proto).collect(),
+        details,
         updates: Vec::new(),
     };
     let mut bytes = message.encode_to_vec();
@@ -61,15 +68,25 @@ pub fn encode_view_reply(reply: &ViewReply) -> Vec<u8> {
 /// # Errors
 /// [`DecodeError`] if any part of it is invalid.
 pub fn decode_view_reply(bytes: &[u8]) -> Result<ViewReply, DecodeError> {
-    let proto::ViewReply { name, view_id, joined, links, updates } =
+    decode_view_reply_with(bytes).map(|(reply, _)| reply)
+}
+
+/// As [`decode_view_reply`], with the details for an inspector if the reply has them. They are not checked.
+///
+/// # Errors
+/// As [`decode_view_reply`].
+#[doc(hidden)]
+pub fn decode_view_reply_with(bytes: &[u8]) -> Result<(ViewReply, Option<String>), DecodeError> {
+    let proto::ViewReply { name, view_id, joined, links, details, updates } =
         proto::ViewReply::decode(bytes)?;
-    Ok(ViewReply {
+    let reply = ViewReply {
         name: Name::new(&name).map_err(|_| DecodeError::invalid("view_reply.name"))?,
         view_id,
         joined,
         links: links.into_iter().map(link_from_proto).collect::<Result<_, _>>()?,
         updates: update::all_from_proto(updates)?,
-    })
+    };
+    Ok((reply, details))
 }
 
 fn link_to_proto(link: &LinkReport) -> proto::Link {

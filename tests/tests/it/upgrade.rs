@@ -204,3 +204,54 @@ fn a_running_cluster_of_3fb17be_is_upgraded_and_rolled_back() {
     });
     eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }
+
+#[test]
+fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
+    for older in RELEASES.into_iter().filter_map(older) {
+        let key = Command::new(&older).arg("keygen").output().expect("the program runs").stdout;
+        let key = String::from_utf8(key).expect("text");
+        let start = |name: &str, seed: Option<&str>| {
+            let mut command = Command::new(&older);
+            command.args([
+                "agent",
+                "--name",
+                name,
+                "--bind",
+                "127.0.0.1:0",
+                "--http",
+                "127.0.0.1:0",
+            ]);
+            command.args(seed.into_iter().flat_map(|seed| ["--seed", seed]));
+            command.env("HEADCOUNT_KEYS", &key);
+            Agent::spawn(name, command)
+        };
+        let first = start("n1", None);
+        let second = start("n2", Some(&first.gossip));
+        let run = |arguments: &str| {
+            let mut command = Command::new(program());
+            command.args(arguments.split(' ')).args(["--node", &first.gossip]);
+            let ended = command.env("HEADCOUNT_KEYS", &key).output().expect("the program runs");
+            (
+                ended.status.code(),
+                String::from_utf8([ended.stdout, ended.stderr].concat()).expect("text"),
+            )
+        };
+        for (arguments, code, expected) in [
+            ("wait --members 2 --converged --timeout 2m", 0, "2 live members, converged"),
+            ("members", 0, "2 up  0 suspect  0 down  agreement unknown\nn1 runs an older release"),
+            ("diff n1 n2", 0, "see the same members"),
+            ("explain n2", 0, "n1 runs an older release"),
+            ("health", 1, "UNKNOWN  2 of 2 members are up"),
+            ("health --json", 1, "old_release"),
+            ("doctor", 1, "n1 runs an older release"),
+        ] {
+            let (ended, text) = run(arguments);
+            assert!(
+                ended == Some(code) && text.contains(expected),
+                "{arguments}: {ended:?} {text}"
+            );
+        }
+        second.kill();
+        eventually("doctor names the dead member", || run("doctor").1.contains("n2 has been down"));
+    }
+}

@@ -39,9 +39,9 @@ fn problem(
     let detector = detector.map(|own| (flag(own), flag(adopted.detector)));
     let (own, used): (Vec<_>, Vec<_>) = time.into_iter().chain(detector).unzip();
     let (own, used) = (own.join(" "), used.join(" "));
-    let text = format!(
-        "this agent was started with {own}, but its cluster uses {used}; change the cluster with `headcount set {own}`, \
-         or correct the configuration of this agent"
+    let message = format!("this agent was started with {own}, but its cluster uses {used}");
+    let remedy = format!(
+        "change the cluster with `headcount set {own}`, or correct the configuration of this agent"
     );
-    (!own.is_empty()).then(|| Problem::custom("setting_ignored", text))
+    (!own.is_empty()).then(|| Problem::custom("setting_ignored", message).with_remedy(remedy))
 }

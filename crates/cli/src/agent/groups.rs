@@ -55,8 +55,9 @@ fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
     }
     let reasons = members.iter().map(|(failure, at)| format!("on {}, {failure}", list(at)));
     let reasons: Vec<_> = reasons.take(FAILURES_MAX).collect();
-    let remedy = "correct that on one candidate at least, whose `headcount lead` logs the details";
-    Problem::custom(NO_LEADER, format!("{}{}; {remedy}", nobody_leads(group), reasons.join(" / ")))
+    Problem::custom(NO_LEADER, nobody_leads(group) + &reasons.join(" / ")).with_remedy(
+        "correct that on one candidate at least, whose `headcount lead` logs the details",
+    )
 }
 
 /// What to show beside a group at once. A group has no leader during every switchover, so the remedy for that comes only
@@ -66,11 +67,10 @@ fn warning(node: &Node, group: &str, status: &Status) -> Option<String> {
     if problem.kind != NO_LEADER {
         return Some(problem.text);
     }
-    let message = crate::failure::split_remedy(&problem.text).0;
-    match node.problems().into_iter().find(|it| it.text.starts_with(&format!("{message}; "))) {
+    match node.problems().into_iter().find(|it| it.message == problem.message) {
         Some(lasting) => Some(lasting.text),
         // The new leader announces itself sooner than the voters publish it.
-        None => headcount_lead::leader(node, group).is_none().then(|| message.to_owned()),
+        None => headcount_lead::leader(node, group).is_none().then_some(problem.message),
     }
 }
 
@@ -107,11 +107,11 @@ fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             let (leader, word) = (leader.unwrap_or("nobody"), shell_word(group));
             let message = format!("{group} is PAUSED: {leader} leads, and nothing fails over");
             let remedy = format!("end that with `headcount resume {word}`");
-            Some(Problem::custom(PAUSED, format!("{message}; {remedy}")))
+            Some(Problem::custom(PAUSED, message).with_remedy(remedy))
         }
         Some(leader) => why_no_failover(leader, status).map(|(why, remedy)| {
             let message = format!("{group} cannot fail over if {leader} fails: {why}");
-            Problem::custom("no_failover", format!("{message}; {remedy}"))
+            Problem::custom("no_failover", message).with_remedy(remedy)
         }),
         None => no_leader(group, status, is_stuck),
     }
@@ -170,5 +170,5 @@ fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
         remedy +=
             &format!(", or risk lost writes with `headcount lead --group {word} --accept-loss`");
     }
-    Some(Problem::custom(NO_LEADER, format!("{}{why}; {remedy}", nobody_leads(group))))
+    Some(Problem::custom(NO_LEADER, nobody_leads(group) + &why).with_remedy(remedy))
 }

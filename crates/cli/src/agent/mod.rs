@@ -153,12 +153,12 @@ fn announce(node: &Node, endpoint: &Endpoint) {
 
 fn unknown_variables(configuration: &Configuration) -> Option<Problem> {
     (!configuration.unknown.is_empty()).then(|| {
-        let text = format!(
-            "these environment variables are no options and have no effect: {}; correct or remove them: `headcount \
-             agent --help` lists the options",
+        let message = format!(
+            "these environment variables are no options and have no effect: {}",
             configuration.unknown.join(", ")
         );
-        Problem::custom("unknown_variables", text)
+        let remedy = "correct or remove them: `headcount agent --help` lists the options";
+        Problem::custom("unknown_variables", message).with_remedy(remedy)
     })
 }
 

@@ -5,7 +5,6 @@ use headcount::{Node, NodeError, Problem, ProblemReporter};
 use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
 use crate::agent::serving::ServingControl;
-use crate::failure::split_remedy;
 
 /// Reads the file and applies what can change while the agent runs. The rest waits for a restart.
 pub(crate) async fn reload(
@@ -16,9 +15,8 @@ pub(crate) async fn reload(
     reporter: &ProblemReporter,
 ) {
     let problem = apply(configuration, node, serving, log).await.err().map(|refusal| {
-        let remedy = if split_remedy(&refusal).1.is_some() { "," } else { "; correct the file," };
-        let text = format!("SIGHUP: the agent keeps its {refusal}{remedy} and send SIGHUP again");
-        Problem::custom("configuration", text)
+        Problem::custom("configuration", format!("SIGHUP: the agent keeps its {refusal}"))
+            .with_remedy("correct the file, and send SIGHUP again")
     });
     if problem.is_some() {
         // Each refused signal gets its line in the log.

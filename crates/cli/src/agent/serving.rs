@@ -180,8 +180,10 @@ impl ServingControl {
 
     fn note_drain(&self, is_drained: bool) {
         self.inputs().is_drained = is_drained;
-        let text = "this member is drained, also after a restart; run `headcount undrain` when it may get work again";
-        self.0.drain_reporter.set(is_drained.then(|| Problem::custom("persistent_drain", text)));
+        let problem =
+            Problem::custom("persistent_drain", "this member is drained, also after a restart")
+                .with_remedy("run `headcount undrain` when it may get work again");
+        self.0.drain_reporter.set(is_drained.then_some(problem));
     }
 
     fn replace_checks(&self, settings: Settings) {
@@ -230,11 +232,10 @@ impl ServingControl {
         let has_changed = check.attempts.record(result, &inputs.settings);
         let Attempts { state, error, .. } = &check.attempts;
         check.reporter.set(error.as_ref().filter(|_| *state == CheckState::Failing).map(|error| {
-            let text = format!(
-                "this member gets no work, because its check {target} fails: {error}; repair the service, or \
-                 correct the check"
-            );
-            Problem::custom("check_failing", text)
+            let message =
+                format!("this member gets no work, because its check {target} fails: {error}");
+            Problem::custom("check_failing", message)
+                .with_remedy("repair the service, or correct the check")
         }));
         if has_changed {
             if *state == CheckState::Passing {

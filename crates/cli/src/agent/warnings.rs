@@ -52,8 +52,14 @@ pub(crate) fn problems(node: &Node) -> Vec<(String, Problem)> {
     let mut problems = Vec::new();
     for (group, member, findings) in published(node) {
         for (index, line) in findings.warnings.iter().take(WARNINGS_MAX).enumerate() {
-            let text = format!("{member} in group {group}: {}", printable(line));
-            let problem = Problem::custom("hook_warning", text);
+            let line = printable(line);
+            let problem = |what| {
+                Problem::custom("hook_warning", format!("{member} in group {group}: {what}"))
+            };
+            let problem = match line.split_once("; ") {
+                Some((what, remedy)) => problem(what).with_remedy(remedy),
+                None => problem(&line),
+            };
             problems.push((format!("{group}\n{member}\n{index}"), problem));
         }
     }

@@ -1,13 +1,16 @@
-//! HTTP requests to an agent.
+//! Requests to an agent over HTTP, and to any node over its gossip port.
 
 mod connect;
 mod ledger;
+pub(crate) mod node;
+pub(crate) mod source;
 pub(crate) mod stream;
 
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
+use headcount::view::RemoteDocument;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
@@ -90,6 +93,14 @@ impl Agent {
     /// No agent answers.
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.ask(Method::GET, path, DEADLINE).await
+    }
+
+    /// What a member sees. The agent asks it.
+    ///
+    /// # Errors
+    /// No agent answers, or the member is not live or does not answer.
+    pub(crate) async fn view_of(&self, name: &str) -> Result<RemoteDocument, Failure> {
+        self.get(&format!("{}/view", member_path(name))).await
     }
 
     /// As [`Agent::get`], for a path that agents of earlier releases lack. They give `None`.

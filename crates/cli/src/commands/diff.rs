@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headcount::view::{MemberView, RemoteDocument};
 use serde::Serialize;
 
-use crate::client::{Agent, member_path};
+use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{age, plural};
@@ -22,7 +22,7 @@ const LINES_MAX: usize = 20;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Name of a member
     one: String,
@@ -47,10 +47,13 @@ struct Difference<'a> {
 /// Prints in what the views of two members differ.
 ///
 /// # Errors
-/// No agent answers, one of the two does not answer it, or they differ.
+/// The source or one of the two members does not answer, or their views differ.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, one, other, json } = args;
-    let (one, other) = tokio::try_join!(view_of(&agent, &one), view_of(&agent, &other))?;
+    let Args { source, one, other, json } = args;
+    let source = source.open().await?;
+    let view = source.view().await?;
+    let (one, other) =
+        tokio::try_join!(source.view_of(&view, &one), source.view_of(&view, &other))?;
     let found = differences(&one.members, &other.members);
     if json {
         output::json(&found)?;
@@ -59,11 +62,6 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
     let well = found.is_empty() && one.joined && other.joined;
     if well { Ok(()) } else { Err(Failure::Reported) }
-}
-
-/// What a member sees. The agent asks it.
-pub(crate) async fn view_of(agent: &Agent, name: &str) -> Result<RemoteDocument, Failure> {
-    agent.get(&format!("{}/view", member_path(name))).await
 }
 
 /// In what the views of two members differ, and why.

@@ -4,9 +4,9 @@ use headcount::text::shell_word;
 use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
-use crate::client::Agent;
+use crate::client::source::{Source, SourceArgs};
 use crate::commands::explain_checks::{Checks, Explained};
-use crate::failure::{Failure, split_remedy};
+use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list, moment, span};
 use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence};
@@ -18,7 +18,7 @@ use crate::show::verdict::is_sure;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Name of the member
     name: String,
@@ -31,22 +31,28 @@ pub(crate) struct Args {
 /// Prints why a member has its status, what happened to it lately, and what to do.
 ///
 /// # Errors
-/// No agent answers, it is not part of its cluster, or it does not know the member.
+/// The source does not answer, it is not part of its cluster, or it does not know the member.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, name, json } = args;
-    let view: View = agent.get("/v1/view").await?;
+    let Args { source, name, json } = args;
+    let source = source.open().await?;
+    let view = source.view().await?;
     let member = view.members.iter().find(|member| member.name == name);
     // Once the record of a missing member has expired, an older agent names it only in its problems.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
-    let checks = match member.filter(|member| State::of(member).is_live()) {
-        Some(_) => Some(Checks::ask(&agent, &name).await),
-        None => None,
+    let checks = match (member.filter(|member| State::of(member).is_live()), &source) {
+        (Some(_), Source::Agent(agent)) => Some(Checks::ask(agent, &name).await),
+        // A member that serves has no failing check.
+        (Some(member), Source::Node(_)) if member.serving != "serving" => Some(Checks::Unknown {
+            checks_error: "it does not serve, and only an agent can ask it why; use --agent"
+                .to_owned(),
+        }),
+        _ => None,
     };
     if json {
         match (member, problem) {
             (Some(member), _) => output::json(&Explained { member, checks })?,
             (None, Some(problem)) => output::json(problem)?,
-            (None, None) => return Err(unknown(&name)),
+            (None, None) => return Err(unknown(&name, &view, &source)),
         }
     } else {
         let terminal = Terminal::now();
@@ -54,21 +60,26 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Some(member) => Some(text(member, checks.as_ref(), &view, &terminal)),
             None => problem.map(|problem| summary::explain(problem, &terminal)),
         };
-        let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+        let bans = source.bans().await?;
         // The node itself says already that it is evicted.
         let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
         let ban = ban.map(|ban| terminal.wrap(&banned(ban), 2));
         let lines: Vec<String> = known.into_iter().chain(ban).collect();
         if lines.is_empty() {
-            return Err(unknown(&name));
+            return Err(unknown(&name, &view, &source));
         }
         output::line(&lines.join("\n"))?;
+        if let Some(old) = summary::old_release(&view).filter(|_| is_sure(&view)) {
+            output::line(&terminal.wrap(&old.message, 2))?;
+        }
     }
     if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn unknown(name: &str) -> Failure {
-    let problem = "the agent knows no member of this name; `headcount members --all` lists all";
+fn unknown(name: &str, view: &View, source: &Source) -> Failure {
+    let (node, flags) = (&view.node, source.flags());
+    let problem =
+        format!("{node} knows no member of this name; `headcount members --all{flags}` lists all");
     Failure::input(format!("member {name}"), problem)
 }
 
@@ -138,7 +149,8 @@ fn time_line(member: &MemberView) -> Vec<(f64, String)> {
 fn next(member: &MemberView, view: &View) -> Option<String> {
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&member.name));
     match (problem, State::of(member)) {
-        (Some(problem), _) => split_remedy(&problem.text).1.map(str::to_owned),
+        // The agents of the first two releases send the remedy only as part of the text.
+        (Some(problem), _) => Some(problem.remedy.as_ref().unwrap_or(&problem.text).clone()),
         (None, State::Suspect) => Some(SUSPECT_ADVICE.to_owned()),
         _ => None,
     }
@@ -164,7 +176,7 @@ mod tests {
         let mut failed = accused("n5", "failed");
         let history = [("suspect", 730.0), ("failed", 720.0)];
         failed.history = history.map(|(status, ago_s)| claim(ago_s, status, &failed)).to_vec();
-        let problems = vec![problem("failed", Some("n5"), "its process is gone; restart it")];
+        let problems = vec![problem("failed", Some("n5"), ["its process is gone", "restart it"])];
         let view = View { problems, ..view(vec![failed.clone()]) };
         let expected = "✗ n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
                         at 127.0.0.1:7946, generation 7, incarnation 0\n \

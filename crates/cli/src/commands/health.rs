@@ -3,9 +3,9 @@
 use headcount::Problem;
 use headcount::view::{ContactView, HealthView, MemberView, View};
 
-use crate::api::health::AgentHealth;
-use crate::client::Agent;
-use crate::failure::{Failure, split_remedy};
+use crate::api::UNKNOWN_LEVEL;
+use crate::client::source::SourceArgs;
+use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
 use crate::show::state::{State, sentence};
@@ -27,26 +27,25 @@ const WARNING: u8 = 50;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Prints one JSON document
     #[arg(long)]
     json: bool,
 }
 
-/// Prints the health of the agent's cluster.
+/// Prints the health of the cluster.
 ///
 /// # Errors
-/// No agent answers, or the cluster is not healthy.
+/// The source does not answer, or the cluster is not healthy.
 pub(crate) async fn health(args: Args) -> Result<(), Failure> {
-    // The view comes first, so that the level covers every failure that is listed below it.
-    let view: View = args.agent.get("/v1/view").await?;
-    let health: AgentHealth = args.agent.get("/v1/health").await?;
+    let source = args.source.open().await?;
+    let (view, health) = source.view_and_health().await?;
     if args.json {
         output::json(&health)?;
     } else {
         let terminal = Terminal::now();
-        output::line(&text(&health.cluster, &view, &terminal))?;
+        output::line(&text(&health.cluster, &view, source.flags(), &terminal))?;
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
         let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
@@ -59,12 +58,12 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
     if is_healthy { Ok(()) } else { Err(Failure::Reported) }
 }
 
-/// Prints what is wrong at the agent and in its cluster, and what to do.
+/// Prints what is wrong at a node and in its cluster, and what to do.
 ///
 /// # Errors
-/// No agent answers, or there are problems.
+/// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
-    let view: View = args.agent.get("/v1/view").await?;
+    let view = args.source.open().await?.view().await?;
     let terminal = Terminal::now();
     if args.json {
         output::json(&view.problems)?;
@@ -80,23 +79,23 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
+fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
     }
     let HealthView { level, share, present, suspect, missing, .. } = health;
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
-    let recovers = level != "HEALTHY" && *missing == 0;
+    let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && *missing == 0;
     let title = if recovers { "RECOVERING" } else { level };
     let colour = match title {
         "HEALTHY" if Verdict::of(view).tone == State::Up => Colour::Green,
-        "HEALTHY" | "DEGRADED" | "RECOVERING" => Colour::Yellow,
+        "HEALTHY" | "DEGRADED" | "RECOVERING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };
     let (all, percent) = (present + missing, (share * 100.0).floor());
     let suspects = if *suspect > 0 { format!(", {suspect} suspect") } else { String::new() };
-    let agreement = agreement(health.agree, health.of, view.live);
+    let agreement = agreement(health.agree, health.of, view);
     let summary = match all {
         1 => "this node is the only member".to_owned(),
         _ => format!("{present} of {all} members are up ({percent:.0} %){suspects}; {agreement}"),
@@ -129,7 +128,7 @@ fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
         lines.push(terminal.wrap(&own, 2));
     }
     if !all_agree {
-        lines.push("next: headcount view --census".to_owned());
+        lines.push(format!("next: headcount view --census{flags}"));
     }
     lines.extend(links(&health.contacts, terminal));
     lines.join("\n")
@@ -138,7 +137,7 @@ fn text(health: &HealthView, view: &View, terminal: &Terminal) -> String {
 /// A problem and what to do. That of a failed member also says who declared it so.
 fn describe(problem: &Problem, members: &[MemberView], terminal: &Terminal) -> String {
     let member = members.iter().find(|member| Some(&member.name) == problem.about.as_ref());
-    let (_, remedy) = split_remedy(&problem.text);
+    let remedy = problem.remedy.as_deref();
     match (problem.kind.as_str(), member, remedy) {
         ("failed" | "missing", Some(member), Some(_)) if State::of(member) == State::Down => {
             with_remedy(&sentence(member), remedy, terminal)
@@ -214,7 +213,7 @@ mod tests {
 
     /// One of three members is missing.
     fn critical() -> (HealthView, View) {
-        let text = "failed 720 s ago: its process is gone; restart it";
+        let text = ["failed 720 s ago: its process is gone", "restart it"];
         let problems = vec![problem("failed", Some("n5"), text)];
         let members = vec![member("n1", "alive"), member("n2", "alive"), accused("n5", "failed")];
         let health = HealthView {
@@ -238,7 +237,7 @@ mod tests {
     }
 
     fn shown(health: &HealthView, view: &View) -> String {
-        text(health, view, &Terminal::PLAIN)
+        text(health, view, "", &Terminal::PLAIN)
     }
 
     #[test]

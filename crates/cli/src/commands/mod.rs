@@ -17,3 +17,4 @@ pub(crate) mod quorum;
 pub(crate) mod rtt;
 pub(crate) mod state;
 pub(crate) mod view;
+pub(crate) mod wait;

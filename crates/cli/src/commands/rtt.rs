@@ -4,7 +4,6 @@ use headcount::view::{LinkView, RemoteDocument};
 use serde::Serialize;
 
 use crate::client::Agent;
-use crate::commands::diff::view_of;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::table;
@@ -45,7 +44,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if one == other {
         return Err(Failure::input(one, "is one member; name two"));
     }
-    let (one, other) = tokio::try_join!(view_of(&agent, &one), view_of(&agent, &other))?;
+    let (one, other) = tokio::try_join!(agent.view_of(&one), agent.view_of(&other))?;
     let directions = [direction(&one, &other), direction(&other, &one)];
     match json {
         true => output::json(&directions)?,

@@ -1,5 +1,6 @@
 //! `headcount view`: whether all members see the same.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -8,8 +9,7 @@ use hyper::Method;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Agent, DEADLINE};
-use crate::commands::diff;
+use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list_some, plural};
@@ -28,11 +28,14 @@ const ASKED_AT_ONCE: usize = 16;
 /// Members that have not told their views after this time count as silent.
 const COLLECT_DEADLINE: Duration = Duration::from_secs(30);
 
+/// A census names at most this many members that differ, and as many that are silent.
+const NAMES_MAX: usize = 16;
+
 /// The flags of `headcount view`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Asks every live member for its view and shows who sees whom, instead of comparing only with recently
     /// contacted peers
@@ -53,17 +56,25 @@ struct Document<'a> {
     views: Option<&'a Views>,
 }
 
-/// Prints how many members hold the same view as the agent.
+/// Prints how many members hold the same view as a node.
 ///
 /// # Errors
-/// No agent answers, it is not part of its cluster, or a census found other views.
+/// The source does not answer, it is not part of its cluster, or a census found other views.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let (path, deadline) = match args.census {
-        true => ("/v1/view?census=true", CENSUS_DEADLINE),
-        false => ("/v1/view", DEADLINE),
+    let source = args.source.open().await?;
+    let mut view: View = match &source {
+        // An agent's own census uses datagrams, so it also counts members that TCP does not reach.
+        Source::Agent(agent) if args.census => {
+            agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await?
+        }
+        _ => source.view().await?,
     };
-    let view: View = args.agent.ask(Method::GET, path, deadline).await?;
-    let views = if args.census { Some(collect(&args.agent, &view).await) } else { None };
+    let mut views = None;
+    if args.census {
+        let (all, census) = collect(&source, &view, Instant::now() + COLLECT_DEADLINE).await;
+        view.census.get_or_insert(census);
+        views = Some(all);
+    }
     let terminal = Terminal::now();
     if args.json {
         output::json(&Document { view: &view, views: views.as_ref() })?;
@@ -79,23 +90,45 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if is_sure(&view) && !differ { Ok(()) } else { Err(Failure::Reported) }
 }
 
-/// Asks every other member that is live in `view` for its view.
-pub(crate) async fn collect(agent: &Agent, view: &View) -> Views {
+/// Asks every other member that is live in `view` for its view. The census compares their ids with that of `view`.
+pub(crate) async fn collect(
+    source: &Source,
+    view: &View,
+    deadline: Instant,
+) -> (Views, CensusView) {
     let mut views = Views::default();
     views.add(&view.node, view.members.iter().map(Seen::from));
-    let deadline = Instant::now() + COLLECT_DEADLINE;
     let others = view.members.iter().filter(|it| it.name != view.node && State::of(it).is_live());
     let asked = others.map(|member| async move {
-        (&member.name, timeout_at(deadline, diff::view_of(agent, &member.name)).await)
+        (&member.name, timeout_at(deadline, source.view_of(view, &member.name)).await)
     });
     let mut answers = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
+    let (mut agree, mut other_ids) = (1, BTreeSet::new());
+    let (mut differing, mut unheard) = (BTreeSet::new(), BTreeSet::new());
     while let Some((name, answer)) = answers.next().await {
-        match answer {
-            Ok(Ok(other)) => views.add(name, other.members.iter().map(Seen::from)),
-            _ => views.add_silent(name, "no answer"),
+        let Ok(Ok(other)) = answer else {
+            views.add_silent(name, "no answer");
+            unheard.insert(name);
+            continue;
+        };
+        views.add(name, other.members.iter().map(Seen::from));
+        if other.view_id == view.view_id {
+            agree += 1;
+        } else {
+            other_ids.insert(other.view_id);
+            differing.insert(name);
         }
     }
-    views
+    let some = |names: &BTreeSet<&String>| names.iter().take(NAMES_MAX).copied().cloned().collect();
+    let census = CensusView {
+        agree,
+        differ: differing.len(),
+        other_views: other_ids.len(),
+        silent: unheard.len(),
+        differing: some(&differing),
+        unheard: some(&unheard),
+    };
+    (views, census)
 }
 
 /// The result of a census.

@@ -5,7 +5,7 @@ use headcount::Problem;
 use headcount::text::escape_controls;
 use headcount::view::View;
 
-use crate::failure::split_remedy;
+use crate::api::OLD_RELEASE;
 use crate::show::format::plural;
 use crate::show::state::State;
 use crate::show::table::{Cell, fit_cells};
@@ -14,7 +14,15 @@ use crate::show::verdict::{Counts, Doubt};
 
 /// The first lines of a screen: the cluster, or why this node cannot speak for it.
 pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
-    doubt(view, terminal).unwrap_or_else(|| headline(view, terminal))
+    doubt(view, terminal).unwrap_or_else(|| match old_release(view) {
+        Some(old) => format!("{}\n{}", headline(view, terminal), terminal.wrap(&old.message, 2)),
+        None => headline(view, terminal),
+    })
+}
+
+/// The problem that says what is missing in the view of an inspected node, if anything is.
+pub(crate) fn old_release(view: &View) -> Option<&Problem> {
+    view.problems.iter().find(|problem| problem.kind == OLD_RELEASE)
 }
 
 /// The cluster in one line: its members by state, and whether the peers agree.
@@ -30,16 +38,17 @@ fn headline(view: &View, terminal: &Terminal) -> String {
         part(up, State::Up),
         part(suspect, State::Suspect),
         part(down, State::Down),
-        agreement(view.agree, view.of, view.live).into(),
+        agreement(view.agree, view.of, view).into(),
     ];
     fit_cells(&[cells], terminal)
 }
 
 /// Whether the peers heard lately hold the same view, in words.
-pub(crate) fn agreement(agree: usize, of: usize, live: usize) -> String {
+pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
     let peers = plural(of as u64, "peer");
     match (agree, of) {
-        _ if live < 2 => "no other member is up".to_owned(),
+        _ if view.live < 2 => "no other member is up".to_owned(),
+        _ if old_release(view).is_some() => "agreement unknown".to_owned(),
         (_, 0) => "no recent contact with a peer".to_owned(),
         _ if agree == of => format!("views agree ({peers} compared)"),
         _ => format!("views differ ({} of {peers})", of - agree),
@@ -52,7 +61,7 @@ pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
     let title = terminal.paint(doubt.title(), Some(Colour::Red));
     let mut lines = vec![terminal.wrap(&format!("{title}  {}", doubt.sentence(view)), 2)];
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
-        match split_remedy(&problem.text).1 {
+        match &problem.remedy {
             // The first line says the rest.
             Some(remedy) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
@@ -78,7 +87,7 @@ fn is_own(problem: &Problem) -> bool {
 
 /// A problem, and below it what to do.
 pub(crate) fn explain(problem: &Problem, terminal: &Terminal) -> String {
-    let (text, remedy) = split_remedy(&problem.text);
+    let (text, remedy) = (&problem.message, problem.remedy.as_deref());
     match &problem.about {
         Some(about) => with_remedy(&format!("{about}: {text}"), remedy, terminal),
         None => with_remedy(text, remedy, terminal),
@@ -97,7 +106,6 @@ pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use headcount::view::{AccusationView, MemberView};
-    use serde_json::json;
 
     use super::*;
 
@@ -153,9 +161,14 @@ pub(crate) mod tests {
         }
     }
 
-    pub(crate) fn problem(kind: &str, about: Option<&str>, text: &str) -> Problem {
-        let problem = json!({ "kind": kind, "about": about, "text": text });
-        serde_json::from_value(problem).expect("a problem")
+    pub(crate) fn problem(
+        kind: &str,
+        about: Option<&str>,
+        [message, remedy]: [&str; 2],
+    ) -> Problem {
+        let mut problem = Problem::custom(kind, message).with_remedy(remedy);
+        problem.about = about.map(str::to_owned);
+        problem
     }
 
     #[test]
@@ -196,14 +209,15 @@ pub(crate) mod tests {
             "views differ (3 of 3 peers)",
             "views differ (1 of 1 peer)",
         ];
-        assert_eq!(words.map(|(agree, of, live)| agreement(agree, of, live)), expected);
+        let told = |(agree, of, live)| agreement(agree, of, &View { live, ..view(Vec::new()) });
+        assert_eq!(words.map(told), expected);
     }
 
     #[test]
     fn a_node_outside_its_cluster_says_why_and_what_to_do() {
         let problems = vec![
-            problem("displaced", None, "another process has the name n1; rename it"),
-            problem("failed", Some("n2"), "its process is gone; restart it"),
+            problem("displaced", None, ["another process has the name n1", "rename it"]),
+            problem("failed", Some("n2"), ["its process is gone", "restart it"]),
         ];
         let displaced = View { joined: false, problems, ..view(vec![member("n1", "alive")]) };
         let expected = "NOT JOINED  n1 is not part of the cluster shop\n\
@@ -215,8 +229,16 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_name_with_a_semicolon_stays_in_the_message() {
+        let displaced =
+            problem("displaced", None, ["another process has the name a; b", "stop it"]);
+        let shown = explain(&displaced, &Terminal::PLAIN);
+        assert_eq!(shown, "another process has the name a; b\n  next: stop it");
+    }
+
+    #[test]
     fn an_isolated_node_does_not_speak_for_the_others() {
-        let text = "this node has no contact with any other member; check its network";
+        let text = ["this node has no contact with any other member", "check its network"];
         let problems = vec![problem("isolated", None, text)];
         let isolated =
             View { problems, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };

@@ -172,7 +172,7 @@ mod tests {
     }
 
     fn troubled(kind: &str) -> View {
-        View { problems: vec![problem(kind, None, "it is wrong; mend it")], ..well() }
+        View { problems: vec![problem(kind, None, ["it is wrong", "mend it"])], ..well() }
     }
 
     #[test]

@@ -82,7 +82,7 @@ mod tests {
         let unreachable = MemberView { unreachable: true, ..member("n2", "alive") };
         for view in [
             View { joined: false, ..of(2) },
-            View { problems: vec![problem("isolated", None, "")], ..of(2) },
+            View { problems: vec![problem("isolated", None, ["", ""])], ..of(2) },
             view(vec![member("n1", "left"), member("n2", "alive")]),
             view(vec![member("n1", "alive"), unreachable]),
         ] {

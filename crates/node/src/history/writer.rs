@@ -89,15 +89,17 @@ impl Writer {
             Ok((file, Err(error))) => {
                 (self.rewrite, self.failed) = (true, true);
                 let path = self.file.insert(file).path().display();
-                Some(format!(
-                    "this node cannot write its history file {path}, and tries again every minute: {error}; make \
-                     sure that the disk is writable and has room"
-                ))
+                let message = format!(
+                    "this node cannot write its history file {path}, and tries again every minute: {error}"
+                );
+                Some((message, "make sure that the disk is writable and has room"))
             }
             // The runtime is shutting down, or the write panicked. The file handle is lost.
-            Err(error) => Some(format!("the history file is closed: {error}; restart this node")),
+            Err(error) => {
+                Some((format!("the history file is closed: {error}"), "restart this node"))
+            }
         };
-        self.reporter.set(problem.map(|text| Problem::new("history_file", text)));
+        self.reporter.set(problem.map(|(what, remedy)| Problem::new("history_file", what, remedy)));
     }
 
     /// Writes all remaining lines and syncs them to disk.

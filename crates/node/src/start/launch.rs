@@ -20,6 +20,7 @@ use crate::endpoint::Endpoint;
 use crate::event_log::EventLog;
 use crate::events::Events;
 use crate::history::Recorder;
+use crate::inspections::Inspections;
 use crate::join_attempts::JoinAttempts;
 use crate::kept::Kept;
 use crate::keys;
@@ -73,7 +74,7 @@ impl Prepared {
         let link = Link { requester: Arc::clone(&requester), commands: commands.downgrade() };
         let store = Store::new(self.store, instance, clock, Arc::clone(&shared), link);
         let (services, services_owner) = Services::new();
-        let answers = Answers {
+        let answers = Arc::new(Answers {
             cluster,
             name: name.clone(),
             voters: match &self.engine.config().electorate {
@@ -84,11 +85,12 @@ impl Prepared {
             store: store.clone(),
             services: services.clone(),
             room: Room::default(),
-        };
+            inspections: Inspections::new(),
+        });
         let driver = Driver {
             store_inputs: spawn_store_task(&store, &shared),
             endpoint: Endpoint::new(transport, &shared.problems),
-            answers: Arc::new(answers),
+            answers: Arc::clone(&answers),
             sealing,
             streams: Streams::new(limits, &kept),
             stream_faults: StreamFaults::new(limits.total, shared.problems.reporter()),
@@ -110,7 +112,7 @@ impl Prepared {
             publisher,
         };
 
-        Node::new(Inner {
+        let node = Node::new(Inner {
             cluster: settings.cluster,
             name,
             tcp_only,
@@ -124,7 +126,9 @@ impl Prepared {
             driver: tokio::spawn(driver.run().in_current_span()).abort_handle(),
             history: self.history.shared,
             written,
-        })
+        });
+        answers.inspections.start(node.downgrade());
+        node
     }
 
     /// Logs the start, and reports what is wrong with the settings.

@@ -99,12 +99,12 @@ impl StoreTask {
     fn full_maps(&self) -> Option<Problem> {
         let room = self.store.lock().shared_room_bytes();
         (room < MAPS_ROOM_MIN_BYTES).then(|| {
-            let text = format!(
-                "the shared maps have room for only {} KiB more, and refuse writes beyond that; delete entries, or \
-                 use maps with a lifetime",
+            let message = format!(
+                "the shared maps have room for only {} KiB more, and refuse writes beyond that",
                 room / 1024
             );
-            Problem::new("maps_full", text)
+            let remedy = "delete entries, or use maps with a lifetime";
+            Problem::new("maps_full", message, remedy)
         })
     }
 
@@ -135,12 +135,13 @@ impl StoreTask {
 
 fn keys_differ(Lag { member, owner, duration, .. }: Lag) -> Problem {
     let what = owner.map_or("a shared map".to_owned(), |owner| format!("the keys of {owner}"));
-    let text = format!(
-        "changes to {what} have not reached it for {}, although small messages do; check that the network carries \
-         full-size packets (MTU) and TCP, and that all members have the same limit for their keys",
+    let message = format!(
+        "changes to {what} have not reached it for {}, although small messages do",
         rough_duration(duration)
     );
-    Problem::new("keys_differ", text).about(member)
+    let remedy = "check that the network carries full-size packets (MTU) and TCP, and that all members have the same \
+                  limit for their keys";
+    Problem::new("keys_differ", message, remedy).about(member)
 }
 
 impl Drop for StoreTask {

@@ -11,6 +11,7 @@
 //! # }
 //! ```
 
+pub(crate) mod details;
 mod health;
 mod keys;
 mod quorum;
@@ -190,14 +191,18 @@ pub struct AccusationView {
 impl View {
     /// The view of `node` now.
     pub fn of(node: &Node) -> View {
-        let listing = node.listing();
+        View::listing(node, &node.listing(), |_| true)
+    }
+
+    /// The view of `node`, with only some of its members.
+    fn listing(node: &Node, listing: &Listing, is_listed: fn(&Member) -> bool) -> View {
         let contacts = ContactView::all(node, &listing.recorded);
         View {
             cluster: node.cluster().to_owned(),
             joined: node.is_ready(),
             contacts,
             problems: node.problems(),
-            ..View::with_members(node.name(), &listing, node.now())
+            ..View::with_members(node.name(), listing, is_listed, node.now())
         }
     }
 
@@ -206,15 +211,22 @@ impl View {
         View::with_members(
             node,
             &Listing { recorded: members.clone(), missing: Arc::default() },
+            |_| true,
             now,
         )
     }
 
-    fn with_members(node: &str, listing: &Listing, now: Time) -> View {
+    fn with_members(
+        node: &str,
+        listing: &Listing,
+        is_listed: fn(&Member) -> bool,
+        now: Time,
+    ) -> View {
         let agreement = listing.recorded.agreement();
         let names = Names::of(listing.iter());
+        let listed = listing.iter().filter(|member| is_listed(member));
         let mut members: Vec<_> =
-            listing.iter().map(|member| MemberView::new(member, &names, now)).collect();
+            listed.map(|member| MemberView::new(member, &names, now)).collect();
         members.sort_by(|one, other| one.name.cmp(&other.name));
         View {
             node: node.to_owned(),

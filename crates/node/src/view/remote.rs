@@ -1,3 +1,4 @@
+use headcount_state::Time;
 use headcount_swim::Member;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,12 @@ pub struct RemoteDocument {
 impl RemoteDocument {
     /// Converts an answer that `node` got.
     pub fn new(view: &RemoteView, node: &Node) -> RemoteDocument {
-        let (now, names) = (node.now(), Names::of(view.members.iter()));
+        RemoteDocument::at(view, node.now())
+    }
+
+    /// Converts an answer at `now`, on the clock that its times refer to.
+    pub(crate) fn at(view: &RemoteView, now: Time) -> RemoteDocument {
+        let names = Names::of(view.members.iter());
         let member = |member: &Member| MemberView::new(member, &names, now);
         let contact = |link: &RemoteLink| ContactView {
             name: names.name(link.member),

@@ -855,7 +855,11 @@ pub struct StoreMessage {
 }
 /// Asks for the view of the receiver. The reply is a ViewReply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ViewRequest {}
+pub struct ViewRequest {
+    /// True: the caller is an inspector, not a member, and asks for ViewReply.details. It understands refusals.
+    #[prost(bool, tag = "1")]
+    pub details: bool,
+}
 /// A call to a service that is built on the cluster. The reply is the service's.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallRequest {
@@ -992,10 +996,14 @@ pub struct ViewReply {
     #[prost(bool, tag = "3")]
     pub joined: bool,
     /// The members that it heard lately.
-    ///
-    /// 5 to 14 are reserved for later fields.
     #[prost(message, repeated, tag = "4")]
     pub links: ::prost::alloc::vec::Vec<Link>,
+    /// For an inspector: a JSON document with the member's problems, health, bans and own observations of other members.
+    /// Absent: not requested, or the member runs one of the first two releases.
+    ///
+    /// 6 to 14 are reserved for later fields.
+    #[prost(string, optional, tag = "5")]
+    pub details: ::core::option::Option<::prost::alloc::string::String>,
     /// The records of its table.
     #[prost(message, repeated, tag = "15")]
     pub updates: ::prost::alloc::vec::Vec<Update>,

@@ -25,8 +25,9 @@ fn describe(command: &[&str], surface: &mut Surface) {
             section = line;
         }
         let spec = text.split("  ").next().unwrap_or_default();
+        let lists_commands = section.starts_with("Commands") || section == "Other commands:";
         match section {
-            "Commands:" if text.len() + 2 == line.len() && spec != "help" => {
+            _ if lists_commands && text.len() + 2 == line.len() && spec != "help" => {
                 surface.add(subject, spec);
                 describe(&[command, &[spec]].concat(), surface);
             }

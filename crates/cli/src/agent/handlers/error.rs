@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::api::error::{Code, ErrorAnswer, ErrorView};
-use crate::failure::split_remedy;
 
 /// Maximum size of a request body. The longest tags need a tenth of it.
 pub(crate) const BODY_BYTES: usize = 4 << 10;
@@ -22,16 +21,19 @@ pub(super) const JSON: &str = "application/json";
 /// A refused request.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    status: StatusCode,
+    pub(crate) status: StatusCode,
     pub(crate) error: ErrorView,
 }
 
 impl Refusal {
-    /// For a text of the form "problem; remedy". If the problem contains a name, use [`Refusal::explained`].
+    /// For a text that ends with "; remedy", as the released error types of the libraries do. Names and values stand
+    /// before the remedy, and may contain anything. If the two parts are known, use [`Refusal::explained`].
     pub(crate) fn new(status: StatusCode, code: Code, text: impl ToString) -> Refusal {
         let text = text.to_string();
-        let (message, remedy) = split_remedy(&text);
-        let (message, remedy) = (message.to_owned(), remedy.map(str::to_owned));
+        let (message, remedy) = match text.rsplit_once("; ") {
+            Some((message, remedy)) => (message.to_owned(), Some(remedy.to_owned())),
+            None => (text, None),
+        };
         Refusal { status, error: ErrorView { code, message, remedy } }
     }
 
@@ -75,7 +77,13 @@ impl From<NodeError> for Refusal {
         match error {
             NodeError::UnknownMember(name) => Refusal::unknown_member(&name),
             NodeError::NoAnswer { .. } => {
-                Refusal::new(StatusCode::GATEWAY_TIMEOUT, Code::NoAnswer, error)
+                let remedy = "GET /v1/members tells its status";
+                Refusal::explained(
+                    StatusCode::GATEWAY_TIMEOUT,
+                    Code::NoAnswer,
+                    error.to_string(),
+                    remedy,
+                )
             }
             NodeError::Stopped => Refusal::unavailable(
                 "this node has stopped; ask another agent, or restart this one",

@@ -7,7 +7,6 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use futures_util::future::join_all;
-use headcount::Node;
 use headcount::view::{LinkView, RemoteDocument, View};
 use serde::Serialize;
 use tokio::sync::Mutex;
@@ -26,11 +25,11 @@ const FRESH: Duration = Duration::from_secs(5);
 
 /// The last answer. The lock makes simultaneous clients share one round of questions.
 #[derive(Default)]
-pub(super) struct Links(Mutex<Option<(Instant, LinksView)>>);
+pub(crate) struct Links(Mutex<Option<(Instant, LinksView)>>);
 
 /// How the members see each other, as they say themselves.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-pub(super) struct LinksView {
+pub(crate) struct LinksView {
     /// Name of the node that asked.
     node: String,
     /// Number of live members.
@@ -74,17 +73,32 @@ struct SeenView {
 /// How the members see each other: asks up to 64 of them for their views and links
 #[utoipa::path(get, path = "/v1/links", responses((status = 200, body = LinksView)))]
 pub(super) async fn links(State(app): State<Arc<App>>) -> Json<LinksView> {
-    let mut last = app.links.0.lock().await;
-    if let Some((at, view)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
-        return Json(LinksView { age_s: at.elapsed().as_secs_f64(), ..view.clone() });
-    }
-    let view = ask(&app.node).await;
-    *last = Some((Instant::now(), view.clone()));
-    Json(view)
+    let node = &app.node;
+    let view_of = |name: String| async move {
+        let view = timeout(VIEW_DEADLINE, node.view_of(&name)).await.ok()?.ok()?;
+        Some(RemoteDocument::new(&view, node))
+    };
+    Json(app.links.get(async { ask(&View::of(node), view_of).await }).await)
 }
 
-async fn ask(node: &Node) -> LinksView {
-    let view = View::of(node);
+impl Links {
+    /// The last answer if it is fresh, or else that of `ask`.
+    pub(crate) async fn get(&self, ask: impl Future<Output = LinksView>) -> LinksView {
+        let mut last = self.0.lock().await;
+        if let Some((at, view)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+            return LinksView { age_s: at.elapsed().as_secs_f64(), ..view.clone() };
+        }
+        let view = ask.await;
+        *last = Some((Instant::now(), view.clone()));
+        view
+    }
+}
+
+/// Asks the live members of `view` for theirs. `view_of` gives `None` for a member that does not answer.
+pub(crate) async fn ask<F>(view: &View, view_of: impl Fn(String) -> F) -> LinksView
+where
+    F: Future<Output = Option<RemoteDocument>>,
+{
     let mut shown: Vec<_> =
         view.members.iter().map(|it| (state::State::of(it), &*it.name)).collect();
     shown.retain(|(state, _)| *state != state::State::Left);
@@ -96,18 +110,17 @@ async fn ask(node: &Node) -> LinksView {
     shown.truncate(MEMBERS_MAX);
     let names: Vec<&str> = shown.iter().map(|(_, name)| *name).collect();
     let live = shown.iter().filter(|(state, _)| state.is_live()).map(|(_, name)| *name);
-    let answers = join_all(live.map(|name| async move {
-        let view = timeout(VIEW_DEADLINE, node.view_of(name)).await;
-        view.ok().and_then(Result::ok).map(|view| RemoteDocument::new(&view, node)).ok_or(name)
-    }));
+    let live: Vec<&str> = live.collect();
+    let asked: Vec<F> = live.iter().map(|name| view_of((*name).to_owned())).collect();
+    let answers = join_all(asked).await;
     let (mut reports, mut silent) = (Vec::new(), Vec::new());
-    for answer in answers.await {
+    for (name, answer) in live.into_iter().zip(answers) {
         match answer {
-            Ok(view) => reports.push(report(&view, &names)),
-            Err(name) => silent.push(name.to_owned()),
+            Some(view) => reports.push(report(&view, &names)),
+            None => silent.push(name.to_owned()),
         }
     }
-    LinksView { node: node.name().to_owned(), live: view.live, age_s: 0.0, reports, silent }
+    LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent }
 }
 
 fn report(view: &RemoteDocument, names: &[&str]) -> LinkReportView {

@@ -10,16 +10,10 @@ use headcount::text;
 
 use crate::agent::log;
 use crate::agent::options::Args;
-use crate::api::TICKET_VARIABLE;
+use crate::api::{AGENT_VARIABLE, KEYS_VARIABLE, TICKET_VARIABLE};
 use crate::failure::Failure;
 
 const PREFIX: &str = "HEADCOUNT_";
-
-/// The variable with keys, as in a key file.
-const KEYS_VARIABLE: &str = "HEADCOUNT_KEYS";
-
-/// The variable with the agent that client commands ask.
-const AGENT_VARIABLE: &str = "HEADCOUNT_AGENT";
 
 const LOG_VARIABLE: &str = "RUST_LOG";
 

@@ -2,14 +2,11 @@
 
 use std::path::PathBuf;
 
-use headcount::text;
 use toml::Table;
 
 use crate::agent::options::{Options, environment, file};
 use crate::failure::Failure;
-
-/// A ticket is much shorter than this.
-const TICKET_BYTES_MAX: u64 = 16 * 1024;
+use crate::input;
 
 const HELP: &str = "\
 Every option can also be an environment variable, such as HEADCOUNT_DETECTION_TIME for --detection-time,
@@ -124,15 +121,8 @@ impl Options {
     /// The file cannot be read.
     pub(crate) fn read_ticket(&mut self) -> Result<(), Failure> {
         let Some(path) = &self.ticket_file else { return Ok(()) };
-        let text = match path.to_str() {
-            Some("-") => text::decode(std::io::stdin(), TICKET_BYTES_MAX),
-            _ => text::read(path, TICKET_BYTES_MAX),
-        };
-        let text = text.map_err(|error| {
-            let problem = format!("{} cannot be read: {error}", path.display());
-            Failure::input("ticket_file", problem)
-        })?;
-        self.ticket = Some(text);
+        let text = input::read_ticket(path);
+        self.ticket = Some(text.map_err(|problem| Failure::input("ticket_file", problem))?);
         Ok(())
     }
 }

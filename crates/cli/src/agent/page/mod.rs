@@ -1,6 +1,6 @@
 //! The web page of an agent. It has no build step: browsers get the files of this folder as they are.
 
-mod view;
+pub(crate) mod view;
 
 use std::sync::{Arc, LazyLock};
 

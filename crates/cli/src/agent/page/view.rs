@@ -13,7 +13,7 @@ const BOUND_MAX: f64 = 0.25;
 
 /// What the page shows. It changes with the scripts, and is no part of the API.
 #[derive(Serialize)]
-pub(super) struct PageView {
+pub(crate) struct PageView {
     verdict: Verdict,
     /// Whether the node can speak for its cluster.
     sure: bool,
@@ -40,7 +40,7 @@ struct Words {
 }
 
 impl PageView {
-    pub(super) fn new(view: View, groups: &[GroupView]) -> PageView {
+    pub(crate) fn new(view: View, groups: &[GroupView]) -> PageView {
         let head = GroupView::COLUMNS.map(str::to_owned).to_vec();
         PageView {
             groups: [head].into_iter().chain(groups.iter().flat_map(GroupView::rows)).collect(),
@@ -58,7 +58,7 @@ fn agreement_with_bound(view: &View) -> String {
     if !is_sure(view) {
         return "what it knows of the cluster may be out of date".to_owned();
     }
-    let heard = agreement(view.agree, view.of, view.live);
+    let heard = agreement(view.agree, view.of, view);
     match view.differing_at_most.filter(|share| *share > 0.0 && *share <= BOUND_MAX) {
         Some(share) => {
             format!("{heard}; at most {} % of all differ (95 % sure)", (share * 100.0).ceil())

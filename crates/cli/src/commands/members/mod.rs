@@ -8,7 +8,7 @@ use headcount::view::View;
 use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
-use crate::client::Agent;
+use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
@@ -28,7 +28,7 @@ const END: &str = "\x1b[?25h\x1b[?1049l";
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     #[command(flatten)]
     filter: Filter,
@@ -50,25 +50,26 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// Prints the members in the agent's view.
+/// Prints the members in the view of a node.
 ///
 /// # Errors
-/// No agent answers, or it is not part of its cluster.
+/// The source does not answer, or it is not part of its cluster.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    let source = args.source.open().await?;
     if args.watch {
-        return watch(&args).await;
+        return watch(&args, &source).await;
     }
-    let mut view: View = args.agent.get("/v1/view").await?;
+    let mut view = source.view().await?;
     if args.json {
         view.members.retain(|member| args.filter.matches(member));
         output::json(&view)?;
     } else {
-        output::line(&text(&args, &view, &Terminal::now()))?;
+        output::line(&text(&args, &source, &view, &Terminal::now()))?;
     }
     if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn text(args: &Args, view: &View, terminal: &Terminal) -> String {
+fn text(args: &Args, source: &Source, view: &View, terminal: &Terminal) -> String {
     let selection = match (args.filter.is_empty(), args.all) {
         (true, false) => Selection::Troubled,
         (true, true) => Selection::All,
@@ -77,21 +78,21 @@ fn text(args: &Args, view: &View, terminal: &Terminal) -> String {
     let heading = summary::heading(view, terminal);
     let members = table::members(view, &selection, args.wide, terminal);
     let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
-    let next = next.map(|next| terminal.wrap(&format!("next: {next}"), 6));
+    let next = next.map(|next| terminal.wrap(&format!("next: {next}{}", source.flags()), 6));
     [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 /// Redraws the table on a terminal. Elsewhere, prints one table after the other.
-async fn watch(args: &Args) -> Result<(), Failure> {
+async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     let live = Terminal::now().height.is_some();
     if live {
         output::raw(BEGIN)?;
     }
     let pictures = async {
         loop {
-            let picture = match args.agent.get("/v1/view").await {
-                Ok(view) => text(args, &view, &Terminal::now()),
-                // The agent may be restarting.
+            let picture = match source.view().await {
+                Ok(view) => text(args, source, &view, &Terminal::now()),
+                // The process may be restarting.
                 Err(Failure::NoAnswer(problem)) => Terminal::now().wrap(&problem, 2),
                 Err(failure) => return Err(failure),
             };

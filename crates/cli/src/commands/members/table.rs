@@ -2,7 +2,6 @@
 
 use headcount::view::{MemberView, View};
 
-use crate::failure::split_remedy;
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason_of, remarks};
@@ -108,12 +107,11 @@ pub(super) fn members(
 /// Missing members that the view does not list, with their problems. Older agents list only members with a record.
 fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
     let problems = view.problems.iter().filter(|problem| problem.kind == "missing");
-    let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.text)));
+    let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.message)));
     named.filter(|(name, _)| !view.members.iter().any(|member| member.name == *name))
 }
 
-fn gone_row((name, problem): (&str, &str), wide: bool) -> Vec<Cell> {
-    let (why, _) = split_remedy(problem);
+fn gone_row((name, why): (&str, &str), wide: bool) -> Vec<Cell> {
     let unknown = if wide { WIDE_TITLES.len() - 3 } else { 1 };
     let mut row = vec![State::Down.name(name), State::Down.cell(State::Down.word())];
     row.extend((0..unknown).map(|_| Cell::from("")));
@@ -209,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_missing_member_that_an_older_agent_only_names_is_listed_as_down() {
-        let text = "failed 9 min ago and has not returned; start it again";
+        let text = ["failed 9 min ago and has not returned", "start it again"];
         let problems = vec![problem("missing", Some("n9"), text)];
         let view = View { problems, ..view(vec![member("n1", "alive")]) };
         let text = shown(&view, &Selection::Troubled, false);

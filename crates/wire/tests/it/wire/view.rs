@@ -1,7 +1,11 @@
 use std::time::Duration;
 
 use headcount_state::{Name, Update};
-use headcount_wire::{LinkReport, ViewReply, decode_view_reply, encode_view_reply};
+use headcount_wire::{
+    ClusterId, LinkReport, REQUEST_HEAD_BYTES, Request, RequestHeader, ViewReply,
+    decode_request_with, decode_view_reply, decode_view_reply_with, encode_request_with,
+    encode_view_reply, encode_view_reply_with,
+};
 use proptest::prelude::*;
 
 use crate::wire::samples;
@@ -26,6 +30,20 @@ fn a_link_cannot_lose_more_pings_than_it_had() {
     let mut odd = reply(Vec::new());
     odd.links[0].lost = 9;
     assert!(decode_view_reply(&encode_view_reply(&odd)).is_err());
+}
+
+#[test]
+fn details_are_optional_in_the_request_and_in_the_reply() {
+    for details in [None, Some("{}".to_owned())] {
+        let mut header = RequestHeader::default();
+        header.is_inspection = details.is_some();
+        let bytes = encode_request_with(ClusterId::of("a"), &header, &Request::View);
+        assert_eq!(decode_request_with(&bytes[REQUEST_HEAD_BYTES..]), Ok((header, Request::View)));
+        let reply = reply(vec![samples::record(1)]);
+        let bytes = encode_view_reply_with(&reply, details.clone());
+        assert_eq!(decode_view_reply(&bytes).as_ref(), Ok(&reply));
+        assert_eq!(decode_view_reply_with(&bytes), Ok((reply, details)));
+    }
 }
 
 proptest! {

@@ -1,0 +1,217 @@
+//! Reads from any node over its gossip port, without joining its cluster.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use headcount::inspector::{InspectError, Inspection, Inspector};
+use headcount::keys::Ticket;
+use headcount::text::{clean, shell_word};
+use headcount::view::{HealthView, MemberView, RemoteDocument, View};
+use headcount::{Builder, Node, Problem};
+
+use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
+use crate::client::DEADLINE;
+use crate::failure::Failure;
+use crate::input;
+use crate::show::format::age;
+use crate::show::state::State;
+use crate::show::verdict::Counts;
+
+/// How long another member may take to tell its view.
+const MEMBER_DEADLINE: Duration = Duration::from_secs(3);
+
+/// At most this many failed members become problems, as at a node.
+const FAILED_MAX: usize = 16;
+
+/// The node to inspect, and the name and keys of its cluster.
+///
+/// The variables are read only with `--node`, so that those meant for an agent on this host change no other command.
+#[derive(Clone, clap::Args)]
+pub(crate) struct NodeArgs {
+    /// Reads from the node at this gossip address, such as one embedded in a service, without joining its cluster
+    #[arg(long, value_name = "HOST:PORT", value_parser = input::host_port)]
+    node: Option<String>,
+
+    /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, or headcount
+    #[arg(long, value_name = "NAME", requires = "node")]
+    cluster: Option<String>,
+
+    /// With --node: the file with the cluster's ticket; - reads the standard input. Default: HEADCOUNT_TICKET_FILE, or
+    /// the ticket in HEADCOUNT_TICKET
+    #[arg(long, value_name = "FILE", requires = "node")]
+    ticket_file: Option<PathBuf>,
+
+    /// With --node: the file with the cluster's keys. Default: HEADCOUNT_KEY_FILE, or the keys in HEADCOUNT_KEYS
+    #[arg(long, value_name = "FILE", requires = "node")]
+    key_file: Option<PathBuf>,
+}
+
+/// A node that is inspected.
+pub(crate) struct NodeClient {
+    inspector: Inspector,
+    address: String,
+    /// The flags that select this node, for commands that the output suggests.
+    pub(super) flags: String,
+}
+
+impl NodeArgs {
+    /// Reads the keys. `None` without `--node`.
+    ///
+    /// # Errors
+    /// The ticket or the keys are invalid, or cannot be read.
+    pub(crate) async fn open(&self) -> Result<Option<NodeClient>, Failure> {
+        let Some(address) = self.node.clone() else { return Ok(None) };
+        let inspector = Inspector::new(&self.settings()?).await;
+        let inspector = inspector.map_err(|error| Failure::Input(error.to_string()))?;
+        Ok(Some(NodeClient { inspector, address, flags: self.flags() }))
+    }
+
+    /// The settings as an agent would take them: flags override variables, and files override texts.
+    fn settings(&self) -> Result<Builder, Failure> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let path = |flag: &Option<PathBuf>, name: &str| {
+            flag.clone().or_else(|| variable(name).map(|path| clean(&path).into()))
+        };
+        let ticket = match path(&self.ticket_file, "HEADCOUNT_TICKET_FILE") {
+            Some(path) => {
+                Some(input::read_ticket(&path).map_err(|it| Failure::input("ticket_file", it))?)
+            }
+            None => variable(TICKET_VARIABLE),
+        };
+        let of_ticket = ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
+        let cluster = self.cluster.clone().or_else(|| variable("HEADCOUNT_CLUSTER"));
+        let cluster = cluster.or(of_ticket.map(|ticket| ticket.cluster));
+        let mut settings = Node::builder(cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()));
+        if let Some(ticket) = ticket {
+            settings = settings.ticket(ticket);
+        }
+        if let Some(keys) = variable(KEYS_VARIABLE) {
+            settings = settings.keys(keys);
+        }
+        if let Some(file) = path(&self.key_file, "HEADCOUNT_KEY_FILE") {
+            settings = settings.key_file(file);
+        }
+        Ok(settings)
+    }
+
+    fn flags(&self) -> String {
+        let flags = [
+            ("node", self.node.as_deref()),
+            ("cluster", self.cluster.as_deref()),
+            ("ticket-file", self.ticket_file.as_deref().and_then(Path::to_str)),
+            ("key-file", self.key_file.as_deref().and_then(Path::to_str)),
+        ];
+        let flag =
+            |(name, value): (&str, Option<&str>)| Some(format!(" --{name} {}", shell_word(value?)));
+        flags.into_iter().filter_map(flag).collect()
+    }
+}
+
+impl NodeClient {
+    /// Asks the node what it knows. If it runs an older release, a problem in its view says what is missing.
+    ///
+    /// # Errors
+    /// The node does not answer, or accepts none of the keys.
+    pub(super) async fn inspect(&self) -> Result<Inspection, Failure> {
+        let found = self.inspector.inspect(&self.address, DEADLINE).await;
+        let mut found = found.map_err(|error| failure(&self.address, &error))?;
+        if found.health.is_none() {
+            found.view.problems = problems_of_table(&found.view);
+        }
+        Ok(found)
+    }
+
+    /// What a member of `view` sees. This client asks that member itself.
+    ///
+    /// # Errors
+    /// The member is unknown or not live, or does not answer.
+    pub(super) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
+        // The node may be reachable here only through a forwarded port, not at its own address.
+        if name == view.node {
+            return Ok(document(view.clone()));
+        }
+        let Some(member) = view.members.iter().find(|member| member.name == name) else {
+            let remedy = format!("`headcount members --all{}` lists all", self.flags);
+            return Err(Failure::Input(format!("no member is called {name}; {remedy}")));
+        };
+        if !State::of(member).is_live() {
+            let status = &member.status;
+            return Err(Failure::Input(format!("{name} is {status}; only live members answer")));
+        }
+        let address = member.address.to_string();
+        let problem = match self.inspector.inspect(&address, MEMBER_DEADLINE).await {
+            Ok(found) if found.view.node == name => return Ok(document(found.view)),
+            Ok(found) => format!("another member, {}, is there", found.view.node),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::NoAnswer(format!(
+            "{name} does not answer at {address}: {problem}; with --node, this host must reach each member by TCP"
+        )))
+    }
+}
+
+fn failure(address: &str, error: &InspectError) -> Failure {
+    let remedy = match error {
+        InspectError::Keys(_) => {
+            let remedy = "give the name and keys of its cluster, if it has any: --ticket-file, --key-file, \
+                          --cluster, or their variables";
+            return Failure::Input(format!("node {address}: {error}; {remedy}"));
+        }
+        InspectError::Http => {
+            return Failure::Input(format!("node {address}: {error}; for an agent, use --agent"));
+        }
+        InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
+        InspectError::Busy => "try again, or ask another node",
+        InspectError::Silent(_) => "check that its process runs, and that TCP reaches this port",
+        InspectError::Refused | InspectError::Io(_) | InspectError::Invalid(_) => {
+            "pass --node the gossip address of a running node"
+        }
+    };
+    Failure::NoAnswer(format!("node {address}: {error}; {remedy}"))
+}
+
+fn document(view: View) -> RemoteDocument {
+    let View { node, joined, view_id, members, contacts, .. } = view;
+    RemoteDocument { node, joined, view_id, members, contacts }
+}
+
+/// What is known to be wrong at a node that tells only its member table.
+fn problems_of_table(view: &View) -> Vec<Problem> {
+    let message = format!(
+        "{} runs an older release, which tells only its members and links: its problems, health, bans, member \
+         histories and agreement with its peers are unknown",
+        view.node
+    );
+    let old = Problem::custom(OLD_RELEASE, message)
+        .with_remedy("upgrade it, or use --agent if it is an agent");
+    let failed = |member: &MemberView| {
+        let mut problem = Problem::custom("failed", format!("failed {} ago", age(member.since_s)))
+            .with_remedy("restart it, or check its machine and its network");
+        problem.about = Some(member.name.clone());
+        problem
+    };
+    let down = view.members.iter().filter(|member| State::of(member) == State::Down);
+    [old].into_iter().chain(down.take(FAILED_MAX).map(failed)).collect()
+}
+
+/// The part of the health that a member table shows.
+pub(super) fn health_of_table(view: &View) -> HealthView {
+    let Counts { all, up, suspect, down } = Counts::of(view);
+    HealthView {
+        node: view.node.clone(),
+        joined: view.joined,
+        level: UNKNOWN_LEVEL.to_owned(),
+        share: (up + suspect) as f64 / all.max(1) as f64,
+        present: up + suspect,
+        suspect,
+        missing: down,
+        cause: None,
+        agree: 0,
+        of: 0,
+        local_health: 0,
+        warning: 0,
+        degrading: Vec::new(),
+        problems: view.problems.clone(),
+        contacts: view.contacts.clone(),
+    }
+}

@@ -1,0 +1,90 @@
+//! Where a command gets a view from: an agent, or any node.
+
+use headcount::member::Ban;
+use headcount::view::{RemoteDocument, View};
+
+use crate::api::AGENT_VARIABLE;
+use crate::api::change::BanView;
+use crate::api::health::AgentHealth;
+use crate::client::Agent;
+use crate::client::connect::AgentAddress;
+use crate::client::node::{NodeArgs, NodeClient, health_of_table};
+use crate::failure::Failure;
+
+/// The flags that choose the source.
+#[derive(Clone, clap::Args)]
+pub(crate) struct SourceArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    node: NodeArgs,
+}
+
+/// The source of a view. Each method fails if the source does not answer.
+pub(crate) enum Source {
+    Agent(Agent),
+    Node(Box<NodeClient>),
+}
+
+impl SourceArgs {
+    /// # Errors
+    /// Both sources are named, or the keys for `--node` are invalid.
+    pub(crate) async fn open(&self) -> Result<Source, Failure> {
+        let Some(node) = self.node.open().await? else {
+            return Ok(Source::Agent(self.agent.clone()));
+        };
+        // To clap, the variable would conflict with --node just as the flag does.
+        let variable = std::env::var(AGENT_VARIABLE).ok();
+        if self.agent.address != variable.and_then(|text| AgentAddress::parse(&text).ok()) {
+            return Err(Failure::input("--agent and --node", "exclude each other; remove one"));
+        }
+        Ok(Source::Node(Box::new(node)))
+    }
+}
+
+impl Source {
+    pub(crate) async fn view(&self) -> Result<View, Failure> {
+        match self {
+            Source::Agent(agent) => agent.get("/v1/view").await,
+            Source::Node(node) => Ok(node.inspect().await?.view),
+        }
+    }
+
+    pub(crate) async fn view_and_health(&self) -> Result<(View, AgentHealth), Failure> {
+        match self {
+            // The view comes first, so that the level covers every failure that the view lists.
+            Source::Agent(agent) => Ok((self.view().await?, agent.get("/v1/health").await?)),
+            Source::Node(node) => {
+                let found = node.inspect().await?;
+                let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
+                Ok((found.view, AgentHealth { cluster, warnings: Vec::new() }))
+            }
+        }
+    }
+
+    pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
+        let view =
+            |Ban { name, until_ms, reason }| BanView { name: name.to_string(), until_ms, reason };
+        match self {
+            Source::Agent(agent) => agent.get("/v1/bans").await,
+            Source::Node(node) => Ok(node.inspect().await?.bans.into_iter().map(view).collect()),
+        }
+    }
+
+    /// What a member of `view` sees. Also fails if that member is not live, or does not answer.
+    pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
+        match self {
+            Source::Agent(agent) => agent.view_of(name).await,
+            Source::Node(node) => node.view_of(view, name).await,
+        }
+    }
+
+    /// What a suggested command needs at its end to ask the same node. Each flag begins with a blank.
+    pub(crate) fn flags(&self) -> &str {
+        match self {
+            Source::Agent(_) => "",
+            Source::Node(node) => &node.flags,
+        }
+    }
+}

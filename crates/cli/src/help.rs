@@ -1,0 +1,45 @@
+//! The list of commands in `headcount --help`, grouped by task.
+
+use std::fmt::Write;
+
+use clap::Command;
+
+/// The headings, each with its commands in their order. Commands that are in no group come last.
+const GROUPS: [(&str, &str); 6] = [
+    ("Commands to run a cluster", "local agent sim"),
+    (
+        "Commands to inspect a cluster",
+        "members health doctor explain view diff ui events rtt report quorum",
+    ),
+    ("Commands for scripts and services", "wait watch state"),
+    ("Commands to change a cluster", "join leave drain undrain tag set evict unban bans forget"),
+    ("Commands for leader election", "lead leaders resign pause resume value"),
+    ("Commands for encryption", "keygen ticket keys"),
+];
+const REST: &str = "Other commands";
+
+/// Replaces the flat list of commands. Clap has headings only for flags.
+pub(crate) fn grouped(program: Command) -> Command {
+    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let mut rest: Vec<&Command> =
+        program.get_subcommands().filter(|it| !it.is_hide_set()).collect();
+    let width = rest.iter().map(|command| command.get_name().len()).max().unwrap_or_default();
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    let mut add = |heading: &str, commands: Vec<&Command>| {
+        // Writing to a string cannot fail.
+        let _ = writeln!(template, "\n{header}{heading}:{header:#}");
+        for command in commands {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ =
+                writeln!(template, "  {literal}{:width$}{literal:#}  {about}", command.get_name());
+        }
+    };
+    for (heading, names) in GROUPS {
+        let take =
+            |name: &str| Some(rest.remove(rest.iter().position(|it| it.get_name() == name)?));
+        add(heading, names.split(' ').filter_map(take).collect());
+    }
+    add(REST, rest);
+    let _ = write!(template, "\n{header}Options:{header:#}\n{{options}}");
+    program.help_template(template)
+}

@@ -1,0 +1,41 @@
+//! Polls the node on behalf of all open pages. While none is open, the node is not asked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headcount::view::View;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::agent::handlers::links::Links;
+use crate::client::source::Source;
+
+/// An answer serves all pages for this time.
+pub(super) const FRESH: Duration = Duration::from_millis(500);
+
+/// The view of the node, or why there is none.
+type Answer = Result<Arc<View>, String>;
+
+pub(super) struct Poller {
+    pub(super) source: Source,
+    pub(super) links: Links,
+    /// The lock makes simultaneous requests share one answer.
+    last: Mutex<Option<(Instant, Answer)>>,
+}
+
+impl Poller {
+    pub(super) fn new(source: Source) -> Poller {
+        Poller { source, links: Links::default(), last: Mutex::default() }
+    }
+
+    pub(super) async fn view(&self) -> Answer {
+        let mut last = self.last.lock().await;
+        if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+            return answer.clone();
+        }
+        let answer = self.source.view().await.map(Arc::new);
+        let answer = answer.map_err(|failure| failure.message().unwrap_or_default().to_owned());
+        *last = Some((Instant::now(), answer.clone()));
+        answer
+    }
+}

@@ -1,0 +1,18 @@
+//! `headcount --help`.
+
+use crate::support::headcount;
+
+#[test]
+fn every_command_is_listed_once_under_its_task() {
+    let help = headcount(&["--help"]).stdout;
+    let group = |heading: &str| -> Vec<&str> {
+        let lines = help.lines().skip_while(|line| *line != heading).skip(1);
+        lines.map_while(|line| line.split_whitespace().next()).collect()
+    };
+    assert_eq!(group("Commands to run a cluster:"), ["local", "agent", "sim"]);
+    assert!(group("Commands to inspect a cluster:").starts_with(&["members", "health"]), "{help}");
+    assert_eq!(group("Other commands:"), ["completions"], "a new command needs its group");
+    assert_eq!(help.matches("\n  members ").count(), 1, "{help}");
+    assert!(help.contains("--version") && !help.contains("lead-guard"), "{help}");
+    assert_eq!(headcount(&[]).stderr, headcount(&["-h"]).stdout);
+}

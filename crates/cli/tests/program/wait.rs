@@ -1,0 +1,72 @@
+//! `headcount wait`.
+
+use std::io::Read;
+use std::time::Duration;
+
+use crate::inspect::{Embedded, closed_port};
+use crate::support::{Agent, eventually, headcount, headcount_with, spawn};
+
+#[test]
+fn it_keeps_trying_until_a_node_listens_and_the_members_have_converged() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("agent.sock").display().to_string();
+    let until = ["wait", "--members", "3", "--converged", "--timeout", "4m"];
+    let mut early = spawn(&[], &[&until[..], &["--agent", &format!("unix:{socket}")]].concat());
+    let first = Agent::start("a", &["--socket", &socket]);
+    let _others = ["b", "c"].map(|name| Agent::start(name, &["--seed", &first.gossip]));
+    assert_eq!(early.wait(), Some(0));
+    let mut text = String::new();
+    early.0.stdout.take().expect("piped").read_to_string(&mut text).expect("text");
+    assert_eq!(text, "3 live members, converged\n");
+    let by_node = headcount(&[&until[..], &["--node", &first.gossip]].concat());
+    assert_eq!((by_node.code, by_node.stdout), (Some(0), text));
+}
+
+#[test]
+fn at_the_timeout_it_says_what_is_missing() {
+    let cluster = Embedded::start(&["a", "b"], |node| node);
+    cluster.kill(1);
+    eventually("it names the members", || {
+        let ended = cluster.run(&["wait", "--members", "2", "--timeout", "0s"]);
+        assert_eq!(ended.code, Some(1));
+        ended.stderr.contains("a sees 1 live member, not 2: a; down: b")
+    });
+
+    let (_held, closed) = closed_port();
+    let ended = headcount(&["wait", "--node", &closed, "--timeout", "300ms"]);
+    assert_eq!(ended.code, Some(1));
+    assert!(ended.stderr.contains("timed out after 300ms: node "), "{}", ended.stderr);
+
+    let outside = Agent::start("c", &["--seed", &closed]);
+    eventually("it says that c has not joined", || {
+        let ended = headcount(&["wait", "--node", &outside.gossip, "--timeout", "0s"]);
+        assert_eq!(ended.code, Some(1));
+        ended.stderr.contains("NOT JOINED")
+    });
+}
+
+#[test]
+fn a_live_member_that_does_not_answer_prevents_convergence() {
+    let slow = |node: headcount::Builder| node.detection_time(Duration::from_secs(60));
+    let cluster = Embedded::start(&["a"], slow);
+    let seed = cluster.nodes[0].address().to_string();
+    let paused = Agent::start("b", &["--cluster", "shop", "--seed", &seed]);
+    assert_eq!(
+        cluster.run(&["wait", "--members", "2", "--converged", "--timeout", "4m"]).code,
+        Some(0)
+    );
+    paused.signal("STOP");
+    eventually("it names b", || {
+        let ended = cluster.run(&["wait", "--converged", "--timeout", "0s"]);
+        ended.code == Some(1) && ended.stderr.contains("no answer: b")
+    });
+}
+
+#[test]
+fn a_wrong_key_ends_the_wait_at_once() {
+    let agent = Agent::start("a", &[]);
+    let key = headcount(&["keygen"]).stdout;
+    let args = ["wait", "--node", &agent.gossip, "--timeout", "1000years"];
+    let ended = headcount_with(&[("HEADCOUNT_KEYS", &key)], &args);
+    assert!(ended.code == Some(2) && ended.stderr.contains("not encrypted"), "{}", ended.stderr);
+}

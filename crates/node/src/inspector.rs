@@ -1,0 +1,256 @@
+//! Reads the view of any node over its gossip port, without joining its cluster.
+//!
+//! This module serves the `headcount` program and the Python package. It is no stable interface.
+
+use std::io;
+use std::time::Duration;
+
+use headcount_seal::stream::Preamble;
+use headcount_seal::{KeyList, Keyring, Sealer};
+use headcount_state::{KeyIds, MemberId, Name, Time, is_control};
+use headcount_swim::{Ban, Member};
+use headcount_wire::{
+    ClusterId, Refusal, Request, RequestHeader, decode_view_reply_with, encode_request_with,
+};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::builder::Builder;
+use crate::connection::{Connection, ConnectionError, KeyMismatch, StreamKeys, key_names};
+use crate::error::NodeError;
+use crate::remote_view::RemoteView;
+use crate::request::{Reply, read_reply};
+use crate::transport::udp::without_delay;
+use crate::view::details::{BanDocument, Details};
+use crate::view::{HealthView, RemoteDocument, View};
+
+/// An inspector has no clock. Ages count back from this time, which is later than any of them is long.
+const NOW: Time = Time::from_micros(1 << 60);
+
+/// The pause after a node had no room for another inspector.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The name and the keys of a cluster, with which its nodes can be inspected.
+#[derive(Clone, Debug)]
+pub struct Inspector {
+    cluster: String,
+    keys: StreamKeys,
+}
+
+/// What a node has told an inspector.
+#[derive(Clone, Debug)]
+pub struct Inspection {
+    /// Without `health`, it has no problems, and its figures of agreement are 0.
+    pub view: View,
+    /// The records of its member table, sorted by name.
+    pub records: Vec<Member>,
+    /// `None` if the node runs a release that tells only its member table and its links.
+    pub health: Option<HealthView>,
+    /// Empty without `health`.
+    pub bans: Vec<Ban>,
+}
+
+/// Why a node cannot be inspected.
+#[derive(Debug, thiserror::Error)]
+pub enum InspectError {
+    /// The connection was refused.
+    #[error("nothing listens there")]
+    Refused,
+    /// The host name does not resolve, or the connection failed.
+    #[error("{0}")]
+    Io(io::Error),
+    /// The deadline has passed.
+    #[error("no answer within {0:?}")]
+    Silent(Duration),
+    /// The node had no room until the deadline.
+    #[error("it is busy with other requests")]
+    Busy,
+    /// The process closed the connection without a reply.
+    #[error(
+        "it closed the connection: its cluster is not called {0:?}, or it is no node, or it is stopping"
+    )]
+    Closed(String),
+    /// The process answered with HTTP.
+    #[error("this is an HTTP port, not a gossip port")]
+    Http,
+    /// The node accepts none of the inspector's keys.
+    #[error("{0}")]
+    Keys(String),
+    /// The reply cannot be decoded.
+    #[error("its answer is invalid: {0}")]
+    Invalid(String),
+}
+
+impl Inspector {
+    /// Takes the cluster's name and the keys from the settings of a node. Without keys, it inspects unencrypted nodes.
+    ///
+    /// # Errors
+    /// The ticket or the keys are invalid, or cannot be read.
+    pub async fn new(settings: &Builder) -> Result<Inspector, NodeError> {
+        let cluster = settings.cluster.clone();
+        let ticket = settings.keys.ticket(&cluster)?;
+        let keys = settings.keys.list(ticket).await?.unwrap_or_else(KeyList::plain);
+        let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
+        // The id matters only for datagrams, and an inspector sends none.
+        let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
+        Ok(Inspector { cluster, keys })
+    }
+
+    /// Asks the node at `address` (`host:port`) what it knows. Cancel safe.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn inspect(
+        &self,
+        address: &str,
+        deadline: Duration,
+    ) -> Result<Inspection, InspectError> {
+        let mut too_late = InspectError::Silent(deadline);
+        let reply = timeout(deadline, async {
+            loop {
+                match self.ask(address).await {
+                    Err(InspectError::Busy) => too_late = InspectError::Busy,
+                    reply => return reply,
+                }
+                sleep(BUSY_PAUSE).await;
+            }
+        });
+        let reply = reply.await;
+        self.decode(&reply.map_err(|_| too_late)??)
+    }
+
+    async fn ask(&self, address: &str) -> Result<Vec<u8>, InspectError> {
+        let mut header = RequestHeader::default();
+        header.is_inspection = true;
+        let request = encode_request_with(ClusterId::of(&self.cluster), &header, &Request::View);
+        let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(address)).collect();
+        let exchange = async {
+            let mut connection = Connection::open(&self.keys, attempts).await?;
+            connection.write_all(&request).await?;
+            let first = connection.first_bytes().await?;
+            if let Some(Preamble::Refusal(count)) = Preamble::decode(first) {
+                return Err(connection.refused(count).await);
+            }
+            if &first == b"HTTP" {
+                return Ok(Err(InspectError::Http));
+            }
+            Ok(match read_reply(&mut connection).await?.0 {
+                Reply::Body(reply) => Ok(reply),
+                Reply::Refused(Refusal::Overloaded) => Err(InspectError::Busy),
+                _ => Err(InspectError::Invalid("it is no view".to_owned())),
+            })
+        };
+        exchange.await.map_err(|error| self.explain(error))?
+    }
+
+    fn explain(&self, error: ConnectionError) -> InspectError {
+        match error {
+            ConnectionError::Keys(keys) => InspectError::Keys(self.wrong_keys(keys)),
+            ConnectionError::Io(error) => match error.kind() {
+                io::ErrorKind::ConnectionRefused => InspectError::Refused,
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+                    InspectError::Closed(self.cluster.clone())
+                }
+                _ => InspectError::Io(error),
+            },
+        }
+    }
+
+    fn wrong_keys(&self, keys: KeyMismatch) -> String {
+        let (own, theirs, cluster) = (key_names(keys.own), key_names(keys.theirs), &self.cluster);
+        if keys.has_same_id() {
+            format!(
+                "it rejects {own}: its cluster is not called {cluster:?}, or its key is another with that id"
+            )
+        } else if keys.own == KeyIds::PLAIN {
+            format!("it is encrypted with {theirs}, and no key was given")
+        } else if keys.theirs == KeyIds::PLAIN {
+            "it is not encrypted, and a key was given".to_owned()
+        } else {
+            format!("wrong key: it has {theirs}, not {own}")
+        }
+    }
+
+    fn decode(&self, reply: &[u8]) -> Result<Inspection, InspectError> {
+        let (reply, details) = decode_view_reply_with(reply).map_err(invalid)?;
+        let table = RemoteView::new(reply, NOW);
+        let RemoteDocument { node, joined, view_id, mut members, contacts } =
+            RemoteDocument::at(&table, NOW);
+        let records = table.members;
+        let Some(details) = details else {
+            let view = View {
+                node,
+                cluster: self.cluster.clone(),
+                joined,
+                view_id,
+                agree: 0,
+                of: 0,
+                window_s: 0.0,
+                live: records.iter().filter(|member| member.is_live()).count(),
+                failed_lately: members.iter().filter(|member| member.status == "failed").count(),
+                differing_at_most: None,
+                census: None,
+                members,
+                contacts,
+                problems: Vec::new(),
+            };
+            return Ok(Inspection { view, records, health: None, bans: Vec::new() });
+        };
+        let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
+        replace_controls(&mut details);
+        let Details { mut view, health, bans } =
+            serde_json::from_value(details).map_err(invalid)?;
+        for mut observed in std::mem::take(&mut view.members) {
+            if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
+                // Only the record has checked the keys of the tags.
+                observed.tags = std::mem::take(&mut members[index].tags);
+                members[index] = observed;
+            }
+        }
+        view.members = members;
+        let (problems, contacts) = (view.problems.clone(), view.contacts.clone());
+        let ban = |BanDocument { name, until_ms, reason }| {
+            Ok(Ban { name: Name::new(&name).map_err(invalid)?, until_ms, reason })
+        };
+        let bans = bans.into_iter().map(ban).collect::<Result<_, InspectError>>()?;
+        Ok(Inspection {
+            view,
+            records,
+            health: Some(HealthView { problems, contacts, ..health }),
+            bans,
+        })
+    }
+}
+
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    TcpStream::connect(address).await.map(without_delay)
+}
+
+fn invalid(error: impl ToString) -> InspectError {
+    InspectError::Invalid(error.to_string())
+}
+
+/// The texts of a document go to a terminal, and anybody can answer at an unencrypted address.
+fn replace_controls(value: &mut Value) {
+    match value {
+        Value::String(text) if text.contains(is_control) => *text = text.replace(is_control, "?"),
+        Value::Array(items) => items.iter_mut().for_each(replace_controls),
+        Value::Object(fields) => fields.values_mut().for_each(replace_controls),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn no_text_of_a_document_keeps_a_control_character() {
+        let mut document = json!({"problems": [{"text": "a\u{1b}[2Jb", "number": 1}]});
+        replace_controls(&mut document);
+        assert_eq!(document, json!({"problems": [{"text": "a?[2Jb", "number": 1}]}));
+    }
+}

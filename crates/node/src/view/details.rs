@@ -1,0 +1,122 @@
+//! What a node tells an inspector in addition to its member table.
+//!
+//! The table travels as protobuf, which is several times smaller than its document. The rest is small, and travels as
+//! the documents that an agent serves, so that both sources show the same.
+
+use headcount_state::Name;
+use headcount_swim::{Ban, Member};
+use headcount_wire::encode_view_reply_with;
+use serde::{Deserialize, Serialize};
+
+use super::{HealthView, View};
+use crate::node::Node;
+use crate::problem::Problem;
+use crate::remote_view;
+
+/// The kinds of problems whose texts are sent: they hold nothing but names, addresses and numbers. Any other text may
+/// quote a path, the contents of a file, a URL or the output of a command.
+const KINDS_WITH_TEXT: &[&str] = &[
+    "address_lost",
+    "backing_off",
+    "clock",
+    "displaced",
+    "evicted",
+    "failed",
+    "failed_but_heard",
+    "group_paused",
+    "isolated",
+    "keys_differ",
+    "late",
+    "local_address",
+    "maps_full",
+    "missing",
+    "more_members",
+    "mtu",
+    "name_conflict",
+    "no_datagrams",
+    "no_failover",
+    "no_follower",
+    "no_leader",
+    "no_quorum",
+    "no_streams",
+    "not_reached",
+    "old_peers_silent",
+    "overloaded",
+    "partially_reachable",
+    "persistent_drain",
+    "quoted_name",
+    "refused_peer",
+    "seed_foreign",
+    "seed_is_itself",
+    "seed_refused",
+    "seed_rejects",
+    "seed_silent",
+    "seed_without_common_key",
+    "setting_ignored",
+    "socket",
+    "stalled",
+    "stopped",
+    "table_full",
+    "unknown_voter",
+    "unreachable",
+    "will_used",
+];
+
+/// The JSON document in a reply to an inspector. It may only gain fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Details {
+    /// Lists only the members of which the node knows more than their records say.
+    pub(crate) view: View,
+    /// Without the problems and the contacts, which `view` has.
+    pub(crate) health: HealthView,
+    pub(crate) bans: Vec<BanDocument>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BanDocument {
+    pub(crate) name: String,
+    pub(crate) until_ms: u64,
+    pub(crate) reason: String,
+}
+
+/// The encoded reply of `node` to an inspector.
+pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
+    let listing = node.listing();
+    let mut view = View::listing(node, &listing, has_observations);
+    view.problems = view.problems.into_iter().map(without_secrets).collect();
+    let health = HealthView { problems: Vec::new(), contacts: Vec::new(), ..HealthView::of(node) };
+    let ban =
+        |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
+    let details = Details { view, health, bans: node.bans().into_iter().map(ban).collect() };
+    let table = remote_view::reply(name, node.shared(), &listing);
+    // Fails only for a map whose keys are no strings, and there is none.
+    encode_view_reply_with(&table, serde_json::to_string(&details).ok())
+}
+
+fn has_observations(member: &Member) -> bool {
+    member.is_recovering()
+        || member.is_unreachable()
+        || member.has_lost_datagrams()
+        || member.namesake().is_some()
+        || !member.unreachable_from().is_empty()
+        || !member.accusations().is_empty()
+}
+
+fn without_secrets(problem: Problem) -> Problem {
+    let kind = problem.kind.as_str();
+    let message = match kind {
+        _ if KINDS_WITH_TEXT.contains(&kind) => return problem,
+        "check_failing" => "a health check of this node fails".to_owned(),
+        "configuration" => "the configuration file of this node is invalid".to_owned(),
+        "history_file" => "this node cannot write its history file".to_owned(),
+        "hook_warning" => "a hook of `headcount lead` reports a problem".to_owned(),
+        "key_file" => "the key file of this node is unreadable or invalid".to_owned(),
+        "seed_source" => "the seed file or source of this node is unreadable or invalid".to_owned(),
+        "seed_unresolved" => "the host name of a seed of this node does not resolve".to_owned(),
+        "state_file" => "this node cannot write its state file".to_owned(),
+        "voters" => "voters are silent, stopped, or too slow for the shortest lease".to_owned(),
+        _ => format!("this node has the problem {kind}"),
+    };
+    Problem::custom(kind, message)
+        .with_remedy("read the details in its log; they are not sent over the network")
+}

@@ -11,6 +11,7 @@ mod call;
 mod error;
 mod fork;
 mod heartbeat;
+mod inspect;
 mod lead;
 mod log;
 mod members;
@@ -38,6 +39,7 @@ mod _native {
         call::Scope,
         fork::Pause,
         heartbeat::{History, Monitor},
+        inspect::inspect,
         lead::Seat,
         members::Members,
         node::{Node, start},

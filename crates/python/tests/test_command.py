@@ -30,6 +30,22 @@ def test_all_members_are_listed(python):
         for _ in range(3):
             command = python("-m", "headcount", "--cluster", "shop", "--seed", seed.address, "--timeout", 120)
             assert command.stdout.read().count(" alive ") == 5
+        assert len(seed.members) == 5, "the command never joins"
+
+
+def test_a_tcp_only_member_is_found_behind_a_dead_seed(python):
+    with headcount.blocking.Node(cluster="shop", name="api-1", tcp_only=True) as node:
+        seeds = ["--seed", free_address(), "--seed", node.address]
+        command = python("-m", "headcount", "--cluster", "shop", *seeds, "--plain", "--tcp-only", "--timeout", 120)
+        assert "api-1" in command.stdout.read()
+
+
+def test_a_wrong_key_is_named(python):
+    seed = free_address()
+    right, wrong = (headcount.new_ticket(cluster="shop", seeds=seed) for _ in range(2))
+    with headcount.blocking.Node(ticket=right):
+        command = python("-m", "headcount", "--timeout", 120, HEADCOUNT_TICKET=wrong)
+        assert command.wait() == 1 and "the key" in command.log()
 
 
 def test_failures_have_a_message_and_a_code(python):

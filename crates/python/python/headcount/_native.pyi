@@ -21,6 +21,7 @@ __all__ = [
     "SharedMap",
     "Source",
     "Store",
+    "inspect",
     "new_ticket",
     "pause",
     "start",
@@ -41,6 +42,9 @@ VERSION: str
 def start_runtime(debug: bool) -> Source[_LogRecord] | None: ...
 def pause() -> Pause | None: ...
 def start(options: dict[str, object]) -> Source[Node]: ...
+def inspect(
+    cluster: str | None, ticket: str | None, seeds: list[str], plain: bool, timeout: float
+) -> Source[tuple[list[_Row], bool]]: ...
 def new_ticket(cluster: str, seeds: list[str]) -> str: ...
 
 @final

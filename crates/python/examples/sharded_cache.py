@@ -3,14 +3,15 @@
 python sharded_cache.py ZONE [SEED]
 
 Type `KEY VALUE` to write, `KEY` to read, or an empty line to count the keys of all members. Each value is kept in two
-zones, and is copied again when members come or go. Values have no versions, so a write that overlaps with such a change
-can be lost, which a cache can afford.
+zones, and is copied again when members come or go. The latest write wins, by the writers' clocks. While keys are being
+copied, a read can miss a value or return an older one.
 """
 
 import contextlib
 import json
 import sys
 import threading
+import time
 
 import headcount
 
@@ -20,11 +21,15 @@ COPIES = 2
 class Cache:
     def __init__(self, node: headcount.blocking.Node) -> None:
         self.node = node
-        self.values: dict[str, str] = {}
-        node.serve("get", lambda call: self.values.get(call.body.decode()))
-        node.serve("set", lambda call: self.values.update([json.loads(call.body)]))
-        node.serve("add", lambda call: self.values.setdefault(*json.loads(call.body)))
+        self.values: dict[str, tuple[float, str]] = {}  # Each with the time of its write.
+        self.lock = threading.Lock()
+        node.serve("get", lambda call: self.values.get(call.body.decode(), (0, ""))[1])
+        node.serve("set", lambda call: self.keep_latest(*json.loads(call.body)))
         node.serve("count", lambda call: str(len(self.values)))
+
+    def keep_latest(self, key: str, written: float, value: str) -> None:
+        with self.lock:
+            self.values[key] = max(self.values.get(key, (0, "")), (written, value))
 
     def ask(self, members: list[headcount.Member], service: str, body: str = "") -> dict[str, str]:
         """Return the answers of the members that give one in time."""
@@ -39,17 +44,18 @@ class Cache:
         return None
 
     def set(self, key: str, value: str) -> list[str]:
-        return list(self.ask(self.node.assignment().replicas(key, COPIES), "set", json.dumps([key, value])))
+        replicas = self.node.assignment().replicas(key, COPIES)
+        return list(self.ask(replicas, "set", json.dumps([key, time.time(), value])))
 
     def counts(self) -> dict[str, str]:
         return self.ask(self.node.members.serving(), "count")
 
     def hand_over(self, change: headcount.AssignmentChange) -> None:
-        for key, value in self.values.copy().items():
-            replicas, entry = change.new.replicas(key, COPIES), json.dumps([key, value])
+        for key, (written, value) in self.values.copy().items():
+            replicas, entry = change.new.replicas(key, COPIES), json.dumps([key, written, value])
             if any(replica.name == self.node.name for replica in replicas):
-                self.ask(change.new_replicas(key, COPIES), "add", entry)
-            elif replicas and len(self.ask(replicas, "add", entry)) == len(replicas):
+                self.ask(change.new_replicas(key, COPIES), "set", entry)
+            elif replicas and len(self.ask(replicas, "set", entry)) == len(replicas):
                 del self.values[key]
 
     def follow_assignment(self) -> None:

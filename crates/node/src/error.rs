@@ -5,8 +5,8 @@ use headcount_state::NameError;
 use headcount_wire::CallFailure;
 
 /// What it means that a member closes the connection in place of a reply.
-const CLOSED: &str =
-    "it closed the connection; it is stopping, or runs an older version that gives no reasons";
+const CLOSED: &str = "it closed the connection; its handler took too long, it is stopping, or it runs an older version that gives no \
+     reasons";
 
 /// What to do about overload.
 const FEWER_CALLS: &str = "make fewer calls at once, or try again later";

@@ -106,7 +106,7 @@ class Node(BaseNode):
     async def call(self, member: Member | str, service: str, body: Data = b"", *, repeatable: bool = False) -> bytes:
         """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
 
-        A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        A `repeatable` call is sent again if a reused connection fails, so the service may get it twice.
         Beyond the node's limits a call waits for capacity, and raises `OverloadedError` if it gets none in time.
         """
         return await result(self._call(member, service, body, repeatable))

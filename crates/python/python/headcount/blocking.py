@@ -134,7 +134,7 @@ class Node(BaseNode):
     ) -> bytes:
         """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.
 
-        A `repeatable` call keeps its connection for the next. That is quicker, but the service may get it twice.
+        A `repeatable` call is sent again if a reused connection fails, so the service may get it twice.
         Beyond the node's limits a call waits for capacity, and raises `OverloadedError` if it gets none in time.
         """
         return result_blocking(self._call(member, service, body, repeatable), timeout)

@@ -208,11 +208,20 @@ impl Answers {
         (class, Lane { service: service.into(), peer: caller.map(Name::id), depth: header.depth })
     }
 
+    fn is_member(&self, header: &RequestHeader) -> bool {
+        let caller = header.caller.as_ref().and_then(|name| self.shared.member(name.as_str()));
+        caller.is_some_and(|caller| caller.is_live())
+    }
+
     async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
             Request::View => {
                 let listing = self.shared.listing();
                 encode_view_reply(&remote_view::reply(&self.name, &self.shared, &listing))
+            }
+            // As with datagrams, only members may write. One that has just joined sends its entries again.
+            Request::Store(message) if !message.updates.is_empty() && !self.is_member(header) => {
+                return Reply::Closed;
             }
             Request::Store(message) => encode_store_message(&self.store.answer(&message)),
             Request::Call { service, body } => {

@@ -498,10 +498,17 @@ impl Node {
     /// shut down.
     ///
     /// First it delivers the [messages](Store::publish) and the writes to [shared maps](Store::map) that peers lack, for
-    /// half the deadline at most.
+    /// half the deadline at most. It logs a warning if that is not enough.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         let start = tokio::time::Instant::now();
-        self.inner.store.flush(deadline / 2).await;
+        if !self.inner.store.flush(deadline / 2).await {
+            // Not a `Problem`: the node is about to stop.
+            tracing::event!(
+                tracing::Level::WARN,
+                "not all peers have confirmed this node's last messages and map writes, so some may be lost; allow \
+                 more time for the leave"
+            );
+        }
         match timeout(deadline.saturating_sub(start.elapsed()), self.execute(Command::Leave)).await
         {
             Ok(Ok(acknowledged)) => Leave { acknowledged, complete: true },

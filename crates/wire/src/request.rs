@@ -48,7 +48,8 @@ pub struct RequestHeader {
 pub enum Request {
     /// What the receiver sees. The reply is a [`ViewReply`](crate::ViewReply).
     View,
-    /// The keys that the caller lacks, by what it holds. The reply is a [`Message`], too.
+    /// The keys that the caller lacks, by what it holds. The reply is a [`Message`], too. A member that leaves also
+    /// sends its entries of shared maps this way.
     Store(Message),
     /// A call to a service that is built on the cluster. The reply is the service's.
     Call {
@@ -152,7 +153,7 @@ fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
     match kind {
         Kind::View(_) => Ok(Request::View),
         Kind::Will(_) => Err(DecodeError::invalid("request.kind")),
-        Kind::Store(message) if !message.deltas.is_empty() || !message.entries.is_empty() => {
+        Kind::Store(message) if !message.deltas.is_empty() => {
             Err(DecodeError::invalid("request.store"))
         }
         Kind::Store(message) => Ok(Request::Store(store::from_proto(message)?)),

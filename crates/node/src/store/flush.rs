@@ -20,18 +20,20 @@ const PEERS: usize = 8;
 
 impl Store {
     /// Waits until all live members have this node's messages, and enough of them have its writes to shared maps.
-    /// Messages must reach each member now, because nobody passes on the keys of a member that has left.
-    pub(crate) async fn flush(&self, time: Duration) {
+    /// Messages must reach each member now, because nobody passes on the keys of a member that has left. Returns
+    /// false if the time was too short.
+    pub(crate) async fn flush(&self, time: Duration) -> bool {
         let (own, revision) = {
             let store = self.lock();
             (store.owner().member, store.message_revision())
         };
         // Peers ignore a node that has left already, or was evicted.
-        if self.inner.shared.directory.get(&own).is_some_and(|own| own.is_live()) {
-            let messages = self.until_confirmed(revision, CONFIRM_INTERVAL);
-            let both = async { tokio::join!(messages, self.hand_over_entries()) };
-            let _ = timeout(time.min(FLUSH_TIME_MAX), both).await;
+        if self.inner.shared.directory.get(&own).is_none_or(|own| !own.is_live()) {
+            return true;
         }
+        let messages = self.until_confirmed(revision, CONFIRM_INTERVAL);
+        let both = async { tokio::join!(messages, self.hand_over_entries()) };
+        timeout(time.min(FLUSH_TIME_MAX), both).await.is_ok()
     }
 
     async fn hand_over_entries(&self) {

@@ -9,7 +9,10 @@ use std::time::Duration;
 use headcount::testing::{Memory, Network};
 use headcount::transport::Transport;
 use headcount::{CallError, CallFailure, Node, NodeError};
-use headcount_wire::{ClusterId, Request, STAYS_OPEN_BIT, encode_request};
+use headcount_store::{MapName, Message, SharedEntry, Update};
+use headcount_wire::{
+    ClusterId, Request, RequestHeader, STAYS_OPEN_BIT, encode_request, encode_request_with,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -191,6 +194,27 @@ async fn an_older_caller_gets_its_answer_or_a_closed_connection() {
         let mut reply = Vec::new();
         stream.read_to_end(&mut reply).await.expect("it closes");
         assert_eq!(reply, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_members_can_hand_over_entries_of_shared_maps() {
+    let mut members = Members::new();
+    let (node, _peer) = (members.add("a", 1).await, members.add("b", 2).await);
+    node.wait_for(2).await.expect("it runs");
+    let socket = members.network.bind(([127, 2, 0, 9], 7_946).into());
+    for (caller, is_written) in [("stranger", false), ("b", true)] {
+        let map = MapName { name: "map".into(), lifetime_s: 0 };
+        let entry = SharedEntry { map, key: "k".into(), written_ms: 1, value: Some("v".into()) };
+        let message = Message { updates: vec![Update::Entry(entry)], ..Message::default() };
+        let mut header = RequestHeader::default();
+        header.caller = headcount::Name::new(caller).ok();
+        let request =
+            encode_request_with(ClusterId::of("calls"), &header, &Request::Store(message));
+        let mut stream = socket.connect(node.address()).await.expect("it listens");
+        stream.write_all(&request).await.expect("sent");
+        stream.read_to_end(&mut Vec::new()).await.expect("it closes");
+        assert_eq!(node.store().map("map", None).get("k").is_some(), is_written, "{caller}");
     }
 }
 

@@ -46,6 +46,24 @@ async fn a_graceful_leave_delivers_the_last_messages_and_entries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leave_hands_its_entries_over_and_ends_once_the_peers_have_them() {
+    for (entries, bytes) in [(5, 500), (300, 500), (100, 30_000)] {
+        let (cluster, names) = (Cluster::start(3).await, ["n0", "n1", "n2"]);
+        cluster.delay(Duration::from_millis(10), names, names);
+        for number in 0..entries {
+            let map = cluster.node("n0").store().map("map", None);
+            map.put(format!("k{number}"), vec![7; bytes]).expect("short");
+        }
+        let start = Instant::now();
+        assert!(cluster.node("n0").leave(20 * SECOND).await.complete);
+        assert!(start.elapsed() < 2 * SECOND, "{entries} entries took {:?}", start.elapsed());
+        for peer in cluster.nodes().skip(1) {
+            assert_eq!(peer.store().map("map", None).entries().len(), entries);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_leaves_right_after_its_join_delivers_its_writes() {
     let mut cluster = Cluster::start(2).await;
     let mut subscription = cluster.node("n1").store().subscribe("topic");

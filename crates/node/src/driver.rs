@@ -199,6 +199,16 @@ impl<T: Transport> Driver<T> {
         {
             self.engine.receive(self.clock.now(), from, datagram);
             self.transmit();
+            // A burst of datagrams would overflow the engine's queue, which does not count what it drops.
+            self.feed_store();
+        }
+    }
+
+    fn feed_store(&mut self) {
+        while let Some(input) = self.engine.poll_store() {
+            if self.store_inputs.try_send(input).is_err() {
+                self.answers.store.count_dropped();
+            }
         }
     }
 
@@ -397,11 +407,7 @@ impl<T: Transport> Driver<T> {
         self.publisher.set_departed_acks(self.engine.departed_acks());
         let instance = self.engine.table().own_attributes().version.life.instance;
         self.engine.set_store_hash(self.answers.store.exchange(instance));
-        while let Some(input) = self.engine.poll_store() {
-            if self.store_inputs.try_send(input).is_err() {
-                self.answers.store.count_dropped();
-            }
-        }
+        self.feed_store();
         while let Some(event) = self.engine.poll_event() {
             match event {
                 Event::QuorumChanged { .. } => self.publisher.publish_quorum(&self.engine, now),

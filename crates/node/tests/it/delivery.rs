@@ -227,6 +227,23 @@ async fn datagrams_that_do_not_fit_the_queue_of_the_driver_are_counted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn datagrams_of_a_burst_that_the_store_cannot_take_are_counted() {
+    let mut cluster = Cluster::start(5).await;
+    cluster.freeze("n0").await;
+    for count in 0..60 {
+        for peer in cluster.nodes().skip(1) {
+            peer.store().set("count", count.to_string()).expect("short");
+        }
+        sleep(SECOND / 20).await;
+    }
+    cluster.thaw("n0");
+    sleep(SECOND).await;
+    let node = cluster.node("n0");
+    assert!(node.stats().store_dropped > 0);
+    assert_eq!(node.store().get("n1", "count").expect("it has caught up"), "59");
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_start_at_different_virtual_times_agree_on_the_age_of_entries() {
     let mut cluster = Cluster::start(1).await;
     sleep(60 * SECOND).await;

@@ -341,6 +341,11 @@ impl FailureDetector {
             if bad && self.watch.subjects.contains(&subject) {
                 self.start_link_test(cx, subject, measurement.life);
             }
+            // A later ping than the last one of the measurement was answered, so the fault may be over. Otherwise the
+            // member would stay unreachable until its next regular ping.
+            if last_ack_age < half * 2 {
+                self.remeasure_unreachable(cx, subject);
+            }
         }
     }
 

@@ -66,7 +66,10 @@ fn every_scenario_of_the_repository_is_built_in() {
     for entry in fs::read_dir(folder).expect("a folder") {
         let file = entry.expect("a file").file_name().into_string().expect("text");
         let name = file.strip_suffix(".toml");
-        assert!(name.is_none_or(|name| names.contains(&&json!(name))), "add {file} to simulations/src/built_in.rs");
+        assert!(
+            name.is_none_or(|name| names.contains(&&json!(name))),
+            "add {file} to simulations/src/built_in.rs"
+        );
     }
     assert!(sim(&["list"]).stdout.contains("\npartition-heal "));
     for command in ["run", "new"] {

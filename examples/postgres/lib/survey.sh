@@ -4,14 +4,14 @@
 
 # survey MODE: leaves its warnings in $SURVEY.
 survey() {
-    local host answer upstream='' problems=''
-    if [[ $1 == streaming ]] && is_attached; then upstream=$UPSTREAM; fi
+    local host answer followed='' problems=''
+    if [[ $1 == streaming ]] && is_attached; then followed=$UPSTREAM; fi
     for host in "${MEMBERS[@]}"; do
         [[ $host != "$NAME" ]] || continue
         connect_to "$host"
         if answer=$(remote_sql "select coalesce(json_object_agg(slot_name, restart_lsn), '{}')
                                 from pg_replication_slots" 2>&1); then
-            if [[ $host == "$upstream" ]] && ! answer=$(sql "$(keep_slots "$host" "${answer##*$'\n'}")" 2>&1); then
+            if [[ $host == "$followed" ]] && ! answer=$(sql "$(keep_slots "$host" "${answer##*$'\n'}")" 2>&1); then
                 problems+="this replica cannot keep WAL for the others ($(reason_in "$answer")); see $LOG"$'\n'
             fi
             # pg_hba.conf has separate rules for physical replication.

@@ -76,6 +76,9 @@ impl RenderedFile {
         let stem = self.path.file_stem().unwrap_or_default().to_string_lossy();
         let text = self.template.render(&selection.members, &stem);
         let text = text.map_err(|error| format!("the template failed: {error}"))?;
+        if text.trim().is_empty() && !self.allow_empty {
+            return Err("the template gives no text; --allow-empty would write it".to_owned());
+        }
         let path = self.path.clone();
         let replaced = tokio::task::spawn_blocking(move || replace(&resolve(&path), &text)).await;
         // The kind alone, because the whole error has the random name of the draft and would be logged each time.

@@ -69,7 +69,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE", requires = "template")]
     write: Option<PathBuf>,
 
-    /// Writes the file also if no member is selected. Default: the last file stays
+    /// Writes the file also if no member is selected, or the template gives no text. Default: the last file stays
     #[arg(long, requires = "write")]
     allow_empty: bool,
 
@@ -124,6 +124,11 @@ impl Args {
 
     fn file(&self) -> Result<Option<RenderedFile>, Failure> {
         let (Some(template), Some(path)) = (&self.template, &self.write) else { return Ok(None) };
+        if path.canonicalize().is_ok_and(|path| template.canonicalize().is_ok_and(|it| it == path))
+        {
+            let problem = "is the template itself, which would be lost; name another file";
+            return Err(Failure::input(format!("--write {}", path.display()), problem));
+        }
         let template = Template::load(template, self.address_tag.is_some())?;
         RenderedFile::new(template, path, self.allow_empty).map(Some)
     }

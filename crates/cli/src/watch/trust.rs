@@ -23,10 +23,13 @@ const FORGOTTEN_TTL: Duration = Duration::from_secs(24 * 3_600);
 pub(super) struct Trust {
     /// The other live members in the last trusted view.
     peers: Vec<MemberView>,
+    /// The members that were down in that view, and the generation of its agent.
+    down: Vec<MemberView>,
+    generation: Option<u64>,
     /// While the agent lacks some of them: how long it may take to learn of them, and since when.
     grace: Option<(Duration, Instant)>,
-    /// Members that were live, and then were not listed at all. A restarted agent does not learn of the members that
-    /// failed or left while it was away.
+    /// Members that were live or down, and then were not listed at all. A restarted agent does not learn of the members
+    /// that failed or left before its start.
     forgotten: BTreeMap<String, (MemberView, Instant)>,
 }
 
@@ -47,7 +50,8 @@ impl Trust {
 
         let is_listed =
             |name: &String| view.members.binary_search_by(|member| member.name.cmp(name)).is_ok();
-        let unlisted: Vec<_> = self.peers.iter().filter(|peer| !is_listed(&peer.name)).collect();
+        let mut unlisted: Vec<_> =
+            self.peers.iter().filter(|peer| !is_listed(&peer.name)).collect();
         if !unlisted.is_empty() {
             let time = if unlisted.len() == self.peers.len() { REJOIN_TIME } else { CATCH_UP_TIME };
             let since = grace.filter(|(earlier, _)| *earlier == time).map_or(now, |it| it.1);
@@ -56,9 +60,16 @@ impl Trust {
                 return Err(format!("{} does not know all of its former peers yet", view.node));
             }
         }
+        // Without a restart, a member that was down is gone on purpose, as after `headcount forget`.
+        let generation = own.first().map(|own| own.generation);
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            unlisted.extend(self.down.iter().filter(|member| !is_listed(&member.name)));
+        }
         self.forgotten.retain(|name, (_, since)| !is_listed(name) && now < *since + FORGOTTEN_TTL);
         self.forgotten.extend(unlisted.into_iter().map(|it| (it.name.clone(), (it.clone(), now))));
         self.peers = peers.into_iter().cloned().collect();
+        let down = view.members.iter().filter(|member| State::of(member) == State::Down);
+        self.down = down.cloned().collect();
         Ok(())
     }
 
@@ -87,6 +98,19 @@ mod tests {
             view(vec![member("n1", "alive"), unreachable]),
         ] {
             assert!(Trust::default().check(&view, Instant::now()).is_err(), "{view:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_stays_down_when_a_restarted_agent_does_not_list_it() {
+        for (generation, forgotten) in [(member("n1", "alive").generation, 0), (99, 1)] {
+            let (mut trust, mut before, mut after) = (Trust::default(), of(2), of(2));
+            before.members.push(member("n3", "failed"));
+            after.members[0].generation = generation;
+            for view in [before, after] {
+                trust.check(&view, Instant::now()).unwrap();
+            }
+            assert_eq!(trust.forgotten().count(), forgotten);
         }
     }
 

@@ -132,6 +132,7 @@ fn flags_that_cannot_work_are_refused_at_the_start() {
         ("--template HERE/bad.j2 --write HERE/f", "bad.j2:2"),
         ("--address-tag t --template nginx --write HERE", "not a regular file"),
         ("--address-tag t --template nginx --write HERE/no/f", "directory"),
+        ("--template HERE/bad.j2 --write HERE/bad.j2", "the template itself"),
         ("--format serf", "COMMAND"),
         ("--format serf --status down -- true", "SERF_EVENT"),
         ("--command-timeout 0s", "30s"),

@@ -35,6 +35,19 @@ fn the_command_runs_at_the_start_and_after_each_change_of_the_file() {
 }
 
 #[test]
+fn a_template_that_gives_no_text_leaves_the_file_alone() {
+    let folder = Folder::new();
+    folder.write(
+        "list.j2",
+        "{% for it in members if it.status == 'up' %}{{ it.name }}{% endfor %}\n",
+    );
+    folder.write("list", "a");
+    let (_a, _watcher) = (folder.agent(&[]), folder.watch(FLAGS, ""));
+    folder.wait_for("watch.log", "the template gives no text");
+    assert_eq!(folder.read("list"), "a");
+}
+
+#[test]
 fn the_file_stays_while_the_agent_is_isolated_absent_or_not_joined() {
     let folder = Folder::new();
     folder.write("list.j2", PORTS);

@@ -253,8 +253,7 @@ impl Views {
 
     /// The first view in words, and each other view by its differences from the first.
     fn list(&self, rows: &[Row<'_>], terminal: &Terminal) -> Vec<Vec<Cell>> {
-        let mut table =
-            vec![vec!["seen by".into(), "members, or how they differ from row 1".into()]];
+        let mut table = vec![vec!["seen by".into(), "members".into()]];
         let mut first: Vec<Cell> = Vec::new();
         for row in rows {
             let cells: Vec<Cell> = self.members.keys().map(|name| self.cell(row, name)).collect();
@@ -264,13 +263,14 @@ impl Views {
                     by_text.entry(&cell.text).or_default().push(name);
                 }
             }
-            let width = terminal.width * 2 / 3 / by_text.len().max(1);
+            let start = if first.is_empty() { "" } else { "as row 1, but " };
+            let width = (terminal.width * 2 / 3).saturating_sub(start.len()) / by_text.len().max(1);
             let part = |(text, names): (&str, Vec<&str>)| {
                 format!("{text}: {}", ranges(names, width.saturating_sub(text.width() + 4)))
             };
             let parts: Vec<String> = by_text.into_iter().map(part).collect();
             let observers = ranges(row.observers.iter().copied(), terminal.width / 4);
-            table.push(vec![observers.into(), parts.join("; ").into()]);
+            table.push(vec![observers.into(), (start.to_owned() + &parts.join("; ")).into()]);
             if first.is_empty() {
                 first = cells;
             }
@@ -447,7 +447,7 @@ mod tests {
         let views = cluster(200, |a, b| if b == (a + 1) % 200 { "suspect" } else { "alive" });
         let text = views.text(&Terminal::PLAIN);
         assert!(text.lines().count() <= 16 && text.lines().all(|it| it.width() <= 80), "{text}");
-        assert!(text.contains("\nn1       alive: n1; suspect: n2\n"), "{text}");
+        assert!(text.contains("\nn1       as row 1, but alive: n1; suspect: n2\n"), "{text}");
         assert!(text.ends_with("\nand 188 more views of 188 nodes"), "{text}");
     }
 

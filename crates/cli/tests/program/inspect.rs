@@ -83,6 +83,8 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
         cluster.nodes[..2].iter().map(|node| node.members().iter().map(row).collect()).collect()
     };
     eventually("b has noticed too", || tables()[0] == tables()[1]);
+    // The level changes at the node's next period.
+    eventually("its health has changed", || cluster.run(&["health"]).code == Some(1));
     let before = tables();
 
     let members = cluster.run(&["members"]);

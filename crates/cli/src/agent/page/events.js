@@ -29,7 +29,11 @@ export function past({ members }) {
       add(claim.ago_s, event, `${name} ${words.history[index]}`);
     }
     if (status === "left") add(since_s, "left", `${name} left`);
-    else if (history.length === 0) add(since_s, "joined", `${name} is up`);
+    else if (history.length > 0) continue;
+    // A node of an earlier release tells an inspector no history.
+    else if (status === "failed") add(since_s, "failed", `${name} is down`);
+    else if (status === "suspect") add(since_s, "suspected", `${name} is suspect`);
+    else add(since_s, "joined", `${name} is up`);
   }
   return events.sort((a, b) => b.at - a.at);
 }

@@ -40,6 +40,7 @@ pub struct Inspector {
 
 /// What a node has told an inspector.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Inspection {
     /// Without `health`, it has no problems, and its figures of agreement are 0.
     pub view: View,
@@ -53,6 +54,7 @@ pub struct Inspection {
 
 /// Why a node cannot be inspected.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum InspectError {
     /// The connection was refused.
     #[error("nothing listens there")]

@@ -163,9 +163,7 @@ fn failure(address: &str, error: &InspectError) -> Failure {
         InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
         InspectError::Busy => "try again, or ask another node",
         InspectError::Silent(_) => "check that its process runs, and that TCP reaches this port",
-        InspectError::Refused | InspectError::Io(_) | InspectError::Invalid(_) => {
-            "pass --node the gossip address of a running node"
-        }
+        _ => "pass --node the gossip address of a running node",
     };
     Failure::NoAnswer(format!("node {address}: {error}; {remedy}"))
 }

@@ -270,7 +270,7 @@ impl Cluster {
         &self.network
     }
 
-    /// Who sees whom. The views are read from memory, so a partition hides none of them.
+    /// The views of the nodes. They are read from memory, so a partition hides none of them.
     pub(crate) fn views(&self) -> Views {
         let mut views = Views::default();
         for slot in self.slots.iter().filter(|slot| slot.state != State::NotStarted) {

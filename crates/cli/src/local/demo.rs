@@ -298,7 +298,7 @@ impl Demo {
     }
 }
 
-/// Who sees whom.
+/// The table of the nodes' views.
 fn table(cluster: &Cluster) -> String {
     cluster.views().text(&Terminal::now())
 }

@@ -64,7 +64,7 @@ struct Run {
     views: Vec<Moment>,
 }
 
-/// Who sees whom at one time.
+/// The nodes' views at one time.
 #[derive(Serialize)]
 struct Moment {
     at_s: f64,

@@ -77,7 +77,8 @@ impl FailureDetector {
     }
 
     /// This node had to refute an accusation.
-    pub(crate) fn refuted_accusation(&mut self) {
+    pub(crate) fn refuted_accusation(&mut self, now: Time) {
+        self.arrivals.record_refutation(now);
         self.local_health.worsen();
     }
 

@@ -43,6 +43,16 @@ const SPREAD_OVER_PERIOD: usize = 1_000;
 /// Relays that are asked after the first ping was lost.
 const RELAYS: usize = 2;
 
+/// How long a verification takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Length {
+    Full,
+    /// There was time to refute the claim.
+    Brief,
+    /// Nothing disputes the claim. The verification becomes a full one if any member refutes an accusation.
+    BriefUnlessDisputed,
+}
+
 #[derive(Clone, Debug)]
 struct Verification {
     claim: Update,
@@ -51,8 +61,7 @@ struct Verification {
     acks: u32,
     /// The port of the member refuses streams.
     refused: bool,
-    /// There was time to refute the claim.
-    brief: bool,
+    length: Length,
 }
 
 impl Verification {
@@ -61,10 +70,10 @@ impl Verification {
     }
 
     fn pings_max(&self) -> u32 {
-        match (self.is_for(Reason::Link), self.brief) {
+        match (self.is_for(Reason::Link), self.length) {
             (true, _) => LINK_PINGS,
-            (false, true) => BRIEF_PINGS,
-            (false, false) => PINGS,
+            (false, Length::Brief | Length::BriefUnlessDisputed) => BRIEF_PINGS,
+            (false, Length::Full) => PINGS,
         }
     }
 
@@ -92,7 +101,7 @@ pub(crate) struct Verifications {
 
 impl Verifications {
     /// Opens a verification, or takes a newer claim into one that is open. True if it is new.
-    fn open(&mut self, at: Time, claim: &Update, brief: bool) -> bool {
+    fn open(&mut self, at: Time, claim: &Update, length: Length) -> bool {
         let subject = claim.claim.id;
         if let Some(open) = self.open.get_mut(subject) {
             if claim.claim.version > open.claim.claim.version {
@@ -101,7 +110,7 @@ impl Verifications {
             return false;
         }
         let claim = claim.clone();
-        let verification = Verification { claim, pings: 0, acks: 0, refused: false, brief };
+        let verification = Verification { claim, pings: 0, acks: 0, refused: false, length };
         self.open.insert(subject, verification, at);
         true
     }
@@ -145,8 +154,17 @@ impl Verifications {
     }
 
     /// The next step that is due. The second ping follows the first after `answer_time`.
-    fn pop_due(&mut self, now: Time, period: Duration, answer_time: Duration) -> Option<Step> {
+    fn pop_due(
+        &mut self,
+        now: Time,
+        period: Duration,
+        answer_time: Duration,
+        is_disputed: bool,
+    ) -> Option<Step> {
         let (subject, mut open) = self.open.pop_due(now)?;
+        if is_disputed && open.length == Length::BriefUnlessDisputed {
+            open.length = Length::Full;
+        }
         // A member that neither answers nor accepts streams is dead. Unless others say the same,
         // relays are asked first.
         let link = open.is_for(Reason::Link);
@@ -154,7 +172,7 @@ impl Verifications {
         let dead = open.pings >= enough && open.refused && !open.is_alive();
         if open.pings < open.pings_max() && !dead {
             open.pings += 1;
-            let soon = open.pings == 1 || open.brief;
+            let soon = open.pings == 1 || open.length != Length::Full;
             let interval = if link { period / 2 } else { period };
             let relays = open.pings > 1 && !link;
             self.open.insert(subject, open, now + if soon { answer_time } else { interval });
@@ -220,12 +238,18 @@ impl FailureDetector {
     pub(crate) fn verify(&mut self, cx: &mut Context<'_>, update: &Update) {
         let subject = update.claim.id;
         let status = cx.table.get(subject).map(|record| record.claim.status());
-        // The members that doubt a claim do not ping at one instant.
-        let share = cx.table.live_len().min(SPREAD_OVER_PERIOD) as f64 / SPREAD_OVER_PERIOD as f64;
-        let at = cx.now + cx.config.period.mul_f64(share * cx.rng.random::<f64>());
         let fresh = update.age <= cx.config.check_age && cx.has_observers();
-        let brief = fresh && self.could_have_been_refuted(cx, update);
-        if !self.verifications.open(at, update, brief) {
+        let is_undisputed = fresh && self.is_undisputed(cx, update);
+        let length = match fresh && self.could_have_been_refuted(cx, update) {
+            true => Length::Brief,
+            false if is_undisputed => Length::BriefUnlessDisputed,
+            false => Length::Full,
+        };
+        // The members that doubt a claim do not ping at one instant. Few of them verify an undisputed one.
+        let spread = if is_undisputed { self.timing.floor() } else { cx.config.period };
+        let share = cx.table.live_len().min(SPREAD_OVER_PERIOD) as f64 / SPREAD_OVER_PERIOD as f64;
+        let at = cx.now + spread.mul_f64(share * cx.rng.random::<f64>());
+        if !self.verifications.open(at, update, length) {
             return;
         }
         cx.stats.verifications += 1;
@@ -251,7 +275,9 @@ impl FailureDetector {
     pub(crate) fn next_verification_due(&mut self, cx: &mut Context<'_>) -> bool {
         let (period, observers) = (cx.config.period, cx.has_observers());
         let answer_time = if observers { self.timing.floor() } else { period };
-        let Some(step) = self.verifications.pop_due(cx.now, period, answer_time) else {
+        let is_disputed = self.saw_refutation_around(cx.now);
+        let Some(step) = self.verifications.pop_due(cx.now, period, answer_time, is_disputed)
+        else {
             return false;
         };
         match step {
@@ -310,39 +336,55 @@ mod tests {
     #[test]
     fn the_subject_is_pinged_each_period_and_judged_after_three() {
         let mut open = Verifications::default();
-        assert!(open.open(Time::ZERO, &failed(0), false));
-        assert!(!open.open(Time::ZERO, &failed(1), false), "a newer claim joins");
+        assert!(open.open(Time::ZERO, &failed(0), Length::Full));
+        assert!(!open.open(Time::ZERO, &failed(1), Length::Full), "a newer claim joins");
         for second in 0..3u64 {
             let now = Time::from_millis(second * 1_000);
             assert_eq!(due(&open), Some(now));
-            let step = open.pop_due(now, PERIOD, PERIOD);
+            let step = open.pop_due(now, PERIOD, PERIOD, false);
             let relays = second > 0;
             assert!(matches!(step, Some(Step::Ping { relays: r, .. }) if r == relays));
         }
-        let step = open.pop_due(Time::from_millis(3_000), PERIOD, PERIOD);
+        let step = open.pop_due(Time::from_millis(3_000), PERIOD, PERIOD, false);
         let Some(Step::Judge { claim, alive }) = step else { panic!("{step:?}") };
         assert_eq!((claim, alive), (failed(1), false));
         assert_eq!(due(&open), None);
     }
 
     #[test]
+    fn a_dispute_turns_a_conditionally_brief_verification_into_a_full_one() {
+        let pings = |length, is_disputed: bool| {
+            let mut open = Verifications::default();
+            open.open(Time::ZERO, &failed(0), length);
+            // The dispute arises only after the last ping of a brief verification.
+            let steps = (0..).map_while(|step| {
+                open.pop_due(due(&open)?, PERIOD, PERIOD, is_disputed && step >= BRIEF_PINGS)
+            });
+            steps.filter(|step| matches!(step, Step::Ping { .. })).count() as u32
+        };
+        assert_eq!(pings(Length::BriefUnlessDisputed, false), BRIEF_PINGS);
+        assert_eq!(pings(Length::BriefUnlessDisputed, true), PINGS);
+        assert_eq!(pings(Length::Brief, true), BRIEF_PINGS);
+    }
+
+    #[test]
     fn a_closed_verification_takes_no_more_steps() {
         let mut open = Verifications::default();
-        open.open(Time::ZERO, &failed(0), false);
+        open.open(Time::ZERO, &failed(0), Length::Full);
         assert!(open.close(MemberId::of("x")));
-        assert!(open.pop_due(Time::MAX, PERIOD, PERIOD).is_none());
+        assert!(open.pop_due(Time::MAX, PERIOD, PERIOD, false).is_none());
     }
 
     #[test]
     fn a_subject_whose_port_refuses_is_judged_after_relays_were_asked() {
         let answer_time = Duration::from_millis(200);
         let mut open = Verifications::default();
-        open.open(Time::ZERO, &failed(0), false);
+        open.open(Time::ZERO, &failed(0), Length::Full);
         open.refused(MemberId::of("x"));
-        assert!(open.pop_due(Time::ZERO, PERIOD, answer_time).is_some());
-        let step = open.pop_due(Time::from_millis(200), PERIOD, answer_time);
+        assert!(open.pop_due(Time::ZERO, PERIOD, answer_time, false).is_some());
+        let step = open.pop_due(Time::from_millis(200), PERIOD, answer_time, false);
         assert!(matches!(step, Some(Step::Ping { relays: true, .. })), "{step:?}");
-        let step = open.pop_due(Time::from_millis(1_200), PERIOD, answer_time);
+        let step = open.pop_due(Time::from_millis(1_200), PERIOD, answer_time, false);
         assert!(matches!(step, Some(Step::Judge { alive: false, .. })), "{step:?}");
     }
 }

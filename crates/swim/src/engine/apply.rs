@@ -163,7 +163,7 @@ impl Engine {
                 let accused = matches!(update.claim.status(), Status::Suspect | Status::Failed);
                 if accused && update.claim.life() == own_life {
                     self.ground.stats.refutations += 1;
-                    self.detector.refuted_accusation();
+                    self.detector.refuted_accusation(now);
                 }
                 self.own_changed(now, change);
             }

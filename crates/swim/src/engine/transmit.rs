@@ -75,7 +75,7 @@ impl Engine {
             && self.spread.queued() > 0
             && outgoing.peer.is_some_and(|peer| self.ground.table.is_peer(peer))
         {
-            self.pack_gossip(now, &mut datagram, accused_recipient);
+            self.pack_gossip(now, &mut datagram, accused_recipient, outgoing.is_urgent_only);
         }
         Some(datagram)
     }
@@ -157,9 +157,10 @@ impl Engine {
         now: Time,
         datagram: &mut DatagramBuilder,
         accused_recipient: Option<MemberId>,
+        is_urgent_only: bool,
     ) {
         let cx = &self.ground.at(now);
-        self.spread.fill_datagram(cx, |id| {
+        self.spread.fill_datagram(cx, is_urgent_only, |id| {
             let Some(record) = cx.table.get(id) else { return PackResult::Obsolete };
             if Some(id) == accused_recipient {
                 return PackResult::Packed;

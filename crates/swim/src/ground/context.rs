@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headcount_fanout::{Peers, Ring};
 use headcount_health::PeerHeartbeats;
-use headcount_state::{MemberId, Record, Standing, Table, Time, Update};
+use headcount_state::{MemberId, Record, Standing, Status, Table, Time, Update};
 use headcount_wire::{Body, Process, Target};
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -53,6 +53,12 @@ impl Context<'_> {
     /// The ring that says which members observe which.
     pub(crate) fn ring(&self) -> Ring<'_> {
         Ring::new(self.table, OBSERVERS)
+    }
+
+    /// Whether the detector is `observers` and suspects this member, which has then been silent for seconds.
+    pub(crate) fn is_probably_dead(&self, id: MemberId) -> bool {
+        let is_suspect = |record: Record<'_>| record.claim.status() == Status::Suspect;
+        self.has_observers() && self.table.get(id).is_some_and(is_suspect)
     }
 
     /// An interval, made up to a quarter shorter or longer at random.
@@ -104,7 +110,9 @@ impl Context<'_> {
         let body = Body::Ping { nonce, target: Some(ping.target().process) };
         let outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);
         let tunnel = if ping.purpose == Purpose::Size { Tunnel::Never } else { Tunnel::IfNeeded };
-        self.send(outgoing.with_tunnel(tunnel));
+        let verifies = ping.purpose == Purpose::Verify && self.has_observers();
+        let is_probably_dead = verifies || self.is_probably_dead(ping.id);
+        self.send(outgoing.with_tunnel(tunnel).urgent_only_if(is_probably_dead));
         Some(nonce)
     }
 

@@ -40,13 +40,25 @@ pub(crate) struct Outgoing {
     pub(crate) symbols: usize,
     /// Whether gossip may fill the rest of the datagram.
     pub(crate) may_gossip: bool,
+    /// The recipient is probably dead, so no copies of other claims than urgent ones are spent on it.
+    pub(crate) is_urgent_only: bool,
     pub(crate) tunnel: Tunnel,
 }
 
 impl Outgoing {
     pub(crate) fn new(to: SocketAddr, peer: Option<MemberId>, body: Body) -> Outgoing {
         let tunnel = Tunnel::IfNeeded;
-        Outgoing { to, peer, body, news: Vec::new(), symbols: 0, may_gossip: true, tunnel }
+        let (may_gossip, is_urgent_only) = (true, false);
+        Outgoing {
+            to,
+            peer,
+            body,
+            news: Vec::new(),
+            symbols: 0,
+            may_gossip,
+            is_urgent_only,
+            tunnel,
+        }
     }
 
     /// A datagram with `count` symbols of this node's sketch, starting at `first`.
@@ -58,6 +70,11 @@ impl Outgoing {
     /// Adds no gossip if the condition holds, for example if the recipient has the same table as this node.
     pub(crate) fn without_gossip_if(self, condition: bool) -> Outgoing {
         Outgoing { may_gossip: !condition, ..self }
+    }
+
+    /// Adds only urgent gossip if the condition holds.
+    pub(crate) fn urgent_only_if(self, condition: bool) -> Outgoing {
+        Outgoing { is_urgent_only: condition, ..self }
     }
 
     pub(crate) fn with_tunnel(self, tunnel: Tunnel) -> Outgoing {

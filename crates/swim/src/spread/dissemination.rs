@@ -99,17 +99,18 @@ impl Dissemination {
         self.ranks.len()
     }
 
-    /// Fills one datagram: calls `pack` for each member in order, until the datagram is full.
+    /// Fills one datagram: calls `pack` for each member in order, down to the priority `lowest`, until the datagram is full.
     /// Members with `copies_max` copies leave the queue.
     pub(crate) fn fill_datagram(
         &mut self,
         copies_max: u32,
+        lowest: Priority,
         mut pack: impl FnMut(MemberId) -> PackResult,
     ) {
         let mut too_large = 0;
         let mut packed = Vec::new();
         let mut obsolete = Vec::new();
-        for (_, id) in &self.order {
+        for (_, id) in self.order.iter().take_while(|(rank, _)| rank.priority <= lowest) {
             match pack(*id) {
                 PackResult::Packed => packed.push(*id),
                 PackResult::Obsolete => obsolete.push(*id),
@@ -180,7 +181,7 @@ mod tests {
     /// Fills a datagram that has room for `room` claims.
     fn pack(queue: &mut Dissemination, copies_max: u32, room: usize) -> Vec<MemberId> {
         let mut packed = Vec::new();
-        queue.fill_datagram(copies_max, |id| {
+        queue.fill_datagram(copies_max, Priority::Attributes, |id| {
             if packed.len() == room {
                 return PackResult::TooLarge;
             }
@@ -241,7 +242,7 @@ mod tests {
     fn obsolete_claims_leave_the_queue() {
         let mut queue = Dissemination::default();
         queue.add(id("a"), Priority::Join);
-        queue.fill_datagram(3, |_| PackResult::Obsolete);
+        queue.fill_datagram(3, Priority::Attributes, |_| PackResult::Obsolete);
         assert!(queue.is_empty());
     }
 }

@@ -5,6 +5,8 @@
 //!   claims to gossip   every gossip interval, to `fanout` random peers
 //!   all are sent       compare hashes with each of the next three members in id order
 //! ```
+//! Each claim has few copies. If many members are suspected, the copies would be lost on them, and gossip would miss
+//! many nodes. So another peer is drawn for each suspect, and the suspect gets only urgent claims and its suspicion.
 
 use headcount_state::MemberId;
 use headcount_wire::Body;
@@ -30,6 +32,9 @@ const CHECK_ROUNDS: u8 = 3;
 
 /// Interval of these rounds, as a fraction of the gossip interval: one in this many.
 const CHECK_INTERVAL_FRACTION: u32 = 2;
+
+/// Peers that are drawn to find a substitute for one suspect.
+const DRAWS_PER_SUSPECT: usize = 4;
 
 impl Spread {
     /// Gossips the latest claim about `id`.
@@ -76,9 +81,11 @@ impl Spread {
     pub(crate) fn fill_datagram(
         &mut self,
         cx: &Context<'_>,
+        is_urgent_only: bool,
         pack: impl FnMut(MemberId) -> PackResult,
     ) {
-        self.dissemination.fill_datagram(copies_max(cx), pack);
+        let lowest = if is_urgent_only { Priority::Urgent } else { Priority::Attributes };
+        self.dissemination.fill_datagram(copies_max(cx), lowest, pack);
     }
 
     /// Schedules a gossip round soon.
@@ -103,9 +110,7 @@ impl Spread {
         self.next_urgent_gossip = cx.now + cx.config.period;
         self.check_rounds = CHECK_ROUNDS;
         let count = (copies_max(cx) + FAILED_EXTRA_COPIES) as usize;
-        let mut targets = Vec::with_capacity(count);
-        cx.peers.gossip_targets(cx.rng, count, &mut targets);
-        send_to_all(cx, targets, &GOSSIP);
+        gossip_to_random_peers(cx, count);
     }
 
     /// Gossips to random peers, or checks that earlier gossip has arrived.
@@ -119,31 +124,49 @@ impl Spread {
         if cx.peers.is_empty() || silent {
             return;
         }
-        let mut targets = Vec::with_capacity(cx.config.gossip_fanout);
-        let (body, wait) = if !self.dissemination.is_empty() {
+        let wait = if !self.dissemination.is_empty() {
             self.check_rounds = CHECK_ROUNDS;
             let backlog = self.dissemination.len() > BACKLOG;
             let fraction = if backlog { BATCH_DELAY_FRACTION } else { 1 };
-            cx.peers.gossip_targets(cx.rng, cx.config.gossip_fanout, &mut targets);
-            (GOSSIP, cx.config.gossip_interval / fraction)
+            gossip_to_random_peers(cx, cx.config.gossip_fanout);
+            cx.config.gossip_interval / fraction
         } else if self.check_rounds > 0 {
             let distance = usize::from(CHECK_ROUNDS - self.check_rounds) % cx.peers.len();
             self.check_rounds -= 1;
-            targets.extend(cx.table.live_after(cx.table.own_id()).nth(distance));
-            (Body::Compare, cx.config.gossip_interval / CHECK_INTERVAL_FRACTION)
+            let next = cx.table.live_after(cx.table.own_id()).nth(distance);
+            if let Some(id) = next {
+                send_to(cx, id, Body::Compare, false);
+            }
+            cx.config.gossip_interval / CHECK_INTERVAL_FRACTION
         } else {
             return;
         };
-        send_to_all(cx, targets, &body);
         cx.timers.set(Timer::Gossip, Some(cx.now + wait));
     }
 }
 
-fn send_to_all(cx: &mut Context<'_>, targets: Vec<MemberId>, body: &Body) {
+/// Gossips to `count` random peers. A suspect for which no substitute is found gets all claims, so that the gossip
+/// queue empties even if all peers are suspected.
+fn gossip_to_random_peers(cx: &mut Context<'_>, count: usize) {
+    let (mut targets, mut substitutes) = (Vec::with_capacity(count), Vec::new());
+    cx.peers.gossip_targets(cx.rng, count, &mut targets);
+    let suspects = targets.iter().filter(|id| cx.is_probably_dead(**id)).count();
+    if suspects > 0 {
+        cx.peers.sample(cx.rng, suspects * DRAWS_PER_SUSPECT, &targets, &mut substitutes);
+        substitutes.retain(|id| !cx.is_probably_dead(*id));
+    }
     for id in targets {
-        if let Some(address) = cx.table.address(id) {
-            cx.send(Outgoing::new(address, Some(id), body.clone()));
+        let substitute = substitutes.pop_if(|_| cx.is_probably_dead(id));
+        send_to(cx, id, GOSSIP, substitute.is_some());
+        if let Some(substitute) = substitute {
+            send_to(cx, substitute, GOSSIP, false);
         }
+    }
+}
+
+fn send_to(cx: &mut Context<'_>, id: MemberId, body: Body, is_urgent_only: bool) {
+    if let Some(address) = cx.table.address(id) {
+        cx.send(Outgoing::new(address, Some(id), body).urgent_only_if(is_urgent_only));
     }
 }
 

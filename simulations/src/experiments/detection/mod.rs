@@ -82,6 +82,10 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     };
     add(Incident::Crash(1), &[128, 1_000]);
     add(Incident::Crash(100), &[1_000]);
+    // A zone outage: a third or half of the hosts.
+    for (victims, nodes) in [(33, 100), (50, 100), (120, 240), (333, 1_000), (500, 1_000)] {
+        add(Incident::Crash(victims), &[nodes]);
+    }
     if large {
         add(Incident::Crash(1_000), &[10_000]);
     }
@@ -103,6 +107,7 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     add(Incident::Loss(40), &[100]);
     add(Incident::Cut(10), &[20]);
     add(Incident::Cut(2), &[20]);
+    add(Incident::Cut(33), &[100]);
     add(Incident::FlappingCut, &[20]);
     add(Incident::OneSidedHalf, &[50]);
     add(Incident::Interval, &[crate::experiments::calibration::NODES]);

@@ -191,6 +191,11 @@ impl Timing {
         self.detection_time / 4
     }
 
+    /// A healthy accuser sends its last pings within this time before its verdict: two ping timeouts and a margin.
+    pub(crate) fn last_round(&self) -> Duration {
+        self.floor() * 3
+    }
+
     /// If another process answers at a member's address, how long news of the member's new address may
     /// take. It takes a few gossip intervals.
     pub(crate) fn replaced(&self) -> Duration {

@@ -6,15 +6,32 @@
 //!   large cluster; the accuser and a witness observe it,    accepted
 //!     and were known and not in doubt here meanwhile;
 //!     this node was not on the smaller side of a partition
+//!   large cluster; the accuser observes it as above,
+//!     and no member has refuted anything lately
+//!       suspected here, with a witness, before the          accepted
+//!         accuser's last round of pings
+//!       otherwise                                           verified briefly, unless a member refutes meanwhile
 //!   suspected here for a while, and not refuted             verified briefly
 //!   otherwise                                               verified
 //! ```
 //! So a broken node that calls everybody failed removes no member that answers. No verdict is refused
 //! either, so no dead member stays alive for a node that knows other observers.
+//!
+//! The loss of a zone looks like a partition, and verifying each verdict at each node would take seconds. The
+//! danger is a verdict from the other side about a member on this side. Such a verdict is not accepted:
+//!
+//! 1. If the suspicion arrived before the accuser's last pings, the partition had healed by then. A member on this
+//!    side would have answered those pings, and there would be no verdict.
+//! 2. That argument fails if the partition is one-way or returns, or if the last round was unusually long. But then
+//!    accusations have reached running members, which refute them, and refutations are gossiped first. A dead zone
+//!    refutes nothing.
+//! 3. This side usually suspects the accuser too.
 
 use std::collections::VecDeque;
 
-use headcount_state::{Evidence, Life, MemberId, Reason, Status, Time, Trust, Update};
+use headcount_state::{
+    ChangeKind, Evidence, Life, MemberId, Reason, Status, Time, Trust, Update, Witnesses,
+};
 
 use super::timing::{PARTITION_TIMES, REACH};
 use crate::detector::FailureDetector;
@@ -28,9 +45,16 @@ const ARRIVALS_MAX: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     latest: VecDeque<(Time, MemberId)>,
+    /// When this node last learned that a member had refuted an accusation.
+    refuted_at: Option<Time>,
 }
 
 impl Arrivals {
+    /// A member has refuted an accusation. It may be this node.
+    pub(crate) fn record_refutation(&mut self, now: Time) {
+        self.refuted_at = Some(now);
+    }
+
     /// Whether a live member has been known here since then.
     fn has_known(&self, id: MemberId, since: Time) -> bool {
         let forgotten = self.latest.len() == ARRIVALS_MAX
@@ -41,6 +65,10 @@ impl Arrivals {
 
 impl LifeCycle for Arrivals {
     fn member_changed(&mut self, change: &MemberChange) {
+        if matches!(change.kind, ChangeKind::Refuted | ChangeKind::Renewed | ChangeKind::Recovered)
+        {
+            self.record_refutation(change.now);
+        }
         if change.is_new_process() {
             if self.latest.len() == ARRIVALS_MAX {
                 self.latest.pop_front();
@@ -77,11 +105,47 @@ impl FailureDetector {
             return Trust::Accept;
         }
         let large = cx.table.live_len() > REACH + 1 && !self.may_have_been_cut_off(cx, id);
-        let witnessed = |it: Evidence| self.observed_by(cx, id, update, &it);
-        match large && update.evidence.is_some_and(witnessed) {
+        let witnessed = |it: Evidence| self.is_witnessed(cx, update, it.witnesses);
+        match (large && update.evidence.is_some_and(witnessed))
+            || (self.follows_known_suspicion(cx, update) && self.is_undisputed(cx, update))
+        {
             true => Trust::Accept,
             false => Trust::VerifyFirst,
         }
+    }
+
+    /// Whether this node knew of the suspicion before the last round of pings that led to the verdict.
+    ///
+    /// The witnesses are those of the suspicion. An accuser that may have been cut off names none in its verdict,
+    /// which older releases rely on.
+    fn follows_known_suspicion(&self, cx: &Context<'_>, update: &Update) -> bool {
+        let id = update.claim.id;
+        let last_round = cx.now - update.age - self.timing.last_round();
+        let suspected = self.suspicions.running_since(id, update.claim.version);
+        let witnessed = |it: Evidence| self.is_witnessed(cx, update, it.witnesses);
+        suspected.is_some_and(|since| since <= last_round)
+            && cx.table.get(id).and_then(|record| record.evidence).is_some_and(witnessed)
+    }
+
+    /// Whether a verdict of silence comes from an observer in a large cluster, and nothing suggests that accused
+    /// members are running.
+    pub(crate) fn is_undisputed(&self, cx: &Context<'_>, update: &Update) -> bool {
+        let made = cx.now - update.age;
+        let heard = cx.heartbeats.get(update.claim.id);
+        // The age of a claim omits its time in transit, and a brief verification waits only for fast acks.
+        let is_fast = self.round_trip_max() <= self.timing.floor();
+        is_fast
+            && cx.table.live_len() > REACH + 1
+            && update.evidence.is_some_and(|evidence| evidence.reason == Reason::Silent)
+            && !self.saw_refutation_around(made)
+            && !self.accusations_suppressed(cx)
+            && heard.is_none_or(|heartbeat| heartbeat.at <= made - self.timing.private())
+            && self.is_accused_by_observer(cx, update)
+    }
+
+    /// Whether any member has refuted an accusation since one detection time before `time`.
+    pub(crate) fn saw_refutation_around(&self, time: Time) -> bool {
+        self.arrivals.refuted_at >= Some(time - self.timing.detection_time)
     }
 
     /// Whether this node lost most of its pings within the detection time, or a fifth of all members were
@@ -107,29 +171,36 @@ impl FailureDetector {
         suspected.is_some_and(|since| cx.now.since(since) >= self.timing.refutable())
     }
 
-    /// Whether the accuser and another witness observe the member, as this node sees the ring.
+    /// Whether the accuser and two of the witnesses observe the member. The accuser may be one of the two.
+    fn is_witnessed(&self, cx: &Context<'_>, update: &Update, witnesses: Witnesses) -> bool {
+        self.count_observers(cx, update, 2, |id| witnesses.contains(id)) == 2
+            && self.is_accused_by_observer(cx, update)
+    }
+
+    fn is_accused_by_observer(&self, cx: &Context<'_>, update: &Update) -> bool {
+        self.count_observers(cx, update, 1, |id| Some(id) == update.accuser) == 1
+    }
+
+    /// How many of the named members observe the accused one, as this node sees the ring. Counts up to `max`.
     ///
     /// An observer counts only if this node has known it since the member fell silent, and did not
     /// suspect it. Otherwise a partition may have healed, and what the observer noticed was the
     /// partition.
-    fn observed_by(
+    fn count_observers(
         &self,
         cx: &Context<'_>,
-        id: MemberId,
-        Update { accuser, age, .. }: &Update,
-        evidence: &Evidence,
-    ) -> bool {
-        let silent_since = cx.now - *age - evidence.last_ack_age;
+        update: &Update,
+        max: usize,
+        is_named: impl Fn(MemberId) -> bool,
+    ) -> usize {
+        let Some(evidence) = update.evidence else { return 0 };
+        let silent_since = cx.now - update.age - evidence.last_ack_age;
         let undoubted = |observer: &MemberId| {
             let record = cx.table.get(*observer);
             record.is_some_and(|it| it.claim.status() == Status::Alive && it.since <= silent_since)
                 && self.arrivals.has_known(*observer, silent_since)
         };
-        let (mut witnesses, mut accused) = (0, false);
-        cx.table.live_before(id).take(REACH).filter(undoubted).any(|observer| {
-            accused |= Some(observer) == *accuser;
-            witnesses += usize::from(evidence.witnesses.contains(observer));
-            accused && witnesses > 1
-        })
+        let observers = cx.table.live_before(update.claim.id).take(REACH);
+        observers.filter(|id| is_named(*id)).filter(undoubted).take(max).count()
     }
 }

@@ -9,6 +9,7 @@ mod partitions;
 mod refusals;
 mod replaced;
 mod wills;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -109,4 +109,6 @@ pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "zombies",
     "zombies-few",
     "zombies-newcomer",
+    "zone-outage",
+    "zone-partition",
 ];

@@ -2,6 +2,8 @@
 
 import asyncio
 import itertools
+import signal
+import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -28,11 +30,25 @@ class Cluster:
     def __init__(self, system: System, random: Random) -> None:
         self.system, self.random = system, random
         self.live: dict[str, Member] = {}
+        self.powered_off: list[Member] = []
+        self.changed_at = 0.0
         self.listeners: list[asyncio.Task[None]] = []
         self.numbers = itertools.count()
         self.falsely_failed: set[str] = set()
 
     async def add(self) -> None:
+        member = await self.spawn()
+        await self.until(f"{member.name} to start", lambda: bool(member.sees))
+
+    async def start_at_once(self, members: int) -> float:
+        """Starts the seed, then all others together. Returns the seconds from then until all see all."""
+        await self.add()
+        started_at = time.monotonic()
+        await asyncio.gather(*(self.spawn() for _ in range(members - 1)))
+        await self.agree()
+        return self.changed_at - started_at
+
+    async def spawn(self) -> Member:
         """Starts a member with a new name and port, so that nothing answers for a victim."""
         number = next(self.numbers)
         name, port = f"n{number}", FIRST_PORT + number
@@ -41,11 +57,13 @@ class Cluster:
         process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
         member = self.live[name] = Member(name, port, process)
         self.listeners.append(asyncio.create_task(self.listen(member)))
-        await self.until(f"{name} to start", lambda: bool(member.sees))
+        return member
 
     async def listen(self, member: Member) -> None:
         assert member.process.stdout
         async for name, is_up in self.system.news(member.name, member.process.stdout):
+            if is_up != (name in member.sees):
+                self.changed_at = time.monotonic()
             if is_up:
                 member.sees.add(name)
                 continue
@@ -61,10 +79,29 @@ class Cluster:
     async def kill_one(self) -> float:
         """Returns the seconds until the last survivor has told."""
         victim = self.live.pop(self.random.choice(list(self.live)))
-        survivors, killed_at = self.live.values(), time.monotonic()
+        killed_at = time.monotonic()
         victim.process.kill()
-        await self.until(f"all to miss {victim.name}", lambda: all(victim.name in each.told_at for each in survivors))
-        return max(each.told_at[victim.name] for each in survivors) - killed_at
+        return await self.known_to_all([victim]) - killed_at
+
+    async def power_off(self, count: int) -> float:
+        """Stops members and drops all packets to their ports. Returns the seconds until all survivors have told."""
+        victims = [self.live.pop(name) for name in self.random.sample(list(self.live), count)]
+        self.powered_off += victims
+        stopped_at = time.monotonic()
+        for victim in victims:
+            victim.process.send_signal(signal.SIGSTOP)
+        ports = ", ".join(str(victim.port) for victim in victims)
+        chain = "add table ip dead; add chain ip dead input { type filter hook input priority 0; }"
+        rule = f"add rule ip dead input meta l4proto {{ tcp, udp }} th dport {{ {ports} }} drop"
+        subprocess.run(["nft", f"{chain}; {rule}"], check=True)
+        return await self.known_to_all(victims) - stopped_at
+
+    async def known_to_all(self, victims: list[Member]) -> float:
+        """Returns the time at which the last survivor has told of the last victim."""
+        names, survivors = {victim.name for victim in victims}, self.live.values()
+        what = f"all to miss {', '.join(sorted(names))}"
+        await self.until(what, lambda: all(names <= each.told_at.keys() for each in survivors))
+        return max(each.told_at[name] for each in survivors for name in names)
 
     async def until(self, what: str, is_true: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE_S
@@ -79,8 +116,11 @@ class Cluster:
     async def end(self) -> None:
         for listener in self.listeners:
             listener.cancel()
-        for member in self.live.values():
+        members = [*self.live.values(), *self.powered_off]
+        for member in members:
             with suppress(ProcessLookupError):
                 member.process.kill()
-        for member in self.live.values():
+        for member in members:
             await member.process.wait()
+        if self.powered_off:
+            subprocess.run(["nft", "delete table ip dead"], check=True)

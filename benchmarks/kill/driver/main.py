@@ -1,7 +1,11 @@
-"""Measures the time from `kill -9` until the last member tells its program. Needs Linux with user namespaces."""
+"""Measures the time from `kill -9` until the last member tells its program. Needs Linux with user namespaces.
+
+With --compare, it also measures the start, the idle cost, a dead host and a zone outage.
+"""
 
 import argparse
 import asyncio
+import itertools
 import json
 import os
 import shutil
@@ -11,26 +15,38 @@ import tempfile
 from dataclasses import asdict
 from pathlib import Path
 
+from . import compare
 from .cluster import Stuck
 from .measure import Result, measure
-from .systems import NAMES, prepare
+from .systems import COMPARED, NAMES, System, fetch_dependencies, prepare
 
 RELEASE = Path(__file__).resolve().parents[3] / "target/release/headcount"
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("--systems", nargs="+", choices=NAMES, default=NAMES, metavar="NAME", help="measured one after the other")
-    add("--members", type=int, default=50, help="processes in the cluster")
-    add("--kills", type=int, default=50, help="each victim is replaced")
-    add("--idle", type=int, default=60, metavar="SECONDS", help="how long traffic is counted before the kills")
-    add("--headcount", type=Path, default=RELEASE, metavar="FILE", help="the program")
-    add("--json", action="store_true", help="prints each kill instead of a table")
+    systems = f"measured one after the other. Default: {', '.join(NAMES)}; with --compare: {', '.join(COMPARED)}"
+    add("--compare", action="store_true", help="measures all rows, in rounds")
+    add("--systems", nargs="+", choices=dict.fromkeys(NAMES + COMPARED), metavar="NAME", help=systems)
+    add("--members", type=int, default=50, help="processes in the cluster. Default: 50")
+    add("--rounds", type=int, help="with --compare, how often each system gets a new cluster. Default: 3")
+    add("--kills", type=int, help="victims, each replaced. Default: 50; with --compare: 2 of each kind per round")
+    add("--idle", type=int, metavar="SECONDS", help="how long idle cost is measured. Default: 60; with --compare: 30")
+    add("--headcount", type=Path, default=RELEASE, metavar="FILE", help="the agent. Default: target/release/headcount")
+    add("--json", action="store_true", help="prints each measurement instead of a table")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
+    if parser.parse_args().compare:
+        parser.set_defaults(systems=COMPARED, rounds=3, kills=2, idle=30)
+    else:
+        parser.set_defaults(systems=NAMES, kills=50, idle=60)
     args = parser.parse_args()
     if args.members < 3 or args.kills < 1 or args.idle < 1:
         parser.error("give at least 3 members, 1 kill and 1 idle second")
+    if args.rounds is not None and (args.rounds < 1 or not args.compare):
+        parser.error("--rounds needs --compare, and a number of at least 1")
+    if args.compare and not shutil.which("nft"):
+        sys.exit("nft is missing: apt install nftables")
     return args
 
 
@@ -49,24 +65,46 @@ def print_table(results: list[Result]) -> None:
         print(f"{each.system:20}{times}{each.false_failures:16}{each.idle_bytes_per_s:14.0f}")
 
 
-def main() -> None:
-    args = arguments()
-    if not args.isolated:
-        isolate()
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+def measure_kills(systems: dict[str, System], args: argparse.Namespace) -> bool:
+    """Prints the results. Returns whether all systems were measured."""
     results = []
-    with tempfile.TemporaryDirectory() as folder:
-        names = dict.fromkeys(args.systems)
-        systems = {name: prepare(name, args.headcount.resolve(), Path(folder, name)) for name in names}
-        for name, system in systems.items():
-            try:
-                results.append(asyncio.run(measure(name, system, args.members, args.kills, args.idle)))
-            except Stuck as stuck:
-                print(f"{name}: {stuck}", file=sys.stderr)
-            except KeyboardInterrupt:
-                break
+    for name, system in systems.items():
+        try:
+            results.append(asyncio.run(measure(name, system, args.members, args.kills, args.idle)))
+        except Stuck as stuck:
+            print(f"{name}: {stuck}", file=sys.stderr)
+        except KeyboardInterrupt:
+            break
     if args.json:
         print(json.dumps(results, default=asdict, indent=2))
     else:
         print_table(results)
-    sys.exit(0 if len(results) == len(systems) else 1)
+    return len(results) == len(systems)
+
+
+def compare_systems(systems: dict[str, System], args: argparse.Namespace) -> bool:
+    """As `measure_kills`. The systems take turns, so that a change in the machine's speed affects all of them."""
+    results = [compare.Samples(name) for name in systems]
+    for number, samples in itertools.product(range(1, args.rounds + 1), results):
+        print(f"{samples.system}: round {number} of {args.rounds}", file=sys.stderr)
+        try:
+            asyncio.run(compare.run_round(systems[samples.system], args.members, args.kills, args.idle, samples))
+        except Stuck as stuck:
+            print(f"{samples.system}: {stuck}", file=sys.stderr)
+        except KeyboardInterrupt:
+            break
+    print(json.dumps(results, default=asdict, indent=2) if args.json else compare.table(results))
+    return all(len(samples.outages_s) == args.rounds for samples in results)
+
+
+def main() -> None:
+    args = arguments()
+    if not args.isolated:
+        fetch_dependencies(args.systems)
+        isolate()
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    with tempfile.TemporaryDirectory() as folder:
+        names = dict.fromkeys(args.systems)
+        systems = {name: prepare(name, args.headcount.resolve(), Path(folder, name)) for name in names}
+        is_complete = (compare_systems if args.compare else measure_kills)(systems, args)
+    sys.exit(0 if is_complete else 1)

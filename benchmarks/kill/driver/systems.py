@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -16,6 +17,9 @@ from typing import Protocol
 MEMBERS = Path(__file__).resolve().parents[1] / "members"
 DEBIAN_GOPATH = "/usr/share/gocode"
 NAMES = ("headcount", "headcount-encrypted", "headcount-will-off", "memberlist", "kinship")
+# Three libraries and two agents, all unencrypted.
+COMPARED = ("headcount-library", "kinship-rust", "memberlist", "headcount", "serf")
+RUST_MEMBERS = {"headcount-library": "headcount-member", "kinship-rust": "kinship-member"}
 LIVE = ("alive", "suspect")
 
 # A member's name, and whether it is up.
@@ -75,6 +79,35 @@ class Agents:
                         yield member["name"], True
 
 
+class Serf:
+    """Its log is the quickest way to learn of its events."""
+
+    RPC_PORT_OFFSET = 4000
+
+    def command(self, name: str, port: int, seed: str) -> list[str]:
+        addresses = (f"-bind=127.0.0.1:{port}", f"-rpc-addr=127.0.0.1:{port + self.RPC_PORT_OFFSET}", f"-join={seed}")
+        return ["serf", "agent", f"-node={name}", *addresses]
+
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+        async for line in output:
+            if event := re.search(r"EventMember(Join|Failed): (\S+)", line.decode()):
+                yield event[2], event[1] == "Join"
+
+
+def serf() -> System:
+    if not shutil.which("serf"):
+        sys.exit("serf is missing: apt install serf")
+    return Serf()
+
+
+def rust_member(program: str) -> System:
+    command = ["cargo", "build", "--release", "--message-format=json-render-diagnostics", f"--bin={program}"]
+    build = subprocess.run(command, cwd=MEMBERS / "rust", stdout=subprocess.PIPE)
+    if build.returncode:
+        sys.exit(f"cannot build {program}: see the errors above")
+    return Printing(next(path for line in build.stdout.splitlines() if (path := json.loads(line).get("executable"))))
+
+
 def memberlist(folder: Path) -> System:
     if not shutil.which("go") or not Path(DEBIAN_GOPATH, "src/github.com/hashicorp/memberlist").is_dir():
         sys.exit("memberlist is missing: apt install golang-go golang-github-hashicorp-memberlist-dev")
@@ -89,12 +122,26 @@ def kinship() -> System:
     return Printing(sys.executable, str(MEMBERS / "kinship_member.py"), base64.b64encode(os.urandom(32)).decode())
 
 
+def fetch_dependencies(names: list[str]) -> None:
+    """Downloads what `prepare` needs, because that runs without a network."""
+    if RUST_MEMBERS.keys().isdisjoint(names):
+        return
+    if not shutil.which("cargo"):
+        sys.exit("cargo is missing: install Rust")
+    if subprocess.call(["cargo", "fetch"], cwd=MEMBERS / "rust"):
+        sys.exit("cannot download the crates that the members need: see the errors above")
+
+
 def prepare(name: str, headcount: Path, folder: Path) -> System:
     folder.mkdir()
     if name == "memberlist":
         return memberlist(folder)
     if name == "kinship":
         return kinship()
+    if name == "serf":
+        return serf()
+    if name in RUST_MEMBERS:
+        return rust_member(RUST_MEMBERS[name])
     if not headcount.is_file():
         sys.exit(f"{headcount} is missing: cargo build --release")
     if name == "headcount-encrypted":

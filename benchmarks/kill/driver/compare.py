@@ -1,0 +1,101 @@
+"""Compares the systems on start-up, idle cost and three kinds of failure."""
+
+import asyncio
+import os
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from statistics import mean, median
+
+from .cluster import Cluster
+from .measure import SETTLE_S, WARM_UP_S, bytes_sent
+from .systems import System
+
+# The field of `Samples`, its title, and its decimal places.
+ROWS = (
+    ("start_s", "all start at once, s", 2),
+    ("idle_cpu_percent", "idle CPU, % of a core", 3),
+    ("idle_pss_mib", "idle memory (PSS), MiB", 2),
+    ("idle_bytes_per_s", "idle traffic, bytes/s", 0),
+    ("kills_s", "a process is killed, s", 3),
+    ("dead_hosts_s", "a host dies, s", 1),
+    ("outages_s", "a third of the hosts die, s", 1),
+)
+
+
+@dataclass
+class Samples:
+    """The measurements of one system, in all rounds. Times end when the last member has told its program."""
+
+    system: str
+    start_s: list[float] = field(default_factory=list)
+    idle_cpu_percent: list[float] = field(default_factory=list)
+    idle_pss_mib: list[float] = field(default_factory=list)
+    idle_bytes_per_s: list[float] = field(default_factory=list)
+    kills_s: list[float] = field(default_factory=list)
+    dead_hosts_s: list[float] = field(default_factory=list)
+    outages_s: list[float] = field(default_factory=list)
+    false_failures: int = 0
+    load: list[float] = field(default_factory=list)
+
+
+def cpu_seconds(pid: int) -> float:
+    """The CPU time of all threads. /proc/PID/stat counts in steps of 10 ms, which is too coarse."""
+    return sum(int(file.read_text().split()[0]) for file in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+
+
+def pss_mib(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("\nPss:")[1].split()[0]) / 1024
+
+
+async def measure_idle(cluster: Cluster, seconds: int, samples: Samples) -> None:
+    pids = [member.process.pid for member in cluster.live.values()]
+    await asyncio.sleep(WARM_UP_S)
+    cpu_before, bytes_before = mean(map(cpu_seconds, pids)), bytes_sent()
+    await asyncio.sleep(seconds)
+    samples.idle_cpu_percent.append((mean(map(cpu_seconds, pids)) - cpu_before) / seconds * 100)
+    samples.idle_bytes_per_s.append((bytes_sent() - bytes_before) / seconds / len(pids))
+    samples.idle_pss_mib.append(mean(map(pss_mib, pids)))
+    samples.load.append(os.getloadavg()[0])
+
+
+async def run_round(system: System, members: int, kills: int, idle_s: int, samples: Samples) -> None:
+    """Measures every row on a new cluster."""
+    random = Random(len(samples.start_s))
+    cluster = Cluster(system, random)
+
+    def record(row: list[float], what: str, seconds: float) -> None:
+        row.append(seconds)
+        print(f"{samples.system}: all know of {what} after {seconds:.3f} s", file=sys.stderr)
+
+    async def replace_victim() -> None:
+        await cluster.add()
+        await cluster.agree()
+        await asyncio.sleep(random.uniform(*SETTLE_S))
+
+    try:
+        record(samples.start_s, "each other", await cluster.start_at_once(members))
+        print(f"{samples.system}: {members} members idle for {WARM_UP_S + idle_s} s", file=sys.stderr)
+        await measure_idle(cluster, idle_s, samples)
+        for _ in range(kills):
+            record(samples.kills_s, "a killed process", await cluster.kill_one())
+            await replace_victim()
+            record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
+            await replace_victim()
+        record(samples.outages_s, f"{members // 3} dead hosts", await cluster.power_off(members // 3))
+    finally:
+        samples.false_failures += len(cluster.falsely_failed)
+        await cluster.end()
+
+
+def table(results: list[Samples]) -> str:
+    """A column for each system. A dash stands for a row that a system has not completed."""
+
+    def cell(values: list[float], places: int) -> str:
+        return f"{median(values):.{places}f} ({max(values):.{places}f})" if values else "-"
+
+    rows = [["median (worst)", *(each.system for each in results)]]
+    rows += [[title, *(cell(getattr(each, name), places) for each in results)] for name, title, places in ROWS]
+    rows.append(["false failures", *(str(each.false_failures) for each in results)])
+    return "\n".join(f"{title:28}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)

@@ -42,6 +42,10 @@ const DATAGRAMS_PER_WAKE_MAX: usize = 64;
 /// At most this many datagrams are handled before a tick that is due.
 const DATAGRAMS_BEFORE_TICK_MAX: usize = 4_096;
 
+/// Twice the largest datagram. From this size on, allocators usually map fresh pages instead of clearing used ones, so
+/// only the pages that datagrams reach become resident.
+const RECEIVE_BUFFER_BYTES: usize = 128 << 10;
+
 /// At most this many lives that ended are kept for the next start.
 const ENDED_LIVES_MAX: usize = 256;
 
@@ -62,7 +66,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
     pub(crate) kept: Kept,
     pub(crate) _services: ServicesOwner,
-    pub(crate) engine: Engine,
+    pub(crate) engine: Box<Engine>,
     pub(crate) clock: Clock,
     pub(crate) wall_steps: WallSteps,
     pub(crate) join_attempts: JoinAttempts,
@@ -101,8 +105,8 @@ enum Wake<T: Transport> {
 
 impl<T: Transport> Driver<T> {
     /// Runs until [`Command::Shutdown`] arrives or every handle is dropped.
-    pub(crate) async fn run(mut self) {
-        let mut buffer = vec![0; usize::from(u16::MAX)];
+    pub(crate) async fn run(mut self: Box<Self>) {
+        let mut buffer = vec![0; RECEIVE_BUFFER_BYTES];
         let timer = sleep_until(Instant::now());
         tokio::pin!(timer);
         loop {
@@ -197,8 +201,9 @@ impl<T: Transport> Driver<T> {
         if !datagram.is_empty()
             && let Some(datagram) = self.sealing.open(from, datagram)
         {
-            self.engine.receive(self.clock.now(), from, datagram);
-            self.transmit();
+            let now = self.clock.now();
+            self.engine.receive(now, from, datagram);
+            self.transmit(now);
             // A burst of datagrams would overflow the engine's queue, which does not count what it drops.
             self.feed_store();
         }
@@ -394,9 +399,9 @@ impl<T: Transport> Driver<T> {
             self.follow_address(instant);
         }
         // Packing a datagram may open a stream, and a stream that cannot open may cause a datagram.
-        self.transmit();
+        self.transmit(now);
         self.open_streams(now);
-        self.transmit();
+        self.transmit(now);
         while let Some(step) = self.engine.poll_will() {
             self.wills.carry_out(
                 step,
@@ -483,8 +488,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn transmit(&mut self) {
-        let now = self.clock.now();
+    fn transmit(&mut self, now: Time) {
         while let Some(Transmit { to, bytes }) = self.engine.poll_transmit(now) {
             let instance = self.engine.table().own_life().instance;
             if let Some(datagram) = self.sealing.seal(instance, &bytes) {

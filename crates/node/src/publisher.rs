@@ -126,7 +126,7 @@ impl Publisher {
             return;
         }
         self.publish_agreement(engine, time);
-        for event in self.pending_events.drain(..) {
+        for event in std::mem::take(&mut self.pending_events) {
             // Fails only when there are no readers.
             let _ = self.events.send(Arc::new(event));
         }

@@ -123,7 +123,7 @@ impl Prepared {
             requester,
             commands,
             runtime: Handle::current(),
-            driver: tokio::spawn(driver.run().in_current_span()).abort_handle(),
+            driver: tokio::spawn(Box::new(driver).run().in_current_span()).abort_handle(),
             history: self.history.shared,
             written,
         });

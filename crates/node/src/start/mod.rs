@@ -47,7 +47,8 @@ impl Builder {
         let cluster = crate::text::escape_controls(&self.cluster);
         let span = tracing::info_span!("headcount", %cluster, node = %name);
         let facts = prepare::TransportFacts::of(&transport);
-        let prepared = self.prepare(name, facts, process).instrument(span.clone()).await?;
+        // Boxed, so that the caller's future stays small.
+        let prepared = Box::pin(self.prepare(name, facts, process)).instrument(span.clone()).await?;
         Ok(span.in_scope(|| prepared.launch(transport)))
     }
 

@@ -54,7 +54,9 @@ pub(super) struct Prepared {
     /// Empty without a state file.
     pub(super) saved: Saved,
     pub(super) clock: Clock,
-    pub(super) engine: Engine,
+    /// Boxed, because each move of this struct or of the driver would copy the engine to the stack, and the pages of
+    /// a stack stay resident.
+    pub(super) engine: Box<Engine>,
     pub(super) store: headcount_store::Store,
 }
 
@@ -156,8 +158,8 @@ impl Builder {
         seed: u64,
         saved: &Saved,
         now: Time,
-    ) -> Result<Engine, NodeError> {
-        let mut engine = Engine::new(self.config.clone(), identity, seed, now)?;
+    ) -> Result<Box<Engine>, NodeError> {
+        let mut engine = Box::new(Engine::new(self.config.clone(), identity, seed, now)?);
         engine.set_load(self.load);
         if self.will {
             engine.enable_wills(will);

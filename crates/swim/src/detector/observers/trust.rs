@@ -5,7 +5,8 @@
 //!   this node finds it silent, or its link bad, too         accepted
 //!   large cluster; the accuser and a witness observe it,    accepted
 //!     and were known and not in doubt here meanwhile;
-//!     this node was not on the smaller side of a partition
+//!     this node was not on the smaller side of a partition,
+//!     and few members have refuted anything lately
 //!   large cluster; the accuser observes it as above,
 //!     and no member has refuted anything lately
 //!       suspected here, with a witness, before the          accepted
@@ -38,21 +39,31 @@ use crate::detector::FailureDetector;
 use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, MemberChange};
 
-/// At most this many arrivals are remembered.
+/// At most this many arrivals, and as many refutations, are remembered.
 const ARRIVALS_MAX: usize = 256;
+
+/// More than one refutation for this many members, within the detection time, suggests that a partition has healed.
+const MEMBERS_PER_REFUTATION: usize = 20;
 
 /// The members that joined or came back last, as this node learned of it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     latest: VecDeque<(Time, MemberId)>,
-    /// When this node last learned that a member had refuted an accusation.
-    refuted_at: Option<Time>,
+    /// When this node learned that members had refuted accusations, oldest first.
+    refutations: VecDeque<Time>,
 }
 
 impl Arrivals {
     /// A member has refuted an accusation. It may be this node.
     pub(crate) fn record_refutation(&mut self, now: Time) {
-        self.refuted_at = Some(now);
+        if self.refutations.len() == ARRIVALS_MAX {
+            self.refutations.pop_front();
+        }
+        self.refutations.push_back(now);
+    }
+
+    fn refutations_since(&self, since: Time) -> usize {
+        self.refutations.len() - self.refutations.partition_point(|at| *at < since)
     }
 
     /// Whether a live member has been known here since then.
@@ -104,7 +115,9 @@ impl FailureDetector {
         if silent_here || (reason == Some(Reason::Link) && bad_here) {
             return Trust::Accept;
         }
-        let large = cx.table.live_len() > REACH + 1 && !self.may_have_been_cut_off(cx, id);
+        let large = cx.table.live_len() > REACH + 1
+            && !self.may_have_been_cut_off(cx, id)
+            && !self.may_have_healed(cx);
         let witnessed = |it: Evidence| self.is_witnessed(cx, update, it.witnesses);
         match (large && update.evidence.is_some_and(witnessed))
             || (self.follows_known_suspicion(cx, update) && self.is_undisputed(cx, update))
@@ -145,7 +158,14 @@ impl FailureDetector {
 
     /// Whether any member has refuted an accusation since one detection time before `time`.
     pub(crate) fn saw_refutation_around(&self, time: Time) -> bool {
-        self.arrivals.refuted_at >= Some(time - self.timing.detection_time)
+        self.arrivals.refutations_since(time - self.timing.detection_time) > 0
+    }
+
+    /// Whether many members have refuted accusations lately. When a partition heals, the other signs of it end with
+    /// these refutations, while verdicts of the other side are still arriving.
+    fn may_have_healed(&self, cx: &Context<'_>) -> bool {
+        let refuted = self.arrivals.refutations_since(cx.now - self.timing.detection_time);
+        refuted == ARRIVALS_MAX || refuted * MEMBERS_PER_REFUTATION > cx.table.live_len()
     }
 
     /// Whether this node lost most of its pings within the detection time, or a fifth of all members were

@@ -109,6 +109,16 @@ impl Bystander {
         self.receive(Update { accuser: Some(self.observers[0]), evidence, ..claim });
     }
 
+    /// Members that are not among the witnesses refute accusations.
+    fn receive_refutations(&mut self, count: usize) {
+        for observer in 4..4 + count {
+            let claim = self.claim(self.observers[observer]);
+            let version =
+                Version::new(claim.life(), claim.version.incarnation() + 1, Status::Alive);
+            self.receive(Update::claim(Claim { version, ..claim }));
+        }
+    }
+
     /// Whether a verdict without further witnesses is accepted at once, this long after a suspicion.
     fn accepts_verdict(mut self, suspicion_witnesses: usize, after_ms: u64) -> bool {
         self.receive_accusation(id(DEAD), Status::Suspect, suspicion_witnesses);
@@ -128,9 +138,7 @@ fn a_verdict_is_accepted_if_a_witnessed_suspicion_preceded_the_last_pings() {
 #[test]
 fn such_a_verdict_is_verified_after_any_refutation() {
     let mut bystander = Bystander::new();
-    let claim = bystander.claim(bystander.observers[5]);
-    let version = Version::new(claim.life(), claim.version.incarnation() + 1, Status::Alive);
-    bystander.receive(Update::claim(Claim { version, ..claim }));
+    bystander.receive_refutations(1);
     assert!(!bystander.accepts_verdict(2, 700));
 }
 
@@ -139,4 +147,15 @@ fn such_a_verdict_is_verified_if_its_accuser_is_suspected() {
     let mut bystander = Bystander::new();
     bystander.receive_accusation(bystander.observers[0], Status::Suspect, 1);
     assert!(!bystander.accepts_verdict(3, 700));
+}
+
+#[test]
+fn a_witnessed_verdict_is_verified_after_many_refutations() {
+    for (refutations, is_accepted) in [(2, true), (3, false)] {
+        let mut bystander = Bystander::new();
+        bystander.receive_refutations(refutations);
+        bystander.receive_accusation(id(DEAD), Status::Failed, 2);
+        let status = bystander.net.status(bystander.node, DEAD);
+        assert_eq!(status == Some(Status::Failed), is_accepted, "after {refutations} refutations");
+    }
 }

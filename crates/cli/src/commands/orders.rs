@@ -38,9 +38,15 @@ impl Group {
         let until = Instant::now() + PATIENCE;
         // Scripts may read both outputs as the answer.
         let mut must_tell = stderr().is_terminal();
+        let mut is_repeated = false;
         loop {
-            match self.agent.ask_keeper(&self.group, "order", &order, DEADLINE).await {
-                Err(Failure::NoAnswer(_)) if Instant::now() < until => {}
+            match self.send_order(&order).await {
+                Err(Failure::NoAnswer(_)) if Instant::now() < until => is_repeated = true,
+                // An unanswered attempt may have elected a leader, and the voters refuse this order while there is one.
+                Err(refusal @ Failure::Input(_)) if is_repeated && order == Order::AcceptLoss => {
+                    let status = Box::pin(self.order(Order::Look)).await?;
+                    return if status.leader.is_some() { Ok(status) } else { Err(refusal) };
+                }
                 answer => return answer,
             }
             if std::mem::take(&mut must_tell) {
@@ -48,6 +54,10 @@ impl Group {
             }
             sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    async fn send_order(&self, order: &Order) -> Result<Status, Failure> {
+        self.agent.ask_keeper(&self.group, "order", order, DEADLINE).await
     }
 
     /// The first status that meets a condition, or the last one before patience ends.
@@ -64,8 +74,8 @@ impl Group {
 
     /// Agents and voters of the first release cannot tell, and have no such groups.
     async fn is_asynchronous(&self) -> bool {
-        let status = self.agent.ask_keeper(&self.group, "order", &Order::Look, DEADLINE).await;
-        status.is_ok_and(|status: Status| status.rule.is_some_and(|rule| rule.sync == 0))
+        let status = self.send_order(&Order::Look).await;
+        status.is_ok_and(|status| status.rule.is_some_and(|rule| rule.sync == 0))
     }
 
     /// Waits until the chosen replica, or any replica, has caught up. A switchover to a replica that lags would only

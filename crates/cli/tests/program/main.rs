@@ -22,6 +22,7 @@ mod metrics;
 mod missing;
 mod mistakes;
 mod operations;
+mod orders;
 mod plot;
 mod screen;
 mod sessions;

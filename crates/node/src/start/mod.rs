@@ -48,7 +48,8 @@ impl Builder {
         let span = tracing::info_span!("headcount", %cluster, node = %name);
         let facts = prepare::TransportFacts::of(&transport);
         // Boxed, so that the caller's future stays small.
-        let prepared = Box::pin(self.prepare(name, facts, process)).instrument(span.clone()).await?;
+        let prepared =
+            Box::pin(self.prepare(name, facts, process)).instrument(span.clone()).await?;
         Ok(span.in_scope(|| prepared.launch(transport)))
     }
 

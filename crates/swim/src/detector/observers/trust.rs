@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!   the member answered later than the verdict allows       verified (verification.rs)
+//!   large cluster; many members have refuted lately         verified
 //!   this node finds it silent, or its link bad, too         accepted
 //!   large cluster; the accuser and a witness observe it,    accepted
 //!     and were known and not in doubt here meanwhile;
-//!     this node was not on the smaller side of a partition,
-//!     and few members have refuted anything lately
+//!     this node was not on the smaller side of a partition
 //!   large cluster; the accuser observes it as above,
 //!     and no member has refuted anything lately
 //!       suspected here, with a witness, before the          accepted
@@ -112,12 +112,14 @@ impl FailureDetector {
         if heard.is_some_and(|heartbeat| heartbeat.at > allowed) {
             return Trust::VerifyFirst;
         }
+        let is_large = cx.table.live_len() > REACH + 1;
+        if is_large && self.may_have_healed(cx) {
+            return Trust::VerifyFirst;
+        }
         if silent_here || (reason == Some(Reason::Link) && bad_here) {
             return Trust::Accept;
         }
-        let large = cx.table.live_len() > REACH + 1
-            && !self.may_have_been_cut_off(cx, id)
-            && !self.may_have_healed(cx);
+        let large = is_large && !self.may_have_been_cut_off(cx, id);
         let witnessed = |it: Evidence| self.is_witnessed(cx, update, it.witnesses);
         match (large && update.evidence.is_some_and(witnessed))
             || (self.follows_known_suspicion(cx, update) && self.is_undisputed(cx, update))
@@ -162,7 +164,8 @@ impl FailureDetector {
     }
 
     /// Whether many members have refuted accusations lately. When a partition heals, the other signs of it end with
-    /// these refutations, while verdicts of the other side are still arriving.
+    /// these refutations, while verdicts of the other side are still arriving. So many arrive that some of them are
+    /// about a member that has missed a ping of this node by chance.
     fn may_have_healed(&self, cx: &Context<'_>) -> bool {
         let refuted = self.arrivals.refutations_since(cx.now - self.timing.detection_time);
         refuted == ARRIVALS_MAX || refuted * MEMBERS_PER_REFUTATION > cx.table.live_len()

@@ -285,6 +285,7 @@ impl Engine {
             let warning = vitals.map_or(0, |vitals| vitals.warning);
             let latest = PeerHeartbeat { at: now, life, seq, load, uptime, warning, view };
             self.ground.heartbeats.record(sender.id, latest);
+            self.spread.follow_view_in_back_off(&mut self.ground.at(now), sender.id, view);
         }
         is_known
     }

@@ -78,6 +78,23 @@ impl Spread {
         cx.timers.set(Timer::Exchange, Some(cx.now + wait));
     }
 
+    /// Fetches the table of a peer with another view, if this node is in back-off. It then gets no gossip, and its
+    /// peers rarely start an exchange with it. They answer a failed member only over a stream.
+    pub(crate) fn follow_view_in_back_off(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: MemberId,
+        view: u32,
+    ) {
+        if cx.table.standing() == Standing::BackingOff
+            && view != cx.table.summary().view_id as u32
+            && let Some(address) = cx.table.peer_address(peer)
+            && self.limiter.may_fetch_in_back_off(cx.now, cx.config.exchange_interval)
+        {
+            self.exchange_by_stream(cx, peer, address);
+        }
+    }
+
     /// The members about which the sender of a datagram is missing the latest claims, as far as the hashes
     /// in its heartbeat tell. The engine decides to which address they may go.
     pub(crate) fn missing_at_sender(

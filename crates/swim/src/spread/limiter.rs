@@ -41,6 +41,8 @@ pub(crate) struct ExchangeLimiter {
     differing_strangers: Cooldowns,
     /// The earliest time of the next exchange with any stranger.
     next_stranger_exchange: Time,
+    /// The earliest time at which this node fetches a table while it is in back-off.
+    next_fetch: Time,
     last_exchange: Time,
     /// Peers with which this node exchanged tables by datagrams.
     datagram_exchanges: Cooldowns,
@@ -66,6 +68,7 @@ impl ExchangeLimiter {
             differing_peers: Cooldowns::default(),
             differing_strangers: Cooldowns::default(),
             next_stranger_exchange: Time::ZERO,
+            next_fetch: Time::ZERO,
             last_exchange: Time::ZERO,
             datagram_exchanges: Cooldowns::default(),
             stream_failures: Cooldowns::default(),
@@ -117,6 +120,15 @@ impl ExchangeLimiter {
         if due {
             self.next_stranger_exchange = now + self.exchange_delay;
             self.differing_strangers.remove(stranger);
+        }
+        due
+    }
+
+    /// Whether this node, in back-off, may fetch a table. True once per `interval`.
+    pub(crate) fn may_fetch_in_back_off(&mut self, now: Time, interval: Duration) -> bool {
+        let due = self.next_fetch <= now;
+        if due {
+            self.next_fetch = now + interval;
         }
         due
     }

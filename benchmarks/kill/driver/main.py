@@ -31,13 +31,13 @@ def arguments() -> argparse.Namespace:
     add("--systems", nargs="+", choices=dict.fromkeys(NAMES + COMPARED), metavar="NAME", help=systems)
     add("--members", type=int, default=50, help="processes in the cluster. Default: 50")
     add("--rounds", type=int, help="with --compare, how often each system gets a new cluster. Default: 3")
-    add("--kills", type=int, help="victims, each replaced. Default: 50; with --compare: 2 of each kind per round")
+    add("--kills", type=int, help="victims, each replaced. Default: 50; with --compare: 1 of each kind per round")
     add("--idle", type=int, metavar="SECONDS", help="how long idle cost is measured. Default: 60; with --compare: 30")
     add("--headcount", type=Path, default=RELEASE, metavar="FILE", help="the agent. Default: target/release/headcount")
     add("--json", action="store_true", help="prints each measurement instead of a table")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     if parser.parse_args().compare:
-        parser.set_defaults(systems=COMPARED, rounds=3, kills=2, idle=30)
+        parser.set_defaults(systems=COMPARED, rounds=3, kills=1, idle=30)
     else:
         parser.set_defaults(systems=NAMES, kills=50, idle=60)
     args = parser.parse_args()

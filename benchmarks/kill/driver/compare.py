@@ -21,6 +21,7 @@ ROWS = (
     ("kills_s", "a process is killed, s", 3),
     ("dead_hosts_s", "a host dies, s", 1),
     ("outages_s", "a third of the hosts die, s", 1),
+    ("load", "load average while idle", 1),
 )
 
 
@@ -83,7 +84,7 @@ async def run_round(system: System, members: int, kills: int, idle_s: int, sampl
             await replace_victim()
             record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
             await replace_victim()
-        record(samples.outages_s, f"{members // 3} dead hosts", await cluster.power_off(members // 3))
+        record(samples.outages_s, "a third of the hosts", await cluster.power_off(members // 3))
     finally:
         samples.false_failures += len(cluster.falsely_failed)
         await cluster.end()
@@ -97,5 +98,6 @@ def table(results: list[Samples]) -> str:
 
     rows = [["median (worst)", *(each.system for each in results)]]
     rows += [[title, *(cell(getattr(each, name), places) for each in results)] for name, title, places in ROWS]
-    rows.append(["false failures", *(str(each.false_failures) for each in results)])
+    rows.append(["false failures", *(str(each.false_failures) if each.start_s else "-" for each in results)])
+    rows.append(["completed rounds", *(str(len(each.outages_s)) for each in results)])
     return "\n".join(f"{title:28}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)

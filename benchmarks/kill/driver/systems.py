@@ -142,8 +142,8 @@ def prepare(name: str, headcount: Path, folder: Path) -> System:
         return serf()
     if name in RUST_MEMBERS:
         return rust_member(RUST_MEMBERS[name])
-    if not headcount.is_file():
-        sys.exit(f"{headcount} is missing: cargo build --release")
+    if not shutil.which(headcount):
+        sys.exit(f"{headcount} is missing or no program: run cargo build --release, or correct --headcount")
     if name == "headcount-encrypted":
         (folder / "keys").touch(mode=0o600)
         (folder / "keys").write_bytes(subprocess.check_output([headcount, "keygen"]))

@@ -54,7 +54,10 @@ class Cluster:
         name, port = f"n{number}", FIRST_PORT + number
         seed = next((member.port for member in self.live.values()), port)
         command = self.system.command(name, port, f"127.0.0.1:{seed}")
-        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+        try:
+            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+        except OSError as error:
+            raise Stuck(f"cannot start {command[0]}: {error.strerror}") from error
         member = self.live[name] = Member(name, port, process)
         self.listeners.append(asyncio.create_task(self.listen(member)))
         return member

@@ -45,7 +45,7 @@ const ARRIVALS_MAX: usize = 256;
 /// More than one refutation for this many members, within the detection time, suggests that a partition has healed.
 const MEMBERS_PER_REFUTATION: usize = 20;
 
-/// The members that joined or came back last, as this node learned of it.
+/// The latest joins, returns and refutations, with the times at which this node learned of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     latest: VecDeque<(Time, MemberId)>,
@@ -119,9 +119,9 @@ impl FailureDetector {
         if silent_here || (reason == Some(Reason::Link) && bad_here) {
             return Trust::Accept;
         }
-        let large = is_large && !self.may_have_been_cut_off(cx, id);
+        let trusts_witnesses = is_large && !self.may_have_been_cut_off(cx, id);
         let witnessed = |it: Evidence| self.is_witnessed(cx, update, it.witnesses);
-        match (large && update.evidence.is_some_and(witnessed))
+        match (trusts_witnesses && update.evidence.is_some_and(witnessed))
             || (self.follows_known_suspicion(cx, update) && self.is_undisputed(cx, update))
         {
             true => Trust::Accept,
@@ -164,8 +164,8 @@ impl FailureDetector {
     }
 
     /// Whether many members have refuted accusations lately. When a partition heals, the other signs of it end with
-    /// these refutations, while verdicts of the other side are still arriving. So many arrive that some of them are
-    /// about a member that has missed a ping of this node by chance.
+    /// these refutations, while verdicts of the other side are still arriving. Even this node's own missed ping proves
+    /// little then: among so many verdicts, one may match a ping that was lost by chance.
     fn may_have_healed(&self, cx: &Context<'_>) -> bool {
         let refuted = self.arrivals.refutations_since(cx.now - self.timing.detection_time);
         refuted == ARRIVALS_MAX || refuted * MEMBERS_PER_REFUTATION > cx.table.live_len()

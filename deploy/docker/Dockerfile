@@ -1,4 +1,4 @@
-# docker build --tag headcount:0.1.0 --file deploy/docker/Dockerfile .
+# docker build --tag headcount:0.1.3 --file deploy/docker/Dockerfile .
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .

@@ -28,7 +28,7 @@ spec:
             matchLabels: {app: headcount}
       containers:
         - name: headcount
-          image: headcount:0.1.0
+          image: headcount:0.1.3
           args:
             - agent
             - --name=$(POD_NAME)

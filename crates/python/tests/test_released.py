@@ -112,7 +112,7 @@ def test_every_released_name_has_the_same_signature():
     assert not sorted(released - now), "programs rely on these, and they are gone or changed"
 
 
-def test_the_program_of_3fb17be_runs_unchanged():
+def test_the_program_of_0_1_1_runs_unchanged():
     # The program leaves out its last part without FastAPI.
     importlib.import_module("fastapi")
     ended = subprocess.run([sys.executable, RELEASED / "released.py"], capture_output=True, text=True)

@@ -9,7 +9,9 @@ use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const RELEASES: [&str; 2] = ["6174293", "3fb17be"];
+/// The number and the commit of each release.
+const RELEASES: [(&str, &str); 3] =
+    [("0.1.0", "6174293"), ("0.1.1", "3fb17be"), ("0.1.2", "c4d05c6")];
 
 /// The first three are the voters. The last one leads a group.
 const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
@@ -149,14 +151,15 @@ fn no_false_failure(agent: &Agent) {
 /// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in the cache.
 /// Without either, reports that the test is skipped.
 pub(crate) fn older(release: &str) -> Option<PathBuf> {
+    let (_, commit) = RELEASES.into_iter().find(|it| it.0 == release).expect("a release");
     let named = std::env::var("HEADCOUNT_OLDER").unwrap_or_default();
     let mut paths = named.split(':').filter(|path| !path.is_empty());
     for path in paths.clone() {
-        let is_known = RELEASES.iter().any(|release| path.contains(release));
-        assert!(is_known, "each path in HEADCOUNT_OLDER must contain one of {RELEASES:?}: {path}");
+        let is_known = RELEASES.iter().any(|(_, commit)| path.contains(commit));
+        assert!(is_known, "each path in HEADCOUNT_OLDER needs a commit of {RELEASES:?}: {path}");
     }
-    let cached = || Some(std::env::home_dir()?.join(".cache/headcount").join(release));
-    let path = paths.find(|path| path.contains(release)).map(PathBuf::from);
+    let cached = || Some(std::env::home_dir()?.join(".cache/headcount").join(commit));
+    let path = paths.find(|path| path.contains(commit)).map(PathBuf::from);
     let path = path.or_else(|| cached().filter(|path| path.exists()));
     if path.is_none() {
         skip(format!("the binary of release {release} (run tests/released/build)"));
@@ -184,8 +187,8 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
 }
 
 #[test]
-fn a_running_cluster_of_6174293_is_upgraded_and_rolled_back() {
-    let Some(older) = older("6174293") else { return };
+fn a_running_cluster_of_0_1_0_is_upgraded_and_rolled_back() {
+    let Some(older) = older("0.1.0") else { return };
     upgrade_and_roll_back(&older, 27_950, |cluster| {
         eventually("a value is refused, and the older voters are named", || {
             let set = cluster.value(&["v"]);
@@ -196,18 +199,28 @@ fn a_running_cluster_of_6174293_is_upgraded_and_rolled_back() {
     });
 }
 
-#[test]
-fn a_running_cluster_of_3fb17be_is_upgraded_and_rolled_back() {
-    let Some(older) = older("3fb17be") else { return };
-    let cluster = upgrade_and_roll_back(&older, 27_951, |cluster| {
+fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
+    let Some(older) = older(release) else { return };
+    let cluster = upgrade_and_roll_back(&older, port, |cluster| {
         eventually("the voters store a value", || cluster.value(&["v"]).status.success());
     });
     eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }
 
 #[test]
+fn a_running_cluster_of_0_1_1_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.1", 27_951);
+}
+
+#[test]
+fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.2", 27_952);
+}
+
+/// Later releases report their health.
+#[test]
 fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
-    for older in RELEASES.into_iter().filter_map(older) {
+    for older in ["0.1.0", "0.1.1"].into_iter().filter_map(older) {
         let key = Command::new(&older).arg("keygen").output().expect("the program runs").stdout;
         let key = String::from_utf8(key).expect("text");
         let start = |name: &str, seed: Option<&str>| {

@@ -93,7 +93,7 @@ fn a_death_is_proven_for_the_first_process_of_a_container() {
 
 #[test]
 fn an_older_member_learns_of_a_proven_death_and_fails_without_a_will() {
-    let Some(older) = upgrade::older("6174293") else { return };
+    let Some(older) = upgrade::older("0.1.0") else { return };
     let agents = cluster::<2>(&[]);
     let old = join(Command::new(older), "old", &agents[0]);
     kill_with_proof(&agents, Agent::start_with("victim", &[&agents[0].gossip], &[]));

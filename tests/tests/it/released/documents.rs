@@ -104,7 +104,7 @@ fn metrics(agent: &Agent, surface: &mut Surface) {
 }
 
 /// Adds the fields of a document, with their types.
-fn shape(subject: &str, path: &str, value: &Value, surface: &mut Surface) {
+pub(super) fn shape(subject: &str, path: &str, value: &Value, surface: &mut Surface) {
     let kind = match value {
         Value::Object(fields) => {
             for (name, value) in fields {
@@ -180,6 +180,7 @@ fn documents_of_the_simulator_and_the_demo_have_the_same_fields() {
     print("local --fast --steps converge,kill,leave", &[], &mut now);
     // These are documents of `view`, and what they have depends on the moment.
     now.0.values_mut().for_each(|items| items.retain(|item| !item.starts_with(".views[]")));
+    print("sim list", &[], &mut now);
     print("sim run", &[&scenario], &mut now);
     print("sim sweep", &[&scenario, "--seeds", "1..2"], &mut now);
     print("sim swarm", &["--seeds", "1..2"], &mut now);

@@ -122,10 +122,43 @@ fn a_cluster_goes_on_from_the_files_of_the_release() {
 }
 
 #[test]
-fn a_pause_a_value_a_ban_and_a_failure_stored_by_3fb17be_are_read() {
-    let root = unpack("files/3fb17be/arbiters.tar.gz");
-    let files = folder().join("files/3fb17be");
-    for file in ["state", "history"] {
+fn a_pause_a_value_a_ban_and_a_failure_stored_by_0_1_1_are_read() {
+    let stored = Stored {
+        release: "0.1.1",
+        key_id: "ae",
+        last_token: 1_798_204_605_195,
+        ban_until_ms: 3_376_084_613_743,
+        is_drained: false,
+    };
+    assert_read(&stored);
+}
+
+#[test]
+fn a_persistent_drain_and_the_other_files_stored_by_0_1_2_are_read() {
+    let stored = Stored {
+        release: "0.1.2",
+        key_id: "ed",
+        last_token: 1_798_277_464_271,
+        ban_until_ms: 3_376_157_475_621,
+        is_drained: true,
+    };
+    assert_read(&stored);
+}
+
+/// What differs between the folders of releases in `files`.
+struct Stored {
+    release: &'static str,
+    key_id: &'static str,
+    last_token: u64,
+    ban_until_ms: u64,
+    is_drained: bool,
+}
+
+fn assert_read(stored: &Stored) {
+    let root = unpack(&format!("files/{}/arbiters.tar.gz", stored.release));
+    let files = folder().join("files").join(stored.release);
+    let marker = stored.is_drained.then_some("state.drained");
+    for file in ["state", "history"].into_iter().chain(marker) {
         fs::copy(files.join(file), root.path().join("r1").join(file)).expect("copied");
     }
     let start = |name: &str, seeds: &[&str]| {
@@ -140,7 +173,9 @@ fn a_pause_a_value_a_ban_and_a_failure_stored_by_3fb17be_are_read() {
     let r1 = start("r1", &[]);
     let _others = ["r2", "r3"].map(|name| start(name, &[&r1.gossip]));
 
-    assert!(next_token(&r1) > 1_798_204_605_195);
+    let serving = if stored.is_drained { "draining" } else { "serving" };
+    assert_eq!(r1.get("/v1/members/r1")["serving"], serving);
+    assert!(next_token(&r1) > stored.last_token);
     eventually("db is paused", || {
         let groups = r1.get("/v1/groups");
         groups[0]["group"] == "db" && groups[0]["paused"] == true
@@ -154,11 +189,11 @@ fn a_pause_a_value_a_ban_and_a_failure_stored_by_3fb17be_are_read() {
     assert_eq!(ban["name"], "r4", "{ban}");
     // The agent converts the end of a ban to its own clock and back.
     let until_ms = ban["until_ms"].as_u64().expect("a time");
-    assert!(until_ms.abs_diff(3_376_084_613_743) < 1_000, "{ban}");
+    assert!(until_ms.abs_diff(stored.ban_until_ms) < 1_000, "{ban}");
     let report = r1.get("/v1/report");
     let r4 = report["members"].as_array().expect("a list").iter().find(|it| it["name"] == "r4");
     assert_eq!(r4.map(|r4| &r4["failures"]), Some(&json!(1)), "{report}");
-    assert_eq!(r1.get("/v1/keys")["keys"][0]["id"], "ae");
+    assert_eq!(r1.get("/v1/keys")["keys"][0]["id"], stored.key_id);
 }
 
 /// Makes the agent the leader of the group `cache`, and returns its token.

@@ -7,6 +7,7 @@ mod files;
 mod names;
 mod source;
 mod types;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -76,6 +76,19 @@ fn serving(agent: &Agent) -> Value {
     get(agent, "/v1/members/a")["serving"].clone()
 }
 
+/// The serving state of the new process of `a`, once it has joined `peer`. While `peer` takes the previous process for
+/// alive, the new one waits for the name, and both agents show the member of the previous process.
+fn serving_after_restart(a: &Agent, peer: &Agent) -> Value {
+    let mut member = Value::Null;
+    for agent in [peer, a] {
+        eventually("the new process has the name", || {
+            member = get(agent, "/v1/members/a");
+            member["address"] == a.gossip
+        });
+    }
+    member["serving"].clone()
+}
+
 fn becomes(agent: &Agent, state: &str) {
     eventually(state, || serving(agent) == state);
 }
@@ -244,11 +257,11 @@ fn a_persistent_drain_lasts_until_undrain_and_a_plain_one_until_a_restart() {
     a.kill();
 
     let a = agent("a", &args);
-    assert_eq!(serving(&a), "draining");
+    assert_eq!(serving_after_restart(&a, &b), "draining");
     assert_eq!(run(&a, "undrain"), "this member gets work again\n");
     assert!(run(&a, "drain").contains("or until its agent restarts"));
     a.kill();
-    assert_eq!(serving(&agent("a", &args)), "serving");
+    assert_eq!(serving_after_restart(&agent("a", &args), &b), "serving");
 }
 
 #[test]

@@ -53,6 +53,7 @@ fn newest_source(dir: &Path) -> Option<SystemTime> {
         true => newest_source(&path),
         false => path.metadata().and_then(|file| file.modified()).ok(),
     };
-    // The Python package is no part of the program.
-    entries.filter(|path| !path.ends_with("crates/python")).filter_map(newest).max()
+    // These are no part of the program, so cargo does not build it again when they change.
+    let is_source = |path: &PathBuf| !path.ends_with("crates/python") && !path.ends_with("tests");
+    entries.filter(is_source).filter_map(newest).max()
 }

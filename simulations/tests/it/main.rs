@@ -18,7 +18,7 @@ mod scenarios;
 mod steps;
 mod week;
 
-/// Whether to repeat tests for longer, as CI does.
+/// Whether to repeat tests for longer, as `.ci/release` does.
 fn thorough() -> bool {
     std::env::var_os("HEADCOUNT_THOROUGH").is_some()
 }

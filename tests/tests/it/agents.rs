@@ -46,7 +46,8 @@ fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
 
 #[test]
 fn members_that_join_together_share_a_line_of_the_log() {
-    let agent = Agent::start("a", &[]);
+    // With the short period of the other tests, 61 members would keep a core busy.
+    let agent = Agent::start_with("a", &[], &[]);
     for session in 0..60 {
         agent.put_session(&format!("s{session}"), &json!({ "ttl": "1h" }));
     }

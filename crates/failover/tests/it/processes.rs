@@ -12,7 +12,10 @@ use rand::{RngExt, SeedableRng};
 use crate::{LEASE, MEMBERS, STEP, TIMEOUT, ms, rules};
 
 const FAULTS_END: Time = Time::from_millis(10_000);
-const SEEDS: u64 = 300;
+
+fn seeds() -> u64 {
+    if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 300 } else { 100 }
+}
 
 /// What a service is.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -454,21 +457,21 @@ fn run(seeds: std::ops::Range<u64>, fences: bool, freezes: bool) -> Seen {
 
 #[test]
 fn a_fenced_service_never_leads_beside_another_and_always_leads_in_time() {
-    let seen = run(0..SEEDS, true, false);
-    assert!(seen.leaders > SEEDS && seen.fenced > SEEDS / 4, "{seen:?}");
-    assert!(seen.killed > SEEDS && seen.stops > SEEDS / 4, "{seen:?}");
+    let seen = run(0..seeds(), true, false);
+    assert!(seen.leaders > seeds() && seen.fenced > seeds() / 4, "{seen:?}");
+    assert!(seen.killed > seeds() && seen.stops > seeds() / 4, "{seen:?}");
 }
 
 #[test]
 fn without_a_fence_a_demotion_that_fails_is_noticed() {
-    let seen = run(0..SEEDS, false, false);
+    let seen = run(0..seeds(), false, false);
     assert!(seen.double > 0, "the model has faults that need a fence: {seen:?}");
 }
 
 #[test]
 fn a_guard_that_stands_still_is_replaced() {
-    let seen = run(0..SEEDS, true, true);
-    assert!(seen.leaders > SEEDS, "{seen:?}");
+    let seen = run(0..seeds(), true, true);
+    assert!(seen.leaders > seeds(), "{seen:?}");
 }
 
 #[test]

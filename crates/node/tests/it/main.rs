@@ -16,7 +16,7 @@ mod transports;
 mod whole_node;
 mod wills;
 
-/// Whether to repeat tests for longer, as CI does.
+/// Whether to repeat tests for longer, as `.ci/release` does.
 fn thorough() -> bool {
     std::env::var_os("HEADCOUNT_THOROUGH").is_some()
 }

@@ -84,8 +84,8 @@ async fn each_member_heard_is_found_by_its_id() {
 
 #[test]
 fn runs_with_the_same_seed_give_the_same_events() {
-    let many = if crate::thorough() { 5 } else { 1 };
-    let half = || std::thread::spawn(move || (0..many).map(|_| run(NODES)).collect::<Vec<_>>());
+    let (many, nodes) = if crate::thorough() { (5, NODES) } else { (1, 15) };
+    let half = || std::thread::spawn(move || (0..many).map(|_| run(nodes)).collect::<Vec<_>>());
     let halves = [half(), half()].map(|half| half.join().expect("no run panics"));
     let runs = halves.concat();
     assert!(runs[0].iter().any(|event| event.contains("failed")), "{:#?}", runs[0]);
@@ -119,9 +119,10 @@ async fn an_evicted_member_stays_out_through_restarts_and_partitions_until_it_is
 
     assert!(cluster.node("n3").unban("n2").await.expect("it runs"));
     cluster.agreement().await;
-    cluster.node("n1").evict("n2", hour, "").await.expect("there is room");
+    let ban = if crate::thorough() { hour } else { hour / 6 };
+    cluster.node("n1").evict("n2", ban, "").await.expect("there is room");
     cluster.until(|| gone(&cluster, &["n0", "n1", "n3", "n4"])).await;
-    sleep(hour).await;
+    sleep(ban).await;
     cluster.agreement().await;
 }
 

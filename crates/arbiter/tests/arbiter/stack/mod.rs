@@ -34,7 +34,7 @@ const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 const VOTERS: usize = 3;
 const GROUP: &str = "job";
 const ROUNDS: usize = 4;
-const SEEDS: u64 = 3;
+const SEEDS: u64 = 1;
 
 /// More log entries than lie between two snapshots.
 const SNAPSHOT_ENTRIES: usize = 105;

@@ -347,12 +347,13 @@ fn check(seed: u64, omitted: Omitted) -> Result<usize, String> {
 
 #[test]
 fn there_is_one_leader_and_one_value() {
+    let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 1_000 } else { 200 };
     let mut changes = 0;
-    for seed in 0..1_000 {
+    for seed in 0..seeds {
         changes +=
             check(seed, Omitted::Nothing).map_err(|why| format!("seed {seed}: {why}")).unwrap();
     }
-    assert!(changes > 1_000 * 3, "the schedules change the leader often: {changes}");
+    assert!(changes as u64 > seeds * 3, "the schedules change the leader often: {changes}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::io::Write;
 /// Reports that the calling test cannot run on this machine. The test then returns.
 ///
 /// `needs` completes "it needs ...", and says what to install: `return skip("nginx (apt install nginx)")`.
-/// The line appears in the output of a plain `cargo test`.
+/// The line appears in the output of a plain `cargo test`. Only tests of the feature `system-tests` may call this.
 ///
 /// # Panics
 ///

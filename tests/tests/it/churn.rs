@@ -5,7 +5,7 @@
 //! For an hour of it:
 //!
 //! ```sh
-//! HEADCOUNT_CHURN=3600 cargo test -p headcount-tests --test it churn -- --nocapture
+//! HEADCOUNT_CHURN=3600 cargo test -p headcount-tests --features system-tests --test it churn -- --nocapture
 //! ```
 //!
 //! `HEADCOUNT_CHURN_SEED` repeats the faults of an earlier run.

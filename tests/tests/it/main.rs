@@ -1,30 +1,48 @@
 //! Real processes and sockets, end to end.
 
+// Some helpers serve only the tests of that feature.
+#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+
+#[cfg(feature = "system-tests")]
 mod addresses;
 mod agents;
 mod balancing;
+#[cfg(feature = "system-tests")]
 mod churn;
+#[cfg(feature = "system-tests")]
 mod default_socket;
 mod dependencies;
 mod deploy;
 mod detection;
+#[cfg(feature = "system-tests")]
 mod diagnosis;
+#[cfg(feature = "system-tests")]
 mod distance;
+#[cfg(feature = "system-tests")]
 mod encryption;
 mod failover;
+#[cfg(feature = "system-tests")]
 mod fencing;
 mod imports;
+#[cfg(feature = "system-tests")]
+mod ipv6;
 mod manual;
-#[cfg(target_os = "linux")]
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
 mod matrix;
+#[cfg(feature = "system-tests")]
 mod network;
+#[cfg(feature = "system-tests")]
 mod openapi;
+#[cfg(feature = "system-tests")]
 mod page;
 mod postgres;
+#[cfg(feature = "system-tests")]
 mod proxies;
+#[cfg(feature = "system-tests")]
 mod redis;
 mod released;
 mod testing_guide;
 mod tonic;
+#[cfg(feature = "system-tests")]
 mod upgrade;
 mod wills;

@@ -11,8 +11,9 @@ const FIRST_PAGES: [&str; 2] =
     [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
 
 /// What other tests and `.ci/run` do, or what only builds.
-const ELSEWHERE: [&str; 2] = ["cargo test --workspace", "cargo install --path crates/cli"];
+const ELSEWHERE: [&str; 2] = ["tests/run", "cargo install --path crates/cli"];
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_commands_of_the_first_pages_work_in_a_shell() {
     let ports = ["127.0.0.1:7946", "127.0.0.1:7947", "127.0.0.1:8946", "127.0.0.1:8947"];

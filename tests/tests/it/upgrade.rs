@@ -186,6 +186,7 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
     cluster
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_0_is_upgraded_and_rolled_back() {
     let Some(older) = older("0.1.0") else { return };
@@ -207,6 +208,7 @@ fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
     eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_1_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.1", 27_951);
@@ -218,6 +220,7 @@ fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
 }
 
 /// Later releases report their health.
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
     for older in ["0.1.0", "0.1.1"].into_iter().filter_map(older) {

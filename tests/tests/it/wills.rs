@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use headcount_tests::{Agent, eventually, in_namespace, program, request};
 use serde_json::{Value, json};
 
-use crate::{proxies, upgrade};
-
 /// The first agents of a cluster. One more can join, so that each gives its will to all others.
 fn cluster<const N: usize>(flags: &[&str]) -> [Agent; N] {
     let mut seed: Option<String> = None;
@@ -81,6 +79,7 @@ fn a_death_is_proven_over_tcp_alone() {
     a_death_is_proven(&["--tcp-only"]);
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_death_is_proven_for_the_first_process_of_a_container() {
     in_namespace("a_death_is_proven_for_the_first_process_of_a_container", |_| {
@@ -91,9 +90,10 @@ fn a_death_is_proven_for_the_first_process_of_a_container() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn an_older_member_learns_of_a_proven_death_and_fails_without_a_will() {
-    let Some(older) = upgrade::older("0.1.0") else { return };
+    let Some(older) = crate::upgrade::older("0.1.0") else { return };
     let agents = cluster::<2>(&[]);
     let old = join(Command::new(older), "old", &agents[0]);
     kill_with_proof(&agents, Agent::start_with("victim", &[&agents[0].gossip], &[]));
@@ -102,12 +102,13 @@ fn an_older_member_learns_of_a_proven_death_and_fails_without_a_will() {
     await_failure(&agents, "old");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_proxy_that_restarts_fails_nobody() {
     in_namespace("a_proxy_that_restarts_fails_nobody", |namespace| {
         let configuration = "defaults\n mode tcp\n timeout connect 5s\n timeout client 1h\n timeout server 1h\n\
                              listen mesh\n bind 127.0.0.1:8000\n server agent 127.0.0.1:7946 source 127.0.0.99\n";
-        let start_proxy = || proxies::start("haproxy", &["-db", "-f"], configuration);
+        let start_proxy = || crate::proxies::start("haproxy", &["-db", "-f"], configuration);
         let Some(proxy) = start_proxy() else { return };
         eventually("it listens", || std::net::TcpStream::connect("127.0.0.1:8000").is_ok());
         namespace.redirect_tcp(7_946, 8_000, "127.0.0.99");

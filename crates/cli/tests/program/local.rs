@@ -169,6 +169,7 @@ fn a_closed_standard_output_does_not_hide_a_failure() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn on_a_terminal_a_reader_can_follow() {
     let command = format!("{} local --nodes 2 --steps converge", env!("CARGO_BIN_EXE_headcount"));

@@ -91,6 +91,7 @@ impl Local {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_guide_can_be_followed() {
     if Command::new("curl").arg("--version").output().is_err() {
@@ -297,6 +298,7 @@ impl Session {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_prompt_runs_commands_and_survives_the_end_of_input() {
     let command = format!("exec {PROGRAM} local --nodes 3 --steps converge --fast --keep");
@@ -313,6 +315,7 @@ fn the_prompt_runs_commands_and_survives_the_end_of_input() {
     assert_eq!(session.process.wait(), Some(0));
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_job_in_the_background_neither_prompts_nor_reads_until_it_is_in_the_foreground() {
     let job = format!("{PROGRAM} local --nodes 1 --steps converge --fast --keep");

@@ -1,5 +1,8 @@
 //! Tests of the `headcount` program as users run it: processes, output and exit codes.
 
+// Some helpers serve only the tests of that feature.
+#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+
 mod agent;
 mod api;
 mod bad_input;

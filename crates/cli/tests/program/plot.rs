@@ -121,6 +121,7 @@ fn the_html_check_finds_malformed_pages() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_browser_renders_the_page() {
     let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find(|name| {

@@ -261,23 +261,6 @@ mod tests {
         TcpListener::bind(address).await.expect("the stream port is free again");
     }
 
-    #[tokio::test]
-    async fn a_socket_for_all_addresses_reaches_peers_of_both_families() {
-        let mut six = Udp::bind(at("0.0.0.0:0")).await.expect("free ports");
-        if six.local().is_ipv4() {
-            return headcount_skip::skip("IPv6 on the loopback interface");
-        }
-        let mut four = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
-        six.send(four.local(), b"hello").expect("sent");
-        let from = from_of_next(&mut four).await;
-        assert_eq!(from, SocketAddr::from((Ipv4Addr::LOCALHOST, six.local().port())));
-        four.send(from, b"hello").expect("sent");
-        assert_eq!(from_of_next(&mut six).await, four.local());
-        let mut other = Udp::bind(at("[::1]:0")).await.expect("free ports");
-        six.send(other.local(), b"hello").expect("sent");
-        assert_eq!(from_of_next(&mut other).await.port(), six.local().port());
-    }
-
     async fn from_of_next(udp: &mut Udp) -> SocketAddr {
         loop {
             udp.readable().await;

@@ -109,6 +109,7 @@ impl Drop for Running {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn systemd_accepts_the_unit_of_a_service() {
     let host = Host::start();
@@ -145,6 +146,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
     assert_eq!(host.role(), "replica\n");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_container_goes_on_when_headcount_lead_has_died() {
     let unshare = ["--pid", "--fork", "--kill-child"];

@@ -11,6 +11,7 @@ import sys
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse
 print(*(family.name for family in parse(sys.stdin.read())))";
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn prometheus_finds_no_fault_in_the_metrics() {
     let agent = Agent::start("a", &[]);
@@ -24,6 +25,7 @@ fn prometheus_finds_no_fault_in_the_metrics() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_rules_hold() {
     for (command, file) in

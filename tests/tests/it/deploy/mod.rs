@@ -1,9 +1,12 @@
 //! The files in `deploy/` are accepted by the tools that read them, and fit the program.
 
+#[cfg(feature = "system-tests")]
 mod docker;
+#[cfg(feature = "system-tests")]
 mod kubernetes;
 mod lead;
 mod metrics;
+#[cfg(feature = "system-tests")]
 mod pods;
 mod systemd;
 

@@ -6,11 +6,13 @@ use crate::deploy::{check, deploy};
 
 const INSTALLED: &str = "/usr/local/bin/headcount";
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn systemd_accepts_the_unit() {
     verify("headcount.service");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn systemd_accepts_the_unit_of_the_watcher() {
     verify("headcount-watch@.service");

@@ -17,6 +17,7 @@ fn call(file: &str, command: &str) -> String {
     text(&output.expect("bash runs")).trim().to_owned()
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn shellcheck_and_systemd_accept_the_files() {
     let program = example("headcount-postgres");

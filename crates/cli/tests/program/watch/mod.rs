@@ -2,6 +2,7 @@
 
 mod commands;
 mod files;
+#[cfg(feature = "system-tests")]
 mod nginx;
 mod templates;
 

@@ -46,6 +46,7 @@ fn settings(folder: &Folder, name: &str) -> Vec<String> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| line.trim().to_owned()).collect()
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
     let folder = Folder::new();

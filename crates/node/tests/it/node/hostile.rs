@@ -75,17 +75,3 @@ async fn a_node_of_another_cluster_is_rejected_and_counted() {
         assert_eq!(node.members().len(), 2);
     }
 }
-
-#[tokio::test]
-async fn two_families_of_addresses_are_told_that_no_datagram_passes() {
-    let four = super::harness::start("four", &[]).await;
-    let six = super::harness::loopback_builder("six").bind("[::1]:0").seeds([four.address()]);
-    let Ok(six) = six.start().await else {
-        return headcount_skip::skip("IPv6 on the loopback interface");
-    };
-    let tells = |node: &headcount::Node, of: &str| {
-        node.member(of).is_some_and(|member| member.has_lost_datagrams())
-    };
-    wait_until(|| tells(&four, "six") && tells(&six, "four")).await;
-    assert_eq!(four.members().live_len(), 2, "streams keep both alive");
-}

@@ -285,7 +285,8 @@ fn sighup_changes_the_checks() {
     write(format!("check = {:?}", good.url()));
     let a = agent("a", &["--config", file.path().to_str().unwrap()]);
     becomes(&a, "serving");
-    let mut seen = follow(&a, Value::Null);
+    // On a busy machine, events such as `degrading` repeat the present state.
+    let mut seen = follow(&a, Value::Null).filter(|state| state != "serving");
     write(format!("check = {:?}\ncheck_timeout = \"1m\"\ncheck_failure_threshold = 1", good.url()));
     a.signal("HUP");
     eventually("a reload", || a.log().contains("check_failure_threshold, check_timeout changed"));

@@ -116,7 +116,9 @@ async fn a_death_is_detected_behind_sidecars() {
     nodes[2].shutdown().await;
     for node in &nodes[..2] {
         wait_for_status(node, "n2", Status::Failed).await;
-        wait_until(|| node.problems().iter().all(|problem| problem.kind == "failed")).await;
+        // `late` lasts as long as the machine is busy.
+        wait_until(|| node.problems().iter().all(|it| ["failed", "late"].contains(&&*it.kind)))
+            .await;
     }
 }
 

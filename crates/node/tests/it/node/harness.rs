@@ -36,8 +36,8 @@ pub(crate) async fn started(builder: Builder) -> Node {
     crate::transports::start(builder).await.expect("it starts")
 }
 
-/// Starts nodes with these names and waits until all see each other. The first is the seed of the
-/// others.
+/// Starts nodes with these names and waits until all have joined and see each other. The first is
+/// the seed of the others.
 pub(crate) async fn cluster(names: &[&str]) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for name in names {
@@ -46,7 +46,7 @@ pub(crate) async fn cluster(names: &[&str]) -> Vec<Node> {
         nodes.push(node);
     }
     for node in &nodes {
-        wait_until(|| node.members().live_len() == names.len()).await;
+        wait_until(|| node.is_ready() && node.members().live_len() == names.len()).await;
     }
     nodes
 }

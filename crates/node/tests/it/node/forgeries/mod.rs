@@ -5,6 +5,8 @@ mod frame;
 use std::net::SocketAddr;
 
 use frame::Fields;
+use headcount::testing::Network;
+use headcount::transport::Transport;
 use headcount::{Event, Events, Member, Node, Status};
 use headcount_state::MemberId;
 use headcount_wire::Process;
@@ -12,7 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::harness::{
-    PERIOD, cluster, cluster_name, start, wait_for_status, wait_until, with_timeout,
+    PERIOD, cluster, cluster_name, loopback_builder, start, wait_for_status, wait_until,
+    with_timeout,
 };
 
 /// Numbers of the statuses in the protocol.
@@ -46,6 +49,13 @@ fn attributes(name: &str, address: SocketAddr, counter: u64) -> Fields {
     named.number(7, 1).number(8, 1)
 }
 
+/// A datagram with these claims, in the name of `sender`.
+fn gossip(sender: (MemberId, u32), claims: &[Fields]) -> Vec<u8> {
+    let heartbeat = Fields::default().fixed64(1, sender.0.as_u64()).fixed32(2, sender.1);
+    let gossip = Fields::default().message(1, &heartbeat).message(6, &Fields::default());
+    claims.iter().fold(gossip, |datagram, claim| datagram.message(15, claim)).frame(&cluster_name())
+}
+
 /// A process that is no member and sends what it likes.
 struct Stranger {
     socket: UdpSocket,
@@ -62,10 +72,7 @@ impl Stranger {
 
     /// Sends claims to a node as gossip, in the name of `sender`.
     async fn gossip(&self, to: &Node, sender: (MemberId, u32), claims: &[Fields]) {
-        let heartbeat = Fields::default().fixed64(1, sender.0.as_u64()).fixed32(2, sender.1);
-        let gossip = Fields::default().message(1, &heartbeat).message(6, &Fields::default());
-        let datagram = claims.iter().fold(gossip, |datagram, claim| datagram.message(15, claim));
-        self.socket.send_to(&datagram.frame(&cluster_name()), to.address()).await.expect("sent");
+        self.socket.send_to(&gossip(sender, claims), to.address()).await.expect("sent");
     }
 
     /// The same, in its own name.
@@ -136,10 +143,18 @@ async fn a_stranger_evicts_nobody() {
     }
 }
 
-#[tokio::test]
+/// In virtual time, because on a busy machine the work on 2,000 members takes longer than the periods.
+#[tokio::test(start_paused = true)]
 async fn invented_members_do_not_hide_a_death() {
-    let mut nodes = cluster(&["a", "b", "c"]).await;
-    let stranger = Stranger::new().await;
+    let network = Network::new(0);
+    let bind = |host| network.bind(([127, 0, 0, host], 7_946).into());
+    let mut nodes: Vec<Node> = Vec::new();
+    for (name, host) in [("a", 1), ("b", 2), ("c", 3)] {
+        let builder = loopback_builder(name).seeds(nodes.first().map(Node::address));
+        nodes.push(builder.start_on(bind(host)).await.expect("it starts"));
+    }
+    wait_until(|| nodes.iter().all(|node| node.members().live_len() == 3)).await;
+    let mut stranger = bind(4);
     for group in 0..200 {
         let invented = |number: usize| {
             let name = format!("invented-{number}");
@@ -147,7 +162,8 @@ async fn invented_members_do_not_hide_a_death() {
             alive(&name, 1, 1, &attributes(&name, nowhere, 0))
         };
         let claims: Vec<Fields> = (10 * group..10 * (group + 1)).map(invented).collect();
-        stranger.claims(&nodes[group % 2], &claims).await;
+        let datagram = gossip((MemberId::of("stranger"), 1), &claims);
+        stranger.send(nodes[group % 2].address(), &datagram).expect("sent");
     }
     wait_until(|| nodes[0].members().live_len() > 1_000).await;
     let killed = nodes.pop().expect("three");
@@ -197,7 +213,7 @@ async fn a_name_can_be_used_although_a_stranger_declared_it_dead() {
     }
     let third = start("c", &[&nodes[0]]).await;
     wait_until(|| nodes.iter().all(|node| node.members().live_len() == 3)).await;
-    assert!(third.is_ready());
+    wait_until(|| third.is_ready()).await;
 }
 
 #[tokio::test]

@@ -50,6 +50,7 @@ async fn apply(
             // Without seeds, a node that starts begins a cluster.
             "seed" if !after.seeds().is_empty() => node.set_seeds(after.seeds()).await,
             "check"
+            | "check_header"
             | "check_interval"
             | "check_timeout"
             | "check_success_threshold"

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use headcount::{Node, NodeError, Problem, ProblemReporter, Serving};
 use prometheus_client::metrics::counter::Counter;
@@ -12,7 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, MissedTickBehavior, sleep};
 
 use crate::agent::checks::{Attempts, CheckState, Settings, Target, probe};
 use crate::agent::drain_file::DrainFile;
@@ -20,6 +21,10 @@ use crate::api::checks::{CheckView, ChecksView};
 
 /// The service with which an agent answers other members' questions about its checks. The reply is a [`ChecksView`].
 pub(crate) const CHECKS_SERVICE: &str = "headcount.checks";
+
+/// The request that ends a drain waits this long for new attempts, so that a healthy service is answered `serving`.
+const RECHECK_TIME: Duration = Duration::from_secs(2);
+const RECHECK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The inputs that are known before the node starts.
 #[derive(Default)]
@@ -102,7 +107,7 @@ impl ServingControl {
             failed_attempts: Counter::default(),
         }));
         control.note_drain(startup.is_drained);
-        control.replace_checks(startup.checks);
+        control.replace_checks(&mut control.inputs(), startup.checks);
         let own = control.clone();
         node.try_serve(CHECKS_SERVICE, move |_| {
             std::future::ready(serde_json::to_vec(&own.view()).map(Into::into))
@@ -125,14 +130,14 @@ impl ServingControl {
 
     /// Sets the state that a client asks for. Returns the state that results.
     pub(crate) async fn request(&self, serving: Serving) -> Result<Serving, NodeError> {
-        self.inputs().requested = serving;
-        self.publish().await
+        let is_rechecking = self.change(|inputs| inputs.requested = serving);
+        self.publish_change(is_rechecking).await
     }
 
     /// Applies new settings. A check that stays keeps its state.
     pub(crate) async fn set_checks(&self, settings: Settings) -> Result<(), NodeError> {
         if self.inputs().settings != settings {
-            self.replace_checks(settings);
+            self.replace_checks(&mut self.inputs(), settings);
         }
         self.publish().await.map(drop)
     }
@@ -157,8 +162,8 @@ impl ServingControl {
                 let verb = if is_drained { "create" } else { "remove" };
                 format!("cannot {verb} {path}: {error}; make sure that its folder exists and is writable")
             })?;
-            control.note_drain(is_drained);
-            control.publish().await.map(drop).map_err(|error| error.to_string())
+            let is_rechecking = control.note_drain(is_drained);
+            control.publish_change(is_rechecking).await.map(drop).map_err(|error| error.to_string())
         });
         change.await.map_err(|error| error.to_string())?
     }
@@ -178,16 +183,52 @@ impl ServingControl {
         }
     }
 
-    fn note_drain(&self, is_drained: bool) {
-        self.inputs().is_drained = is_drained;
+    /// Returns the result of [`ServingControl::change`].
+    fn note_drain(&self, is_drained: bool) -> bool {
         let problem =
             Problem::custom("persistent_drain", "this member is drained, also after a restart")
                 .with_remedy("run `headcount undrain` when it may get work again");
         self.0.drain_reporter.set(is_drained.then_some(problem));
+        self.change(|inputs| inputs.is_drained = is_drained)
     }
 
-    fn replace_checks(&self, settings: Settings) {
-        let mut inputs = self.inputs();
+    /// Changes the drain or the requested state. If the checks decide again afterwards, they start again, because the
+    /// service may have restarted since their last pass. Returns whether they have.
+    fn change(&self, change: impl FnOnce(&mut Inputs)) -> bool {
+        let checks_decide = |it: &Inputs| !it.is_drained && it.requested == Serving::Serving;
+        let inputs = &mut *self.inputs();
+        let decided_before = checks_decide(inputs);
+        change(inputs);
+        let is_rechecking = !decided_before && checks_decide(inputs);
+        if is_rechecking {
+            for check in &mut inputs.checks {
+                if check.attempts.state == CheckState::Passing {
+                    check.since = Instant::now();
+                }
+                check.attempts.forget_successes();
+            }
+            let settings = inputs.settings.clone();
+            self.replace_checks(inputs, settings);
+        }
+        is_rechecking
+    }
+
+    /// Publishes a change at once. Returns the state that results, after the first new attempts if there are any.
+    async fn publish_change(&self, is_rechecking: bool) -> Result<Serving, NodeError> {
+        let serving = self.publish().await?;
+        if !is_rechecking {
+            return Ok(serving);
+        }
+        let deadline = Instant::now() + RECHECK_TIME;
+        let has_results = || self.inputs().checks.iter().all(|check| check.attempts.has_result());
+        while !has_results() && Instant::now() < deadline {
+            sleep(RECHECK_POLL_INTERVAL).await;
+        }
+        self.publish().await
+    }
+
+    /// Every check makes its next attempt at once.
+    fn replace_checks(&self, inputs: &mut Inputs, settings: Settings) {
         let mut before = std::mem::take(&mut inputs.checks);
         inputs.tasks = JoinSet::new();
         for target in &settings.targets {
@@ -204,7 +245,7 @@ impl ServingControl {
             inputs.tasks.spawn(self.clone().run_check(target.clone(), settings.clone()));
         }
         inputs.settings = settings;
-        self.count_checks(&inputs);
+        self.count_checks(inputs);
     }
 
     async fn run_check(self, target: Target, settings: Settings) {
@@ -215,7 +256,7 @@ impl ServingControl {
                 _ = ticks.tick() => {}
                 () = self.0.node.stopped() => return,
             }
-            let result = probe(&target, settings.timeout).await;
+            let result = probe(&target, &settings).await;
             if self.record(&target, result) && self.publish().await.is_err() {
                 return;
             }

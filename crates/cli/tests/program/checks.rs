@@ -126,11 +126,18 @@ fn any_host_can_tell_which_check_fails_and_none_shows_a_secret() {
     let url = format!("http://me:secret@{}/health?token=secret", web.address);
     let tcp = format!("tcp://{}", database.address);
     let b = agent("b", &[]);
-    let a = agent("a", &["--seed", &b.gossip, "--check", &url, "--check", &tcp]);
+    let headers = ["--check-header=Host: secret.example", "--check-header=X-Token: secret, \"2\""];
+    let checks = ["--seed", &b.gossip, "--check", &url, "--check", &tcp];
+    let a = agent("a", &[&checks[..], &headers].concat());
     becomes(&b, "serving");
     let request = &web.requests()[0];
     assert!(request.starts_with("GET /health?token=secret HTTP/1.1\n"), "{request}");
-    assert!(request.contains("authorization: Basic bWU6c2VjcmV0"), "{request}");
+    for header in
+        ["Authorization: Basic bWU6c2VjcmV0", "Host: secret.example", "X-Token: secret, \"2\""]
+    {
+        assert!(request.lines().any(|line| line == header), "{request}");
+    }
+    assert_eq!(request.matches("Host:").count(), 1, "{request}");
 
     web.set(BROKEN);
     web.wait_for_attempt();
@@ -190,7 +197,7 @@ fn a_reply_that_hangs_or_never_ends_does_not_block_the_check() {
     let service = Service::start(OK);
     let url = service.url();
     let a = agent("a", &["--check", &url, "--check-failure-threshold=1", "--check-timeout=500ms"]);
-    let cases: [(Reply, Option<&str>); 7] = [
+    let cases: [(Reply, Option<&str>); 9] = [
         (SILENT, Some("no complete answer within 500ms")),
         (|to| endless(to, "HTTP/1.1 200 OK\r\n\r\n"), None),
         (|to| endless(to, "HTTP/1.1 200 OK\r\nLong: "), Some("too large")),
@@ -200,6 +207,11 @@ fn a_reply_that_hangs_or_never_ends_does_not_block_the_check() {
             Some("within 500ms"),
         ),
         (|to| write!(to, "-ERR unknown command\r\n"), Some("invalid HTTP version")),
+        (
+            |to| write!(to, "HTTP/1.0 200\nA : 1\n folded\nno header\n{}\n", "B: 1\n".repeat(200)),
+            None,
+        ),
+        (|to| write!(to, "HTTP/1.1 503 X\r\n\r\n").and_then(|()| SILENT(to)), Some("status 503")),
         (|_| Ok(()), Some("connection closed")),
     ];
     for (reply, error) in cases {
@@ -214,6 +226,50 @@ fn a_reply_that_hangs_or_never_ends_does_not_block_the_check() {
         });
     }
     assert!(!service.requests().concat().contains("/other"), "a redirect was followed");
+}
+
+#[test]
+fn a_service_may_answer_before_the_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("--check=http://{}/", listener.local_addr().unwrap());
+    let a = Agent::start("a", &[&url, "--check-interval=10ms", "--check-timeout=1h"]);
+    for mut stream in listener.incoming().flatten().take(200) {
+        let _ = OK(&mut stream).and_then(|()| SILENT(&mut stream));
+    }
+    let metrics = a.request("GET", "/metrics", "").1;
+    assert!(metrics.contains("check_failures_total 0\n"), "{}", a.log());
+}
+
+#[test]
+fn the_body_of_a_failing_answer_is_read_before_the_connection_closes() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("--check=http://{}/", listener.local_addr().unwrap());
+    let _a = agent("a", &[&url, "--check-timeout=1h"]);
+    let mut stream = listener.accept().unwrap().0;
+    BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+    for part in ["HTTP/1.1 503 X\r\nContent-Length: 3\r\n\r\n", "a", "b", "c"] {
+        stream.write_all(part.as_bytes()).expect("the connection is open");
+        thread::sleep(std::time::Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn after_a_drain_only_a_new_pass_makes_the_member_serve() {
+    let (service, dir) = (Service::start(OK), tempfile::tempdir().unwrap());
+    let state = format!("--state={}", dir.path().join("state").display());
+    let check = format!("--check={}", service.url());
+    let a = Agent::start("a", &[&state, &check, "--check-interval=1h", "--check-timeout=1m"]);
+    for drain in ["drain", "drain --persist"] {
+        becomes(&a, "serving");
+        run(&a, drain);
+        service.set(BROKEN);
+        assert!(run(&a, "undrain").contains("no work until"));
+        assert_eq!(serving(&a), "starting");
+        service.set(OK);
+        run(&a, drain);
+        run(&a, "undrain");
+    }
+    becomes(&a, "serving");
 }
 
 #[test]
@@ -332,6 +388,8 @@ fn checks_come_from_the_environment_and_bad_ones_are_refused() {
     let said = refused.stderr;
     assert!(said.contains("HEADCOUNT_CHECK") && !said.contains("secret"), "{said}");
     assert_refused(&["agent", "--check", "https://localhost/"], &["TLS", "tcp://HOST:PORT"]);
+    let said = headcount_with(&[("HEADCOUNT_CHECK_HEADER", "secret")], &["agent"]).stderr;
+    assert!(said.contains("NAME: VALUE") && !said.contains("secret"), "{said}");
     assert_refused(&["agent", "--check-interval", "0s"], &["10ms to 1h"]);
     assert_refused(&["agent", "--check-success-threshold", "0"], &["1 or more"]);
 }

@@ -1,5 +1,6 @@
 //! Service checks: their settings, and how the results of single attempts become the state of a check.
 
+mod header;
 mod probe;
 mod target;
 
@@ -7,6 +8,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::input;
+pub(crate) use header::{Header, header};
 pub(crate) use probe::probe;
 pub(crate) use target::Target;
 
@@ -17,6 +19,7 @@ const DURATION_MAX: Duration = Duration::from_secs(3_600);
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Settings {
     pub(crate) targets: Vec<Target>,
+    pub(crate) headers: Vec<Header>,
     pub(crate) interval: Duration,
     pub(crate) timeout: Duration,
     pub(crate) success_threshold: u32,
@@ -28,6 +31,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             targets: Vec::new(),
+            headers: Vec::new(),
             interval: Duration::from_secs(10),
             timeout: Duration::from_secs(1),
             success_threshold: 1,
@@ -106,18 +110,35 @@ impl Attempts {
         }
         self.state != before
     }
+
+    /// Discards the successes so far, so that only new attempts can make the check pass.
+    pub(crate) fn forget_successes(&mut self) {
+        self.successes = 0;
+        if self.state == CheckState::Passing {
+            *self = Attempts::default();
+        }
+    }
+
+    /// Whether any attempt counts.
+    pub(crate) fn has_result(&self) -> bool {
+        self.successes > 0 || self.failures > 0
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The state after each attempt, with thresholds of two successes and three failures.
+    /// The state after each attempt, with thresholds of two successes and three failures. `|` ends a drain.
     fn states(results: &str) -> String {
         let settings = Settings { success_threshold: 2, ..Settings::default() };
         let mut attempts = Attempts::default();
         let state = |result| {
-            attempts.record(if result == '+' { Ok(()) } else { Err(String::new()) }, &settings);
+            if result == '|' {
+                attempts.forget_successes();
+            } else {
+                attempts.record(if result == '+' { Ok(()) } else { Err(String::new()) }, &settings);
+            }
             match attempts.state {
                 CheckState::Pending => '?',
                 CheckState::Passing => 'P',
@@ -130,6 +151,12 @@ mod tests {
     #[test]
     fn only_consecutive_results_reach_a_threshold() {
         assert_eq!(states("++--+---+-++-"), "?PPPPPPFFFFPP");
+    }
+
+    #[test]
+    fn successes_before_the_end_of_a_drain_do_not_count() {
+        assert_eq!(states("++|++"), "?P??P");
+        assert_eq!(states("---+|++"), "??FFFFP");
     }
 
     #[test]

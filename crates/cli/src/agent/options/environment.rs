@@ -50,8 +50,9 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             _ => vec![text],
         };
         for value in values {
-            // The URL of a check may hold a password.
-            let shown = if flag == "check" { "an entry".to_owned() } else { format!("{value:?}") };
+            // The URL of a check may hold a password, and a header a token.
+            let is_secret = matches!(flag, "check" | "check-header");
+            let shown = if is_secret { "an entry".to_owned() } else { format!("{value:?}") };
             let flag = format!("--{flag}={value}");
             // One flag at a time, so that the error can name its variable.
             command.clone().try_get_matches_from([&flag]).map_err(|error| {

@@ -12,7 +12,7 @@ use serde::de::{Deserialize, Deserializer, Error};
 use toml::{Table, Value};
 use tracing_subscriber::filter::Targets;
 
-use crate::agent::checks::{self, Target};
+use crate::agent::checks::{self, Header, Target};
 use crate::agent::log;
 use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX};
 use crate::failure::Failure;
@@ -46,8 +46,12 @@ fn parse(text: &str) -> Result<Options, String> {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let number = before.matches('\n').count();
         let line = text.lines().nth(number).unwrap_or_default().trim();
-        let line = &without_secrets(line);
-        let (line, problem) = (excerpt(line, 80), excerpt(&without_list(error.message()), 1_000));
+        let problem = excerpt(&without_list(error.message()), 1_000);
+        // A list of headers may span lines, so any line from its key on may have a token.
+        if text.lines().take(number + 1).any(|line| line.to_lowercase().contains("header")) {
+            return format!("line {}: {problem}", number + 1);
+        }
+        let line = excerpt(&without_secrets(line), 80);
         format!("line {}, `{line}`: {problem}", number + 1)
     })
 }
@@ -141,6 +145,16 @@ pub(super) fn checks<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<Target>,
         Target::parse(url).map_err(|problem| D::Error::custom(format!("check {number} {problem}")))
     };
     urls.iter().zip(1..).map(parse).collect()
+}
+
+/// The errors name a header by its position, because it may hold a token.
+pub(super) fn check_headers<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<Header>, D::Error> {
+    let headers = list(value)
+        .map_err(|_| D::Error::custom("is not a list of headers; write [\"NAME: VALUE\"]"))?;
+    let parse = |(text, number): (&String, usize)| {
+        checks::header(text).map_err(|it| D::Error::custom(format!("check_header {number} {it}")))
+    };
+    headers.iter().zip(1..).map(parse).collect()
 }
 
 pub(super) fn check_duration<'de, D: Deserializer<'de>>(
@@ -252,6 +266,10 @@ mod tests {
             "checks = [\"http://db/?token=secret\"]",
             "check = { url = \"http://me:secret@db/\" }",
             "check = [\n\"http://me:secret@db/\n]",
+            "check_header = \"secret\"",
+            "check_header = { X-Token = \"secret\" }",
+            "check-headers = [\"X-Token: secret\"]",
+            "check_header = [\n\"Host: a\",\n\"X-Token: secret\n]",
         ] {
             let error = parse(text).expect_err(text);
             assert!(!error.contains("secret"), "{error}");

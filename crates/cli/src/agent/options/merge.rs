@@ -37,6 +37,11 @@ impl Options {
             tag: tags.into_iter().collect(),
             zone: self.zone.or(lower.zone),
             check: if self.check.is_empty() { lower.check } else { self.check },
+            check_header: if self.check_header.is_empty() {
+                lower.check_header
+            } else {
+                self.check_header
+            },
             check_interval: self.check_interval.or(lower.check_interval),
             check_timeout: self.check_timeout.or(lower.check_timeout),
             check_success_threshold: self.check_success_threshold.or(lower.check_success_threshold),

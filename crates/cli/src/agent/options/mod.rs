@@ -15,7 +15,7 @@ use std::time::Duration;
 use headcount::config::{Detector, Exchange};
 use tracing_subscriber::filter::Targets;
 
-use crate::agent::checks::{self, Target};
+use crate::agent::checks::{self, Header, Target};
 use crate::agent::log;
 use crate::api::DEFAULT_HTTP;
 use crate::failure::Failure;
@@ -111,6 +111,11 @@ pub(crate) struct Options {
     #[arg(long, value_name = "URL", value_parser = Target::parse)]
     #[serde(deserialize_with = "file::checks")]
     check: Vec<Target>,
+
+    /// Header that every HTTP check sends, such as "Host: example.org"; may be repeated
+    #[arg(long, value_name = "NAME:VALUE", value_parser = checks::header)]
+    #[serde(deserialize_with = "file::check_headers")]
+    check_header: Vec<Header>,
 
     /// Time between the attempts of a check. Default: 10s
     #[arg(long, value_name = "DURATION", value_parser = checks::duration)]
@@ -279,6 +284,7 @@ impl Options {
         let default = checks::Settings::default();
         checks::Settings {
             targets: self.check.clone(),
+            headers: self.check_header.clone(),
             interval: self.check_interval.unwrap_or(default.interval),
             timeout: self.check_timeout.unwrap_or(default.timeout),
             success_threshold: self

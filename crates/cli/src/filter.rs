@@ -1,6 +1,7 @@
 //! The member filter of `headcount members`, `headcount watch` and `GET /v1/members`.
 
 use clap::ValueEnum;
+use headcount::text;
 use headcount::view::MemberView;
 
 use crate::input;
@@ -85,19 +86,30 @@ impl Filter {
             State::Down => Status::Down,
             State::Left => Status::Left,
         };
-        let has_tag = |tag: &String| match tag.split_once('=') {
-            Some((key, value)) => member.tags.get(key).is_some_and(|it| it == value),
-            None => member.tags.contains_key(tag),
-        };
         (self.statuses.is_empty() || self.statuses.contains(&status))
-            && (self.zones.is_empty() || self.zones.contains(&member.zone))
-            && self.tags.iter().all(has_tag)
+            && self.matches_tags_and_zone(member)
             && self.serving.is_none_or(|serving| serving == is_serving(member))
+    }
+
+    pub(crate) fn matches_tags_and_zone(&self, member: &MemberView) -> bool {
+        (self.zones.is_empty() || self.zones.contains(&member.zone))
+            && self.tags.iter().all(|tag| has_tag(member, tag))
+    }
+}
+
+/// Flags set a tag without its quotes and blanks, but files and the HTTP API keep them. Both forms match.
+fn has_tag(member: &MemberView, tag: &str) -> bool {
+    let has = |key: &str, value: &str| member.tags.get(key).is_some_and(|it| it == value);
+    match tag.split_once('=') {
+        Some((key, value)) => {
+            has(key, value) || input::tag(tag).is_ok_and(|(key, value)| has(&key, &value))
+        }
+        None => member.tags.contains_key(tag) || member.tags.contains_key(text::clean(tag)),
     }
 }
 
 /// The rule of [`headcount::Member::is_serving`], for a member in a document.
-fn is_serving(member: &MemberView) -> bool {
+pub(crate) fn is_serving(member: &MemberView) -> bool {
     let is_ready = State::of(member).is_live() && member.serving == "serving";
     is_ready && !member.recovering && !member.unreachable
 }
@@ -116,12 +128,16 @@ mod tests {
     fn a_member_needs_all_tags_and_any_status_and_zone() {
         let mut member = member("a", "alive");
         member.tags.insert("rack".into(), "3".into());
+        member.tags.insert("note".into(), "'as is'".into());
         for (query, matches) in [
             ("other=1", true),
             ("tag=role&status=up", true),
             ("tag=role=api&tag=rack=3", true),
             ("tag=role=api&tag=rack=4", false),
             ("tag=rol", false),
+            ("tag=role=\"api\"&tag= rack = 3&tag='role'", true),
+            ("tag=role=\"db\"", false),
+            ("tag=note='as is'", true),
             ("status=failed", false),
             ("status=failed&status=alive", true),
             ("zone=eu-2", false),

@@ -120,6 +120,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(look::view))
         .routes(|| routes!(look::members))
         .routes(|| routes!(look::member))
+        .routes(|| routes!(look::proven_dead))
         .routes(|| routes!(look::view_of))
         .routes(|| routes!(checks::checks_of))
         .routes(|| routes!(links::links))

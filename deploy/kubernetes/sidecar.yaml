@@ -22,6 +22,9 @@ spec:
             - --bootstrap-expect=1
             # The pods of a Deployment are replaced by others with new names, so a dead one is not missed for long.
             - --missing-ttl=10m
+            # Without a check, the member serves before the application has started. Give it the readiness probe's URL:
+            # - --check=http://127.0.0.1:8080/health
+            # - --check-interval=2s
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

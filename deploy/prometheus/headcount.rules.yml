@@ -97,6 +97,23 @@ groups:
           summary: "{{ $labels.instance }} is degraded, and may soon be declared failed"
           description: "It is short of CPU or loses datagrams. `headcount doctor` there says which."
 
+      - alert: HeadcountCheckFailing
+        expr: headcount_problems{kind="check_failing"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not serve, because a service check fails"
+          description: "`headcount doctor` there says which check fails, and why."
+
+      # Longer than most maintenance takes.
+      - alert: HeadcountStillDrained
+        expr: headcount_problems{kind="persistent_drain"} > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been drained for 12 hours"
+          description: "If its maintenance is over, run `headcount undrain` there."
+
       # These do not heal by themselves.
       - alert: HeadcountMisconfigured
         expr: headcount_problems{kind=~"clock|configuration|displaced|history_file|key_file|maps_full|mtu|no_datagrams|not_reached|seed_foreign|seed_source|seed_without_common_key|state_file|table_full|unknown_voter|voters"} > 0

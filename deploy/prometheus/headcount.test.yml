@@ -108,3 +108,17 @@ tests:
           - {labels: '{alertname="HeadcountMisconfigured"}', value: 1}
           - {labels: '{alertname="HeadcountFramesRejected"}', value: 1}
           - {labels: '{alertname="HeadcountQueueFull"}', value: 1}
+
+  - name: a failing check raises an alert soon, and a persistent drain after half a day
+    interval: 1m
+    input_series:
+      - {series: 'up{job="headcount", instance="a"}', values: '1x800'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="check_failing"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="persistent_drain"}', values: '1x800'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="HeadcountCheckFailing"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13h
+        exp_samples: [{labels: '{alertname="HeadcountStillDrained"}', value: 1}]

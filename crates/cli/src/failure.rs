@@ -7,7 +7,7 @@ use std::process::ExitCode;
 pub enum Failure {
     /// A check failed, or the cluster did not converge. Exit code 1.
     Unmet(String),
-    /// Not all is well, and the standard output says so. Exit code 1.
+    /// Not all is well, and the output says so. Exit code 1.
     Reported,
     /// The input is invalid. The text says what to change. Exit code 2.
     Input(String),

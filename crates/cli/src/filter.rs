@@ -66,6 +66,10 @@ impl Filter {
         !self.has_status() && !self.needs_attributes()
     }
 
+    pub(crate) fn wants_serving(&self) -> bool {
+        self.serving == Some(true)
+    }
+
     pub(crate) fn has_status(&self) -> bool {
         !self.statuses.is_empty()
     }

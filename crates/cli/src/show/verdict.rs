@@ -23,6 +23,11 @@ pub(crate) enum Doubt {
 
 impl Doubt {
     pub(crate) fn of(view: &View) -> Option<Doubt> {
+        Doubt::all(view).next()
+    }
+
+    /// The gravest first.
+    pub(crate) fn all(view: &View) -> impl Iterator<Item = Doubt> {
         let has = |kind: &str| view.problems.iter().any(|problem| problem.kind == kind);
         let doubts = [
             (Doubt::NotJoined, !view.joined),
@@ -31,7 +36,7 @@ impl Doubt {
             (Doubt::Isolated, has("isolated") && view.live > 1),
             (Doubt::NotReached, has("not_reached")),
         ];
-        doubts.into_iter().find_map(|(doubt, applies)| applies.then_some(doubt))
+        doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt))
     }
 
     pub(crate) fn title(self) -> &'static str {

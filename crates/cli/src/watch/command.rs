@@ -1,11 +1,12 @@
-//! Runs the command, without a shell and with a time limit.
+//! Runs a command with a time limit.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, access};
+use rustix::process::{WaitOptions, wait};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
@@ -15,6 +16,8 @@ use crate::failure::Failure;
 use crate::log_queue;
 
 pub(super) struct Command {
+    /// What the log calls it.
+    name: String,
     program: PathBuf,
     arguments: Vec<OsString>,
     time_limit: Duration,
@@ -45,7 +48,20 @@ impl Command {
                            each argument as separate words, or use `sh -c` for a command line";
             return Err(Failure::input(program.display(), problem));
         }
-        Ok(Some(Command { program, arguments: arguments.to_vec(), time_limit }))
+        let name = program.display().to_string();
+        Ok(Some(Command { name, program, arguments: arguments.to_vec(), time_limit }))
+    }
+
+    /// The command line of `--validate`, which a shell runs.
+    ///
+    /// # Errors
+    /// There is no shell.
+    pub(super) fn validator(line: &OsStr, time_limit: Duration) -> Result<Command, Failure> {
+        let (name, program) = ("--validate".to_owned(), PathBuf::from("sh"));
+        if !can_run(&program) {
+            return Err(Failure::input(name, "needs a shell; put sh on the PATH"));
+        }
+        Ok(Command { name, program, arguments: vec!["-c".into(), line.into()], time_limit })
     }
 
     /// Runs the command with these variables and this standard input. Its output goes to the log.
@@ -54,7 +70,7 @@ impl Command {
         variables: Vec<(String, String)>,
         input: String,
     ) -> Result<(), String> {
-        let (program, begun) = (self.program.display(), Instant::now());
+        let (program, begun) = (&self.name, Instant::now());
         let mut command = tokio::process::Command::new(&self.program);
         command.args(&self.arguments).envs(variables).stdin(Stdio::piped());
         let child = Child::start(&mut command, log_queue::write, log_queue::write);
@@ -85,6 +101,12 @@ impl Command {
         say(&format!("{program} succeeded in {} ms", begun.elapsed().as_millis()));
         Ok(())
     }
+}
+
+/// Process 1 of a container inherits the daemons that commands leave behind. This must not be called while a command
+/// runs, because it would take the command's exit status.
+pub(super) fn reap_orphans() {
+    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }
 
 fn can_run(program: &Path) -> bool {

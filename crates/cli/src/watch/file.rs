@@ -1,12 +1,12 @@
-//! The file of `--write`. Its readers see the old contents or the new ones, never a part.
+//! The file of `--write`: which contents it gets, and which it keeps.
 
-use std::fs::{self, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use tempfile::NamedTempFile;
+use tokio::task::block_in_place;
 
+use super::command::Command;
+use super::disk;
 use super::log::{Condition, say};
 use super::selection::Selection;
 use super::template::Template;
@@ -27,6 +27,9 @@ pub(super) struct RenderedFile {
     template: Template,
     path: PathBuf,
     allow_empty: bool,
+    validator: Option<Command>,
+    /// The last contents that were rendered, written and validated.
+    last_good: Option<String>,
     problem: Condition,
 }
 
@@ -37,20 +40,28 @@ impl RenderedFile {
         template: Template,
         path: &Path,
         allow_empty: bool,
+        validator: Option<Command>,
     ) -> Result<RenderedFile, Failure> {
         let invalid = |problem| Failure::input(format!("--write {}", path.display()), problem);
         if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(invalid("is not a regular file; name a file".to_owned()));
         }
-        draft(&resolve(path)).map_err(|error| {
+        disk::check(path).map_err(|error| {
             invalid(format!("{}; name a file in a directory that you may write to", error.kind()))
         })?;
         let (path, problem) = (path.to_owned(), Condition::default());
-        Ok(RenderedFile { template, path, allow_empty, problem })
+        Ok(RenderedFile { template, path, allow_empty, validator, last_good: None, problem })
+    }
+
+    pub(super) fn read_template_again(&mut self) {
+        match self.template.read_again() {
+            Ok(()) => say("SIGHUP: the template has been read again"),
+            Err(problem) => say(&format!("SIGHUP: the old template stays: {problem}")),
+        }
     }
 
     pub(super) async fn update(&mut self, selection: &Selection) -> Update {
-        let (path, count) = (self.path.display(), selection.members.len());
+        let (path, count) = (self.path.display().to_string(), selection.members.len());
         if count == 0 && !self.allow_empty {
             self.problem.report(format!(
                 "{path} is left as it is, because no member is selected; --allow-empty would write it"
@@ -72,70 +83,70 @@ impl RenderedFile {
         }
     }
 
-    async fn write(&self, selection: &Selection) -> Result<bool, String> {
-        let stem = self.path.file_stem().unwrap_or_default().to_string_lossy();
-        let text = self.template.render(&selection.members, &stem);
+    /// For when no selection can be written. Restores the last good contents. Before there are any, it puts the
+    /// template's placeholder in the place of a missing or empty file. Returns whether it has changed the file.
+    pub(super) fn repair(&self) -> bool {
+        let is_missing = || !fs::metadata(&self.path).is_ok_and(|file| file.len() > 0);
+        let (text, what) = match (&self.last_good, self.template.placeholder()) {
+            (Some(text), _) => (text.clone(), "its last good contents"),
+            // Not validated: the proxy's configuration may also need a file that another watcher has yet to write.
+            (None, Some(text)) if is_missing() => (text, "a placeholder"),
+            _ => return false,
+        };
+        let (path, result) = (self.path.display(), replace(&self.path, &text));
+        match &result {
+            Ok(true) => say(&format!("{path} now has {what}")),
+            Ok(false) => {}
+            Err(problem) => say(&format!("{path} lacks {what}: {problem}")),
+        }
+        result == Ok(true)
+    }
+
+    async fn write(&mut self, selection: &Selection) -> Result<bool, String> {
+        let text = self.template.render(&selection.members);
         let text = text.map_err(|error| format!("the template failed: {error}"))?;
         if text.trim().is_empty() && !self.allow_empty {
             return Err("the template gives no text; --allow-empty would write it".to_owned());
         }
-        let path = self.path.clone();
-        let replaced = tokio::task::spawn_blocking(move || replace(&resolve(&path), &text)).await;
-        // The kind alone, because the whole error has the random name of the draft and would be logged each time.
-        let replaced = replaced.map_err(|error| error.to_string())?;
-        replaced.map_err(|error| format!("it cannot be written: {}", error.kind()))
+        let is_changed = match &self.validator {
+            Some(validator) if self.last_good.as_ref() != Some(&text) => {
+                let old =
+                    disk::read(&self.path).map_err(|it| format!("it cannot be read: {it}"))?;
+                let is_changed = replace(&self.path, &text)?;
+                let mut rollback = Rollback { path: &self.path, old, is_needed: is_changed };
+                validator.run(Vec::new(), String::new()).await?;
+                rollback.is_needed = false;
+                is_changed
+            }
+            _ => replace(&self.path, &text)?,
+        };
+        self.last_good = Some(text);
+        Ok(is_changed)
     }
 }
 
-/// The target of a symbolic link, so that the link itself stays.
-fn resolve(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+fn replace(path: &Path, text: &str) -> Result<bool, String> {
+    // The kind alone, because the whole error has the random name of the draft and would be logged each time.
+    let describe = |error: io::Error| format!("it cannot be written: {}", error.kind());
+    block_in_place(|| disk::replace(path, text.as_bytes())).map_err(describe)
 }
 
-/// A new file beside `path`. It is hidden and has no extension, so that `include *.conf` does not match it.
-fn draft(path: &Path) -> io::Result<NamedTempFile> {
-    let folder = path.parent().ok_or(io::ErrorKind::InvalidFilename)?;
-    let mut builder = tempfile::Builder::new();
-    builder.prefix(".headcount-").permissions(Permissions::from_mode(0o666)).tempfile_in(folder)
+/// Brings the old file back if the validation fails, and if the watcher stops during it.
+struct Rollback<'a> {
+    path: &'a Path,
+    old: Option<Vec<u8>>,
+    is_needed: bool,
 }
 
-/// Returns whether the contents were different.
-fn replace(path: &Path, text: &str) -> io::Result<bool> {
-    if fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
-        return Ok(false);
-    }
-    let mut draft = draft(path)?;
-    if let Ok(old) = fs::metadata(path) {
-        // Only root may choose the owner. Other users can at least keep a group of their own.
-        let _ = fchown(&draft, Some(old.uid()), Some(old.gid()))
-            .or_else(|_| fchown(&draft, None, Some(old.gid())));
-        draft.as_file().set_permissions(old.permissions())?;
-    }
-    draft.write_all(text.as_bytes())?;
-    draft.as_file().sync_all()?;
-    draft.persist(path)?;
-    Ok(true)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_keeps_its_mode_and_its_link_and_is_untouched_if_equal() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, link) = (folder.path().join("file"), folder.path().join("link"));
-        assert!(replace(&path, "one").unwrap());
-        fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
-        std::os::unix::fs::symlink(&path, &link).unwrap();
-        let reader = fs::File::open(&path).unwrap();
-
-        assert!(!replace(&resolve(&link), "one").unwrap());
-        assert_eq!(path.metadata().unwrap().ino(), reader.metadata().unwrap().ino());
-        assert!(replace(&resolve(&link), "two").unwrap());
-        assert_eq!(io::read_to_string(reader).unwrap(), "one");
-        assert_eq!(fs::read_to_string(&path).unwrap(), "two");
-        assert!(link.is_symlink() && path.metadata().unwrap().mode() & 0o777 == 0o640);
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2);
+impl Drop for Rollback<'_> {
+    fn drop(&mut self) {
+        let result = match &self.old {
+            _ if !self.is_needed => Ok(()),
+            Some(old) => disk::replace(self.path, old).map(drop),
+            None => disk::remove(self.path),
+        };
+        if let Err(error) = result {
+            say(&format!("{} keeps contents that are not validated: {error}", self.path.display()));
+        }
     }
 }

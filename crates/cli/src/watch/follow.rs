@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headcount::view::View;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::fail_open::{Exceptions, Facts, FailOpen};
 use super::log::Condition;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
+use crate::api::change::ParametersView;
 use crate::client::Agent;
 use crate::client::stream::Stream;
+use crate::failure::Failure;
 use crate::show::format::plural;
 
-/// Time between attempts while the agent is absent or in doubt. The end of a doubt may have no event.
+/// Time between attempts while the agent is absent or in doubt, or members are held. These may end without an event.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The view is read this often even without events.
@@ -63,18 +67,22 @@ async fn read_views(
     sender: watch::Sender<Option<Latest>>,
 ) {
     let (mut waiting, mut addresses) = (Condition::default(), Condition::default());
-    let mut trust = Trust::default();
+    let (mut holding, mut failing) = (Condition::default(), Condition::default());
+    let (mut trust, mut fail_open) = (Trust::default(), FailOpen::default());
     loop {
         let begun = Instant::now();
-        let view = agent.get("/v1/view").await;
-        let view = view.map_err(|failure| failure.message().unwrap_or_default().to_owned());
-        let interval = match view.and_then(|view| trust.check(&view, begun).map(|()| view)) {
-            Ok(view) => {
-                waiting.clear("the agent answers, and is part of its cluster");
-                let selection = selector.select(view, trust.forgotten());
+        let read = read_view(agent, selector.fails_open).await;
+        let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
+        let interval = match read.and_then(|read| trust.check(&read.0, begun).map(|()| read)) {
+            Ok((view, facts)) => {
+                waiting.clear("the agent answers, and its view can be trusted");
+                let mut selection = selector.select(view, trust.forgotten());
+                let exceptions = facts.map(|facts| fail_open.narrow(&mut selection, &facts, begun));
+                let exceptions = exceptions.unwrap_or_default();
                 report_addresses(&mut addresses, &selection.without_address);
+                report_exceptions(&mut holding, &mut failing, &exceptions);
                 sender.send_if_modified(|latest| replace(latest, selection, begun));
-                POLL_INTERVAL
+                if exceptions.held.is_empty() { POLL_INTERVAL } else { RETRY_INTERVAL }
             }
             Err(problem) => {
                 waiting.report(format!("waiting: {problem}"));
@@ -85,6 +93,18 @@ async fn read_views(
         sleep(begun.elapsed().min(PAUSE_MAX)).await;
         let _ = timeout(interval, event.notified()).await;
     }
+}
+
+async fn read_view(agent: &Agent, with_facts: bool) -> Result<(View, Option<Facts>), Failure> {
+    let view = agent.get("/v1/view").await?;
+    if !with_facts {
+        return Ok((view, None));
+    }
+    let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
+    let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
+    // Agents of earlier releases report no proofs, so all their failures count as silence.
+    let proven_dead = agent.get_if_known("/v1/proven-dead").await?.unwrap_or_default();
+    Ok((view, Some(Facts { detection_time, proven_dead })))
 }
 
 /// Returns whether the selection has changed.
@@ -100,9 +120,33 @@ fn report_addresses(condition: &mut Condition, names: &[String]) {
         return condition.clear("every matching member has a valid address");
     }
     condition.report(format!(
-        "leaving out {} ({}{}): the tag of --address-tag is missing or invalid; set it to IP:PORT or :PORT",
-        plural(names.len() as u64, "member"),
-        names[..names.len().min(NAMES_MAX)].join(", "),
-        if names.len() > NAMES_MAX { ", ..." } else { "" },
+        "leaving out {}: the tag of --address-tag is missing or invalid, or has a loopback address of another \
+         host; set it to IP:PORT or :PORT",
+        members(names)
     ));
+}
+
+fn report_exceptions(holding: &mut Condition, failing: &mut Condition, exceptions: &Exceptions) {
+    match &exceptions.held[..] {
+        [] => holding.clear("no member is held any more"),
+        names => holding.report(format!(
+            "holding {} for up to 10 minutes (--fail-open): the silence may be a network partition; run \
+             `headcount health`",
+            members(names)
+        )),
+    }
+    match &exceptions.failing[..] {
+        [] => failing.clear("no member with a failing check is listed any more"),
+        names => failing.report(format!(
+            "no member serves, so listing {} with a failing check (--fail-open)",
+            members(names)
+        )),
+    }
+}
+
+/// For example `2 members (a, b)`.
+fn members(names: &[String]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
+    format!("{} ({shown}{more})", plural(names.len() as u64, "member"))
 }

@@ -37,8 +37,11 @@ pub(super) struct Handler {
     handled: Members,
     /// True until the first run has succeeded.
     is_initial: bool,
-    /// The selection that the command has yet to handle. If there is a file, the file shows this selection.
-    pending: Option<Arc<Selection>>,
+    /// The last selection that was accepted. If there is a file, the file shows this selection.
+    current: Option<Arc<Selection>>,
+    /// Whether the command has yet to handle that selection. A failed run may have had an effect, so it is repeated
+    /// even if the change has been undone since.
+    is_due: bool,
 }
 
 impl Handler {
@@ -47,39 +50,53 @@ impl Handler {
         command: Option<Command>,
         format: Format,
     ) -> Handler {
-        Handler { file, command, format, handled: Members::new(), is_initial: true, pending: None }
+        let handled = Members::new();
+        Handler { file, command, format, handled, is_initial: true, current: None, is_due: true }
     }
 
-    /// Logs the failures that a later attempt may overcome.
+    pub(super) fn read_template_again(&mut self) {
+        match &mut self.file {
+            Some(file) => file.read_template_again(),
+            None => say("SIGHUP: there is no template to read again"),
+        }
+    }
+
+    /// `selection` is `None` until the agent has given a view that can be trusted. Logs the failures that a later
+    /// attempt may overcome.
     ///
     /// # Errors
     /// The standard output cannot be written.
-    pub(super) async fn handle(&mut self, selection: Arc<Selection>) -> Result<Outcome, Failure> {
-        let update = match &mut self.file {
-            Some(file) => file.update(&selection).await,
-            None if selection.difference_from(&self.handled).is_empty() => Update::Equal,
-            None => Update::Changed,
+    pub(super) async fn handle(
+        &mut self,
+        selection: Option<Arc<Selection>>,
+    ) -> Result<Outcome, Failure> {
+        let update = match (&mut self.file, &selection) {
+            (_, None) => Update::Withheld,
+            (Some(file), Some(selection)) => file.update(selection).await,
+            (None, Some(it)) if it.difference_from(&self.handled).is_empty() => Update::Equal,
+            (None, Some(_)) => Update::Changed,
         };
-        // A failed run may have had an effect, so it is repeated even if the change has been undone since.
-        let is_due = self.is_initial || self.pending.is_some();
-        if update == Update::Changed || (update == Update::Equal && is_due) {
-            self.pending = Some(selection);
+        if let Update::Changed | Update::Equal = update {
+            self.current = selection;
+            self.is_due |= update == Update::Changed;
+        } else {
+            self.is_due |= self.file.as_ref().is_some_and(RenderedFile::repair);
         }
         let mut outcome = Outcome::Unchanged;
-        if let Some(selection) = self.pending.clone() {
-            if let Err(problem) = self.deliver(&selection).await? {
-                say(&format!("{problem}; trying again later"));
+        if let Some(selection) = self.current.as_ref().filter(|_| self.is_due) {
+            if let Err(problem) = self.deliver(selection).await? {
+                say(&problem);
                 return Ok(Outcome::Failed);
             }
             outcome = if self.is_initial { Outcome::Initialized } else { Outcome::Applied };
-            (self.handled, self.is_initial, self.pending) =
-                (selection.members.clone(), false, None);
+            (self.handled, self.is_initial, self.is_due) =
+                (selection.members.clone(), false, false);
         }
         Ok(if update == Update::Failed { Outcome::Failed } else { outcome })
     }
 
     /// The inner error is that of the command.
-    async fn deliver(&mut self, selection: &Selection) -> Result<Result<(), String>, Failure> {
+    async fn deliver(&self, selection: &Selection) -> Result<Result<(), String>, Failure> {
         let Some(command) = &self.command else {
             if self.file.is_none() {
                 output::raw(&self.document(selection)?)?;
@@ -88,7 +105,10 @@ impl Handler {
         };
         Ok(match self.format {
             Format::Json => command.run(Vec::new(), self.document(selection)?).await,
-            Format::Serf => serf::run(command, selection, &mut self.handled).await,
+            Format::Serf => {
+                serf::run(command, selection, &self.handled).await;
+                Ok(())
+            }
         })
     }
 

@@ -5,7 +5,10 @@
 //! a change, but cannot lose it.
 
 mod command;
+mod disk;
+mod fail_open;
 mod file;
+mod filters;
 mod follow;
 mod handler;
 mod log;
@@ -19,23 +22,28 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use humantime::format_duration;
+use tokio::signal::unix::Signal;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::filter::Filter;
-use crate::signals::Signals;
+use crate::signals::{self, Signals};
 use crate::{input, log_queue, output};
 use command::Command;
 use file::RenderedFile;
 use follow::Selections;
 use handler::{Format, Handler};
-use schedule::Schedule;
+use schedule::{Outcome, Schedule};
 use selection::Selector;
 use template::{Shipped, Template};
 
 /// The upper limit of the durations in flags.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The file is compared with the disk this often, in case something else has changed it.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const AFTER_HELP: &str = "\
 Without --status, only members that are up or suspect are selected. Without a command and a
@@ -61,7 +69,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KEY")]
     address_tag: Option<String>,
 
-    /// Template of the file: nginx, haproxy, prometheus, or the path of a Jinja template
+    /// Template of the file: nginx, haproxy, prometheus, hosts, or the path of a Jinja template. SIGHUP reads it again
     #[arg(long, value_name = "NAME|PATH", requires = "write")]
     template: Option<PathBuf>,
 
@@ -72,6 +80,23 @@ pub(crate) struct Args {
     /// Writes the file also if no member is selected, or the template gives no text. Default: the last file stays
     #[arg(long, requires = "write")]
     allow_empty: bool,
+
+    /// Keeps silent members in the file while a network partition is likely, and lists members with a failing check if
+    /// none serves. Default: on for --serving with the templates nginx and haproxy, unless --allow-empty is given
+    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
+    fail_open: Option<bool>,
+
+    /// Shell command that checks the new file in its place, before the command runs. If it fails, the old file returns
+    #[arg(long, value_name = "COMMAND", requires = "write")]
+    validate: Option<OsString>,
+
+    /// Exits after the first selection has been handled; with 1 if that fails
+    #[arg(long)]
+    once: bool,
+
+    /// How long --once waits for the agent, and for a member to write, before it exits with 1
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration, requires = "once")]
+    timeout: Duration,
 
     /// Prints a shipped template, as a starting point for your own
     #[arg(long, value_name = "NAME", conflicts_with_all = ["template", "command"])]
@@ -122,6 +147,19 @@ impl Args {
         Err(Failure::input("--format serf", problem))
     }
 
+    fn fails_open(&self) -> Result<bool, Failure> {
+        let can = self.write.is_some() && self.filter.wants_serving() && !self.filter.has_status();
+        let shipped = self.template.as_deref().and_then(Shipped::named);
+        let is_proxy = matches!(shipped, Some(Shipped::Nginx | Shipped::Haproxy));
+        match self.fail_open {
+            Some(true) if !can => {
+                let problem = "applies to a file of serving members; use --serving and --write, without --status";
+                Err(Failure::input("--fail-open", problem))
+            }
+            chosen => Ok(chosen.unwrap_or(can && is_proxy && !self.allow_empty)),
+        }
+    }
+
     fn file(&self) -> Result<Option<RenderedFile>, Failure> {
         let (Some(template), Some(path)) = (&self.template, &self.write) else { return Ok(None) };
         if path.canonicalize().is_ok_and(|path| template.canonicalize().is_ok_and(|it| it == path))
@@ -129,28 +167,36 @@ impl Args {
             let problem = "is the template itself, which would be lost; name another file";
             return Err(Failure::input(format!("--write {}", path.display()), problem));
         }
-        let template = Template::load(template, self.address_tag.is_some())?;
-        RenderedFile::new(template, path, self.allow_empty).map(Some)
+        let template = Template::load(template, path, self.address_tag.is_some())?;
+        let validator =
+            self.validate.as_ref().map(|it| Command::validator(it, self.command_timeout));
+        RenderedFile::new(template, path, self.allow_empty, validator.transpose()?).map(Some)
     }
 }
 
-/// Handles changes until SIGINT or SIGTERM.
+/// Handles changes until SIGINT or SIGTERM, or one selection with `--once`.
 ///
 /// # Errors
-/// The flags, the template, the file or the command cannot be used.
+/// The flags, the template, the file or the command cannot be used, or `--once` has not succeeded.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if let Some(shipped) = args.print_template {
         return output::raw(shipped.source());
     }
     args.check_format()?;
+    let fails_open = args.fails_open()?;
     let command = Command::new(&args.command, args.command_timeout)?;
     let handler = Handler::new(args.file()?, command, args.format);
-    let mut signals = Signals::listen()?;
+    let (mut signals, hangups) = (Signals::listen()?, signals::hangups()?);
     log_queue::start(log_queue::Format::Text)?;
-    let selector = Selector { filter: args.filter, address_tag: args.address_tag };
+    let selector = Selector { filter: args.filter, address_tag: args.address_tag, fails_open };
     let selections = follow::start(args.agent, selector);
     // In a task of its own, so that a blocked standard output or disk cannot delay the exit.
-    let mut work = tokio::spawn(handle_changes(selections, handler, Schedule::new(args.coalesce)));
+    let mut work = match args.once {
+        true => tokio::spawn(handle_once(selections, handler, args.timeout)),
+        false => {
+            tokio::spawn(handle_changes(selections, handler, Schedule::new(args.coalesce), hangups))
+        }
+    };
     tokio::select! {
         result = &mut work => result.map_err(|error| Failure::Unmet(error.to_string()))?,
         signal = signals.next() => {
@@ -158,8 +204,36 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             // This kills a running command.
             work.abort();
             let _ = tokio::time::timeout(Duration::from_secs(1), work).await;
-            Ok(())
+            if args.once { Err(Failure::Reported) } else { Ok(()) }
         }
+    }
+}
+
+async fn handle_once(
+    mut selections: Selections,
+    mut handler: Handler,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let (deadline, mut selection) = (Instant::now() + timeout, None);
+    loop {
+        match handler.handle(selection).await? {
+            Outcome::Initialized | Outcome::Applied => return Ok(()),
+            Outcome::Failed => return Err(Failure::Reported),
+            Outcome::Unchanged => {}
+        }
+        if Instant::now() >= deadline
+            || !matches!(timeout_at(deadline, selections.changed()).await, Ok(Ok(())))
+        {
+            let missing = match *selections.borrow() {
+                Some(_) => "no member is selected",
+                None => "the agent has given no view that can be trusted",
+            };
+            return Err(Failure::Unmet(format!(
+                "timed out after {}: {missing}",
+                format_duration(timeout)
+            )));
+        }
+        selection = selections.borrow_and_update().clone().map(|latest| latest.selection);
     }
 }
 
@@ -167,15 +241,22 @@ async fn handle_changes(
     mut selections: Selections,
     mut handler: Handler,
     mut schedule: Schedule,
+    mut hangups: Signal,
 ) -> Result<(), Failure> {
+    let (mut child_exits, mut recheck_at) = (signals::child_exits()?, Instant::now());
     loop {
-        let due = schedule.due();
         tokio::select! {
             biased;
-            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                let Some(latest) = selections.borrow_and_update().clone() else { continue };
-                let outcome = handler.handle(latest.selection).await?;
+            _ = child_exits.recv() => command::reap_orphans(),
+            _ = hangups.recv() => {
+                handler.read_template_again();
+                schedule.changed(Instant::now());
+            }
+            () = sleep_until(schedule.due().unwrap_or(recheck_at)) => {
+                let selection = selections.borrow_and_update().clone().map(|it| it.selection);
+                let outcome = handler.handle(selection).await?;
                 schedule.finished(outcome, Instant::now());
+                recheck_at = Instant::now() + RECHECK_INTERVAL;
             }
             changed = selections.changed() => {
                 changed.map_err(|_| Failure::Unmet("the agent is no longer followed".to_owned()))?;

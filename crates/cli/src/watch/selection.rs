@@ -1,12 +1,12 @@
 //! The selected members of a view, and how two selections differ.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
-use crate::filter::Filter;
+use crate::filter::{Filter, is_serving};
 use crate::show::state::State;
 
 /// The status of a member that the agent does not list any more.
@@ -17,6 +17,8 @@ pub(super) const FORGOTTEN: &str = "forgotten";
 pub(super) struct Selector {
     pub(super) filter: Filter,
     pub(super) address_tag: Option<String>,
+    /// Also selects the members that do not serve, unless they have left. `FailOpen` then chooses among them.
+    pub(super) fails_open: bool,
 }
 
 /// A member, as the command gets it.
@@ -56,13 +58,17 @@ impl Selector {
         forgotten: impl Iterator<Item = &'a MemberView>,
     ) -> Selection {
         let (mut members, mut without_address) = (Members::new(), Vec::new());
-        let is_wanted = |member: &MemberView| {
-            self.filter.matches(member) && (self.filter.has_status() || State::of(member).is_live())
+        let Selector { filter, .. } = self;
+        let is_wanted = |member: &MemberView| match self.fails_open {
+            true => filter.matches_tags_and_zone(member) && State::of(member) != State::Left,
+            false => filter.matches(member) && (filter.has_status() || State::of(member).is_live()),
         };
+        let own_ip = view.members.iter().find(|it| it.name == view.node).map(|it| it.address.ip());
         let listed = view.members.iter().filter(|member| is_wanted(member)).cloned();
         let forgotten = forgotten.filter(|member| is_wanted(&with_status(member, "failed")));
         for view in listed.chain(forgotten.map(|member| with_status(member, FORGOTTEN))) {
-            match self.address_tag.as_deref().map(|key| endpoint(&view, key)) {
+            match self.address_tag.as_deref().map(|key| endpoint(&view, key, own_ip)) {
+                Some(None) if self.fails_open && !is_serving(&view) => {}
                 Some(None) => without_address.push(view.name),
                 endpoint => {
                     let endpoint = endpoint.flatten();
@@ -79,8 +85,8 @@ fn with_status(member: &MemberView, status: &str) -> MemberView {
 }
 
 /// The address in a tag: `ip:port`, or `:port` at the member's own IP address. An address that a proxy would refuse
-/// is invalid, because one such member would block every reload.
-fn endpoint(member: &MemberView, key: &str) -> Option<SocketAddr> {
+/// is invalid, because one such member would block every reload. So is one that means something else on this host.
+fn endpoint(member: &MemberView, key: &str, own_ip: Option<IpAddr>) -> Option<SocketAddr> {
     let value = member.tags.get(key)?;
     let address = match value.strip_prefix(':') {
         Some(port) => {
@@ -92,7 +98,15 @@ fn endpoint(member: &MemberView, key: &str) -> Option<SocketAddr> {
     };
     let has_scope = matches!(address, SocketAddr::V6(address) if address.scope_id() != 0);
     let (ip, port) = (address.ip().to_canonical(), address.port());
-    let is_valid = port != 0 && !has_scope && !ip.is_unspecified() && !ip.is_multicast();
+    let host = member.address.ip();
+    let is_local = host.to_canonical().is_loopback() || own_ip == Some(host);
+    let is_one_host = match ip {
+        _ if ip.is_loopback() => is_local,
+        IpAddr::V4(ip) => !ip.is_broadcast(),
+        IpAddr::V6(ip) => !ip.is_unicast_link_local(),
+    };
+    let is_valid =
+        port != 0 && !has_scope && !ip.is_unspecified() && !ip.is_multicast() && is_one_host;
     is_valid.then(|| SocketAddr::new(ip, port))
 }
 
@@ -173,14 +187,31 @@ pub(super) mod tests {
             (":65536", None),
             ("0.0.0.0:80", None),
             ("224.0.0.1:80", None),
+            ("255.255.255.255:80", None),
             ("[fe80::1%2]:80", None),
+            ("[fe80::1]:80", None),
             ("api.example.org:80", None),
             ("10.0.0.7:80; weight=9", None),
         ] {
             let mut member = member("a", "alive");
             member.tags.insert("http".into(), value.into());
-            let endpoint = endpoint(&member, "http").map(|address| address.to_string());
+            let endpoint = endpoint(&member, "http", None).map(|address| address.to_string());
             assert_eq!(endpoint.as_deref(), valid, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_loopback_address_is_valid_only_for_a_member_on_this_host() {
+        for value in ["127.0.0.2:80", "[::1]:80", "[::ffff:127.0.0.1]:80"] {
+            for (host, is_valid) in
+                [("10.0.0.1:1", true), ("127.0.0.1:1", true), ("10.0.0.2:1", false)]
+            {
+                let mut member =
+                    MemberView { address: host.parse().unwrap(), ..member("a", "alive") };
+                member.tags.insert("http".into(), value.into());
+                let endpoint = endpoint(&member, "http", "10.0.0.1".parse().ok());
+                assert_eq!(endpoint.is_some(), is_valid, "{value} of {host}");
+            }
         }
     }
 

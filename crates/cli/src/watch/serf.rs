@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use headcount::view::MemberView;
 
 use super::command::Command;
+use super::log::say;
 use super::selection::{FORGOTTEN, Member, Members, Selection};
 
 /// In the order of the runs. Removals come first, because a new member may have the address of a removed one.
@@ -27,23 +28,14 @@ impl Event {
     }
 }
 
-/// Updates `handled` after each run, so that a retry does not repeat the events that have succeeded.
-pub(super) async fn run(
-    command: &Command,
-    selection: &Selection,
-    handled: &mut Members,
-) -> Result<(), String> {
+/// As in Serf, a run that fails is logged and not repeated. Many handlers exit with 1 for events that they ignore.
+pub(super) async fn run(command: &Command, selection: &Selection, handled: &Members) {
     for (event, members) in events(selection, handled) {
         let lines = members.iter().map(|member| line(&member.view)).collect();
-        command.run(variables(event, selection), lines).await?;
-        for member in members {
-            match event {
-                Event::Failed | Event::Leave => handled.remove(&member.view.name),
-                Event::Join | Event::Update => handled.insert(member.view.name.clone(), member),
-            };
+        if let Err(problem) = command.run(variables(event, selection), lines).await {
+            say(&format!("{}: {problem}", event.name()));
         }
     }
-    Ok(())
 }
 
 /// A member is removed with the address and the tags that the handler has been given.

@@ -37,13 +37,18 @@ impl Trust {
     /// The error says why the view cannot be used.
     pub(super) fn check(&mut self, view: &View, now: Instant) -> Result<(), String> {
         let grace = self.grace.take();
-        let live = view.members.iter().filter(|member| State::of(member).is_live());
-        let (own, peers): (Vec<_>, Vec<_>) = live.partition(|member| member.name == view.node);
+        let (own, mut peers): (Vec<_>, Vec<_>) =
+            view.members.iter().partition(|member| member.name == view.node);
+        peers.retain(|peer| State::of(peer).is_live());
+        let is_member = own.iter().any(|own| State::of(own).is_live());
+        // An agent in rejoin back-off is no member, but still learns of every change.
+        let waits_to_rejoin = view.problems.iter().any(|problem| problem.kind == "backing_off");
         // The members and the problems of a view are not read at the same instant, so both are checked.
         let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);
-        let doubt = Doubt::of(view)
-            .or(own.is_empty().then_some(Doubt::NotJoined))
-            .or(reaches_none.then_some(Doubt::Isolated));
+        let doubt = Doubt::all(view)
+            .chain((!is_member).then_some(Doubt::NotJoined))
+            .chain(reaches_none.then_some(Doubt::Isolated))
+            .find(|doubt| !(waits_to_rejoin && *doubt == Doubt::NotJoined));
         if let Some(doubt) = doubt {
             return Err(format!("{}; run `headcount doctor`", doubt.sentence(view)));
         }
@@ -98,6 +103,18 @@ mod tests {
             view(vec![member("n1", "alive"), unreachable]),
         ] {
             assert!(Trust::default().check(&view, Instant::now()).is_err(), "{view:?}");
+        }
+    }
+
+    #[test]
+    fn an_agent_that_waits_to_rejoin_is_trusted_unless_it_is_isolated() {
+        for (kinds, is_trusted) in
+            [(&["backing_off"][..], true), (&["backing_off", "isolated"], false)]
+        {
+            let problems = kinds.iter().map(|kind| problem(kind, None, ["", ""])).collect();
+            let mut view = View { joined: false, problems, ..of(3) };
+            view.members[0].status = "failed".to_owned();
+            assert_eq!(Trust::default().check(&view, Instant::now()).is_ok(), is_trusted);
         }
     }
 

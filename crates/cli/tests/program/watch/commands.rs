@@ -121,6 +121,17 @@ fn a_serf_handler_gets_its_variables_and_columns() {
 }
 
 #[test]
+fn a_serf_handler_that_fails_gets_each_event_once() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--tag", "v=1"]);
+    let _watcher = folder.watch("--format serf --coalesce 0s", "echo $SERF_EVENT >>runs; exit 1");
+    folder.wait_for("watch.log", "sh failed with exit status 1");
+    set_tags(&a, &json!({"v": "2"}));
+    folder.wait_for("runs", "member-update");
+    assert_eq!(folder.read("runs"), "member-join\nmember-update\n");
+}
+
+#[test]
 fn flags_that_cannot_work_are_refused_at_the_start() {
     let folder = Folder::new();
     folder.write("bad.j2", "one\n{% for %}");
@@ -133,6 +144,11 @@ fn flags_that_cannot_work_are_refused_at_the_start() {
         ("--address-tag t --template nginx --write HERE", "not a regular file"),
         ("--address-tag t --template nginx --write HERE/no/f", "directory"),
         ("--template HERE/bad.j2 --write HERE/bad.j2", "the template itself"),
+        ("--address-tag t --template haproxy --write HERE/a+b.cfg", "letters, digits"),
+        ("--fail-open --serving", "--write"),
+        ("--fail-open --template hosts --write HERE/f", "--serving"),
+        ("--validate true", "--write"),
+        ("--timeout 1s", "--once"),
         ("--format serf", "COMMAND"),
         ("--format serf --status down -- true", "SERF_EVENT"),
         ("--command-timeout 0s", "30s"),

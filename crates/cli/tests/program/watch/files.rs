@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, signal};
 
 const FLAGS: &str = "--template list.j2 --write list --coalesce 0s";
 const PORTS: &str =
@@ -75,4 +75,76 @@ fn the_file_stays_while_the_agent_is_isolated_absent_or_not_joined() {
 
     others.iter().for_each(|agent| agent.signal("CONT"));
     eventually("the agent has rejoined", || folder.read("list") == "a=3 b=1 c=1 ");
+}
+
+#[test]
+fn once_leaves_a_placeholder_and_its_exit_code_tells_whether_members_were_written() {
+    let folder = Folder::new();
+    let once = |flags: &str, script| {
+        let flags = format!("--once --address-tag http --template nginx --write list {flags}");
+        folder.watch(&flags, script).wait()
+    };
+    assert_eq!(once("--timeout 0s", "touch ran"), Some(1));
+    assert!(folder.read("list").ends_with(" down;\n") && !folder.path("ran").exists());
+    let a = folder.agent(&[]);
+    assert_eq!(once("--timeout 300ms", ""), Some(1));
+    set_tags(&a, &json!({"http": ":80"}));
+    assert_eq!((once("", "false"), once("", "true")), (Some(1), Some(0)));
+    assert_eq!(once("--timeout 0s", ""), Some(1));
+    assert!(folder.read("list").ends_with("server 127.0.0.1:80;\n"));
+}
+
+#[test]
+fn the_old_file_returns_if_the_validation_fails_or_is_interrupted() {
+    let folder = Folder::new();
+    folder.write("list.j2", PORTS);
+    folder.write(
+        "check",
+        "if grep -q slow list; then touch begun; sleep 600; fi; ! grep -q bad list",
+    );
+    let a = folder.agent(&["--tag", "port=bad"]);
+    let flags = format!("{FLAGS} --validate sh<check");
+    assert_eq!(folder.watch(&format!("{flags} --once"), "").wait(), Some(1));
+    assert!(!folder.path("list").exists());
+
+    set_tags(&a, &json!({"port": "1"}));
+    let mut watcher = folder.watch(&flags, "cat list >>runs");
+    folder.wait_for("runs", "a=1 ");
+    folder.write("watch.log", "");
+    set_tags(&a, &json!({"port": "bad"}));
+    folder.wait_for("watch.log", "list is left as it is: --validate failed with exit status 1");
+    folder.wait_for("list", "a=1 ");
+    set_tags(&a, &json!({"port": "slow"}));
+    eventually("the validation runs", || folder.path("begun").exists());
+    assert!(signal("TERM", watcher.id()) && watcher.wait() == Some(0));
+    assert_eq!([folder.read("list"), folder.read("runs")], ["a=1 ", "a=1 "]);
+}
+
+#[test]
+fn a_file_that_something_else_changes_is_restored_even_without_an_agent() {
+    let folder = Folder::new();
+    folder.write("list.j2", PORTS);
+    let a = folder.agent(&["--tag", "port=1"]);
+    let _watcher = folder.watch(FLAGS, "cat list >>runs");
+    folder.wait_for("runs", "a=1 ");
+    drop(a);
+    folder.write("list", "other");
+    folder.wait_for("runs", "a=1 a=1 ");
+}
+
+#[test]
+fn sighup_reads_the_template_again_and_keeps_the_old_one_after_an_error() {
+    let folder = Folder::new();
+    folder.write("list.j2", PORTS);
+    let a = folder.agent(&["--tag", "port=1"]);
+    let watcher = folder.watch(FLAGS, "");
+    folder.wait_for("list", "a=1 ");
+    folder.write("list.j2", &format!("new {PORTS}"));
+    assert!(signal("HUP", watcher.id()));
+    folder.wait_for("list", "new a=1 ");
+    folder.write("list.j2", "{% for %}");
+    assert!(signal("HUP", watcher.id()));
+    folder.wait_for("watch.log", "the old template stays: syntax error");
+    set_tags(&a, &json!({"port": "2"}));
+    folder.wait_for("list", "new a=2 ");
 }

@@ -1,6 +1,7 @@
 //! `headcount watch`, with real agents, commands and proxies.
 
 mod commands;
+mod fail_open;
 mod files;
 #[cfg(feature = "system-tests")]
 mod nginx;

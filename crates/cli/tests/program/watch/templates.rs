@@ -62,7 +62,12 @@ fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
     });
     let targets = || serde_json::from_str::<Value>(&folder.read("api.json")).unwrap_or_default();
     folder.wait_for("watch.log", "leaving out 1 member (d)");
-    let haproxy = ["backend api", "server 127.0.0.1:8080 127.0.0.1:8080", "server ::1:81 [::1]:81"];
+    let haproxy = [
+        "backend api",
+        "option redispatch 1",
+        "server 127.0.0.1:8080 127.0.0.1:8080",
+        "server ::1:81 [::1]:81",
+    ];
     eventually("all files have both addresses", || {
         settings(&folder, "api.servers") == ["server 127.0.0.1:8080;", "server [::1]:81;"]
             && settings(&folder, "api.cfg") == haproxy
@@ -73,7 +78,7 @@ fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
     others.iter().chain([&a]).for_each(|agent| set_tags(agent, &json!({"http": null})));
     eventually("all files are empty", || {
         settings(&folder, "api.servers") == ["server 127.0.0.1:65535 down;"]
-            && settings(&folder, "api.cfg") == ["backend api"]
+            && settings(&folder, "api.cfg") == ["backend api", "option redispatch 1"]
             && targets() == json!([{"targets": []}])
     });
     assert_accepted(&folder);

@@ -1,0 +1,247 @@
+//! `--fail-open`: which members to list if the local agent may be the one that is cut off, or if none serves.
+//!
+//! Evidence drops a member at once: it has left, its serving state says so, or its crash is proven. Silence does not,
+//! because the far side of a partition is silent too. A silent member that stays listed is *held*.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use headcount::view::MemberView;
+use tokio::time::Instant;
+
+use super::selection::{FORGOTTEN, Selection};
+use crate::filter::is_serving;
+use crate::show::state::State;
+
+const HOLD_MAX: Duration = Duration::from_secs(600);
+
+/// When a partition heals, its members return one by one. The last ones have this many detection times for that.
+const HEALING_FACTOR: u32 = 2;
+
+/// What the agent knows in addition to its view.
+pub(super) struct Facts {
+    pub(super) detection_time: Duration,
+    pub(super) proven_dead: Vec<String>,
+}
+
+/// The names of the members that are listed although they do not serve.
+#[derive(Default)]
+pub(super) struct Exceptions {
+    pub(super) held: Vec<String>,
+    pub(super) failing: Vec<String>,
+}
+
+#[derive(Default)]
+pub(super) struct FailOpen {
+    /// The listed members, and since when each is held. `None` before the first view.
+    listed: Option<BTreeMap<String, Option<Instant>>>,
+    outage: Option<Outage>,
+}
+
+/// A time in which more than half of the members are silent.
+#[derive(Clone, Copy)]
+struct Outage {
+    seen_at: Instant,
+    /// The same for all members. If their holds ended one by one, the file would be left with the last member.
+    hold_until: Instant,
+}
+
+impl FailOpen {
+    /// Reduces a selection of all matching members that have not left to those that the file lists.
+    pub(super) fn narrow(
+        &mut self,
+        selection: &mut Selection,
+        facts: &Facts,
+        now: Instant,
+    ) -> Exceptions {
+        let Selection { view, members, .. } = selection;
+        // Members that are long gone say nothing about the network now.
+        members.retain(|name, member| {
+            let member = &member.view;
+            let is_recent = member.status != FORGOTTEN && member.since_s < HOLD_MAX.as_secs_f64();
+            let is_listed = self.listed.as_ref().is_some_and(|listed| listed.contains_key(name));
+            !is_down(member) || (!facts.proven_dead.contains(name) && (is_recent || is_listed))
+        });
+        let pool: Vec<_> = members.values().map(|member| &member.view).collect();
+        let is_outage = self.holds_for_outage(&pool, facts.detection_time, now);
+        let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
+        let any_is_suspect = view.members.iter().any(|it| State::of(it) == State::Suspect);
+
+        let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
+        for member in pool {
+            let is_failing = member.serving == "not_serving";
+            if member.serving != "serving" && !(is_failing && none_serves) {
+                continue;
+            }
+            let name = member.name.clone();
+            if !is_down(member) && !member.unreachable && !member.recovering {
+                exceptions.failing.extend(is_failing.then(|| name.clone()));
+                listed.insert(name, None);
+                continue;
+            }
+            let held_since = match self.listed.as_ref().map(|listed| listed.get(&name)) {
+                Some(Some(held_since)) => *held_since,
+                // A watcher that starts during an outage assumes that the member was listed before.
+                None if is_outage => None,
+                _ => continue,
+            };
+            let since = held_since.unwrap_or(now);
+            let is_held = match is_silent(member) {
+                true => any_is_suspect && now < since + facts.detection_time,
+                false => held_since.is_some() && now < since + HOLD_MAX,
+            };
+            if is_outage || is_held {
+                exceptions.held.push(name.clone());
+                listed.insert(name, Some(since));
+            }
+        }
+        members.retain(|name, _| listed.contains_key(name));
+        self.listed = Some(listed);
+        exceptions
+    }
+
+    /// Notes whether most members are silent. Returns whether they are held for that.
+    fn holds_for_outage(
+        &mut self,
+        pool: &[&MemberView],
+        detection_time: Duration,
+        now: Instant,
+    ) -> bool {
+        self.outage.take_if(|outage| now >= outage.seen_at + detection_time * HEALING_FACTOR);
+        if 2 * pool.iter().filter(|member| is_silent(member)).count() > pool.len() {
+            // A restart of the watcher does not extend the hold.
+            let down = pool.iter().filter(|member| self.listed.is_none() && is_down(member));
+            let ages = down.filter_map(|member| Duration::try_from_secs_f64(member.since_s).ok());
+            let left = HOLD_MAX.saturating_sub(ages.min().unwrap_or_default());
+            let hold_until = self.outage.map_or(now + left, |outage| outage.hold_until);
+            self.outage = Some(Outage { seen_at: now, hold_until });
+        }
+        self.outage.is_some_and(|outage| now < outage.hold_until)
+    }
+}
+
+fn is_down(member: &MemberView) -> bool {
+    member.status == FORGOTTEN || State::of(member) == State::Down
+}
+
+fn is_silent(member: &MemberView) -> bool {
+    is_down(member) || member.unreachable || State::of(member) == State::Suspect
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+    use crate::watch::selection::Selector;
+
+    fn member_in_state(name: char, state: char) -> MemberView {
+        let with = |status| MemberView { since_s: 0.0, ..member(&name.to_string(), status) };
+        let serving =
+            |serving: &str, status| MemberView { serving: serving.into(), ..with(status) };
+        match state {
+            '+' => with("alive"),
+            '?' => with("suspect"),
+            'F' | 'K' | 'X' => with("failed"),
+            '9' => MemberView { since_s: 540.0, ..with("failed") },
+            'O' => MemberView { since_s: 3_600.0, ..with("failed") },
+            'U' => MemberView { unreachable: true, ..with("alive") },
+            'R' => MemberView { recovering: true, ..with("alive") },
+            'L' => with("left"),
+            'D' => serving("draining", "alive"),
+            'd' => serving("draining", "failed"),
+            'S' => serving("starting", "alive"),
+            'C' => serving("not_serving", "alive"),
+            'c' => serving("not_serving", "failed"),
+            _ => unreachable!("{state}"),
+        }
+    }
+
+    /// Each step is `SECOND STATES LISTED`, with one state for each of the members a, b, c and so on. The detection
+    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`.
+    fn assert_steps(steps: &str) {
+        let (mut fail_open, start) = (FailOpen::default(), Instant::now());
+        let selector = Selector { fails_open: true, ..Selector::default() };
+        for step in steps.split(", ") {
+            let words: Vec<_> = step.split(' ').collect();
+            let states = || ('a'..).zip(words[1].chars());
+            let members = |is_forgotten| {
+                let states = states().filter(move |it| (it.1 == 'X') == is_forgotten);
+                states.map(|(name, state)| member_in_state(name, state)).collect::<Vec<_>>()
+            };
+            let mut selection = selector.select(view(members(false)), members(true).iter());
+            let proven_dead = states().filter(|it| it.1 == 'K').map(|it| it.0.into()).collect();
+            let facts = Facts { detection_time: Duration::from_secs(5), proven_dead };
+            let now = start + Duration::from_secs(words[0].parse().unwrap());
+            fail_open.narrow(&mut selection, &facts, now);
+            let listed: String = selection.members.into_keys().collect();
+            assert_eq!(listed, words[2].replace('-', ""), "at {step} of {steps}");
+        }
+    }
+
+    /// Steps that show the same, every 5 s between two times.
+    fn stays(from_s: u64, to_s: u64, shown: &str) -> String {
+        let steps: Vec<_> = (from_s..=to_s).step_by(5).map(|s| format!("{s} {shown}")).collect();
+        steps.join(", ")
+    }
+
+    #[test]
+    fn evidence_drops_a_member_at_once() {
+        assert_steps("0 ++++++ abcdef, 1 +LDSCK a");
+        assert_steps("0 ++++ abcd, 1 KKK+ d");
+        assert_steps("0 +++D abc, 1 FFFd abc, 2 KFFd bc");
+    }
+
+    #[test]
+    fn silent_members_are_held_while_they_are_more_than_half() {
+        assert_steps("0 + a, 1 F a");
+        assert_steps("0 ++ ab, 1 FU ab");
+        assert_steps("0 ++ ab, 1 F+ b");
+        assert_steps("0 +++ abc, 1 F?+ abc, 9 FF+ abc");
+        assert_steps("0 +++ abc, 1 U++ bc");
+        assert_steps("0 ++++ abcd, 1 FUX+ abcd");
+        assert_steps("0 ++++ abcd, 1 FF++ cd");
+    }
+
+    #[test]
+    fn a_dropped_member_does_not_return_and_members_that_are_gone_do_not_count() {
+        assert_steps("0 ++++ abcd, 1 F+++ bcd, 2 FFF+ bcd");
+        assert_steps("0 +++OOOX abc, 1 F++OOOX bc");
+        assert_steps("0 ++LLKK ab, 1 FFLLKK ab");
+    }
+
+    #[test]
+    fn a_drop_waits_one_detection_time_while_another_member_is_suspect() {
+        assert_steps("0 ++++ abcd, 1 F?++ abcd, 5 F?++ abcd, 6 F?++ bcd");
+        assert_steps("0 ++++ abcd, 1 F?++ abcd, 2 F+++ bcd");
+    }
+
+    #[test]
+    fn held_members_stay_while_a_partition_heals_and_through_their_recovery() {
+        assert_steps(
+            "0 ++++ abcd, 1 FFFF abcd, 2 RFFF abcd, 3 +RFF abcd, 11 +++R abcd, 30 +++R abcd",
+        );
+        assert_steps("0 ++++ abcd, 1 FFFF abcd, 2 ++FF abcd, 11 ++FF ab");
+        assert_steps("0 ++ ab, 1 R+ b");
+    }
+
+    #[test]
+    fn a_real_loss_is_accepted_after_ten_minutes_for_all_members_at_once() {
+        let held = stays(5, 600, "FFF+ abcd");
+        assert_steps(&format!("0 ++++ abcd, 1 F??+ abcd, {held}, 601 FFF+ d, 602 FFF+ d"));
+    }
+
+    #[test]
+    fn a_restarted_watcher_continues_a_hold() {
+        assert_steps("0 FFF+O abcd");
+        assert_steps("0 F?++ bcd");
+        assert_steps(&format!("{}, 60 999+ d", stays(0, 55, "999+ abcd")));
+    }
+
+    #[test]
+    fn live_members_with_a_failing_check_are_listed_if_none_serves() {
+        assert_steps("0 C a");
+        assert_steps("0 CCC+ d, 1 CCCC abcd, 2 CCCc abc, 3 C+Cc b");
+        assert_steps("0 CDSL a, 1 DDSL -");
+        assert_steps("0 CCC abc, 1 ccC abc");
+    }
+}

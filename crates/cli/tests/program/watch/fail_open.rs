@@ -1,0 +1,89 @@
+//! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::Folder;
+use crate::support::{Agent, eventually, headcount};
+
+const FLAGS: &str = "--serving --address-tag http --template nginx --write servers --coalesce 0s";
+
+fn backend(seed: &Agent, port: u16) -> Agent {
+    Agent::start(&format!("w{port}"), &["--seed", &seed.gossip, "--tag", &format!("http=:{port}")])
+}
+
+/// The ports in the file, joined.
+fn ports(folder: &Folder) -> String {
+    let text = folder.read("servers");
+    text.lines().filter_map(|line| line.split_once(':')?.1.strip_suffix(';')).collect()
+}
+
+fn lists(folder: &Folder, expected: &str) {
+    eventually(&format!("the file lists {expected}"), || ports(folder) == expected);
+}
+
+fn set_serving(agent: &Agent, state: &str) {
+    assert_eq!(agent.send("PUT", "/v1/serving", &format!(r#"{{"serving": "{state}"}}"#)).0, 200);
+}
+
+#[test]
+fn members_with_a_failing_check_are_listed_while_none_serves() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--detection-time", "3s"]);
+    let backends = [1, 2, 3].map(|port| backend(&a, port));
+    let _watcher = folder.watch(FLAGS, "");
+    lists(&folder, "123");
+    for (index, state, expected) in [
+        (0, "not_serving", "23"),
+        (1, "not_serving", "3"),
+        (2, "not_serving", "123"),
+        (0, "draining", "23"),
+        (1, "serving", "2"),
+    ] {
+        set_serving(&backends[index], state);
+        lists(&folder, expected);
+    }
+    folder.wait_for("watch.log", "listing 3 members (w1, w2, w3) with a failing check");
+}
+
+#[test]
+fn a_silent_majority_is_held_across_a_restart_of_the_watcher_until_it_is_forgotten() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--detection-time", "3s"]);
+    let backends = [1, 2, 3, 4].map(|port| backend(&a, port));
+    let watcher = folder.watch(FLAGS, "");
+    lists(&folder, "1234");
+    backends[..3].iter().for_each(|agent| agent.signal("STOP"));
+    eventually("three have failed", || {
+        a.members().iter().filter(|it| it.1 == "failed").count() == 3
+    });
+    folder.wait_for("watch.log", "holding 3 members (w1, w2, w3)");
+    drop(watcher);
+
+    for (flags, expected) in [("--fail-open=false", "4"), ("--allow-empty", "4"), ("", "1234")] {
+        assert_eq!(folder.watch(&format!("{FLAGS} --once {flags}"), "").wait(), Some(0));
+        assert_eq!(ports(&folder), expected, "{flags}");
+    }
+    let _watcher = folder.watch(FLAGS, "");
+    let forgotten = headcount(&["forget", "--all-down", "--yes", "--agent", &a.http]);
+    assert_eq!(forgotten.code, Some(0), "{}", forgotten.stderr);
+    lists(&folder, "4");
+}
+
+#[test]
+fn a_proven_crash_is_not_held() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--detection-time", "3s"]);
+    let _other = Agent::start("b", &["--seed", &a.gossip]);
+    let _watcher = folder.watch(&format!("{FLAGS} --fail-open --allow-empty"), "");
+    // A member that has only just started gives no proof, and neither does a busy machine.
+    eventually("a crash is proven", || {
+        let only = backend(&a, 1);
+        lists(&folder, "1");
+        sleep(Duration::from_secs(1));
+        only.kill();
+        eventually("it has failed", || a.members().iter().any(|it| it.1 == "failed"));
+        a.request("GET", "/v1/proven-dead", "").1 == r#"["w1"]"#
+    });
+    folder.wait_for("servers", " down;");
+}

@@ -45,4 +45,6 @@ mod testing_guide;
 mod tonic;
 #[cfg(feature = "system-tests")]
 mod upgrade;
+#[cfg(feature = "system-tests")]
+mod watch;
 mod wills;

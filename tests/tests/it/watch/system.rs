@@ -1,0 +1,110 @@
+//! Special files, process 1, and the programs that read what templates write.
+
+use std::fs;
+use std::process::Command;
+
+use headcount_tests::{Agent, eventually, in_namespace, program, request};
+use serde_json::{Value, json};
+
+use super::{Running, has, watch};
+
+/// Runs `watch --once` in /run, and returns the file.
+fn write(agent: &Agent, flags: &str, file: &str) -> String {
+    let mut command = watch(&agent.http, &format!("--once {flags} --write {file}"));
+    assert!(command.current_dir("/run").status().expect("it runs").success(), "{flags}");
+    fs::read_to_string(format!("/run/{file}")).expect("the file")
+}
+
+fn shell(script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).current_dir("/run").output();
+    let output = output.expect("a shell");
+    assert!(output.status.success(), "{script}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[test]
+fn a_bind_mount_is_written_and_an_acl_stays() {
+    program(); // A build may need the network.
+    in_namespace("a_bind_mount_is_written_and_an_acl_stays", |net| {
+        net.empty_run_directory();
+        let agent = Agent::start("a", &[]);
+        shell(
+            "echo old | tee source bound >acl; mount --bind source bound; setfacl -m u:nobody:r acl",
+        );
+        let acl = shell("getfacl acl");
+        for file in ["bound", "acl"] {
+            assert!(
+                write(&agent, "--template hosts", file).ends_with(&format!("127.0.0.1 {file}\n"))
+            );
+        }
+        assert_eq!((shell("cat source"), shell("getfacl acl")), (shell("cat bound"), acl));
+    });
+}
+
+#[test]
+fn as_process_1_watch_reaps_orphans() {
+    program(); // A build may need the network.
+    in_namespace("as_process_1_watch_reaps_orphans", |net| {
+        net.empty_run_directory();
+        let agent = Agent::start("a", &[]);
+        let mut command = Command::new("unshare");
+        command.args(["--pid", "--fork", "--kill-child"]).arg(program());
+        command.args(["watch", "--agent", &agent.http, "--", "sh", "-c"]);
+        let unshare = Running::start(command.arg("(sleep 0.2; touch /run/ended) &"));
+        eventually("the orphan ends", || fs::exists("/run/ended").is_ok_and(|exists| exists));
+        let children = format!("pgrep -P $(pgrep -P {}) || true", unshare.0.id());
+        eventually("no zombie is left", || shell(&children).is_empty());
+    });
+}
+
+#[test]
+fn quoted_tags_reach_the_clients_of_both_proxies_unchanged() {
+    if !has(&["nginx", "haproxy"]) {
+        return;
+    }
+    program(); // A build may need the network.
+    in_namespace("quoted_tags_reach_the_clients_of_both_proxies_unchanged", |net| {
+        net.empty_run_directory();
+        let text = r#"R&D "a" 'b' \n; } # c"#;
+        for (filter, text, port, start, configuration) in [
+            (
+                "haproxy_quote",
+                format!("{text} $PATH"),
+                81,
+                ["haproxy", "-db", "-q", "-f"],
+                "frontend f\nmode http\ntimeout client 9s\nbind :81\n\
+                 http-request return content-type text/plain string TEXT\n",
+            ),
+            (
+                "nginx_quote",
+                text.to_owned(),
+                82,
+                ["nginx", "-e", "stderr", "-c"],
+                "daemon off; master_process off; pid /run/pid; events {}
+                 http { access_log off; server { listen 82; return 200 TEXT; } }",
+            ),
+        ] {
+            let agent = Agent::start_with("a", &[], &["--tag", &format!("team={text}")]);
+            let expression = format!("{{{{ members[0].tags.team | {filter} }}}}");
+            fs::write("/run/template", configuration.replace("TEXT", &expression)).expect("a file");
+            write(&agent, "--template template", "conf");
+            let _proxy = Running::start(Command::new(start[0]).args(&start[1..]).arg("/run/conf"));
+            let address = format!("127.0.0.1:{port}");
+            eventually("it listens", || std::net::TcpStream::connect(&address).is_ok());
+            assert_eq!(request(&address, "GET", "/", ""), (200, text));
+        }
+    });
+}
+
+#[test]
+fn the_template_with_labels_gives_each_target_its_name_and_zone() {
+    let agent = Agent::start_with("a", &[], &["--tag", "http=:80", "--zone", "east"]);
+    let folder = tempfile::tempdir().expect("a folder");
+    let template = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/prometheus/targets.j2");
+    let mut command = watch(&agent.http, "--once --address-tag http --write api.json --template");
+    assert!(command.arg(template).current_dir(&folder).status().expect("it runs").success());
+    let text = fs::read_to_string(folder.path().join("api.json")).expect("the file");
+    let expected =
+        json!([{"targets": ["127.0.0.1:80"], "labels": {"member": "a", "zone": "east"}}]);
+    assert_eq!(serde_json::from_str::<Value>(&text).expect("valid JSON"), expected);
+}

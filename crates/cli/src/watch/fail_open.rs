@@ -15,8 +15,9 @@ use crate::show::state::State;
 
 const HOLD_MAX: Duration = Duration::from_secs(600);
 
-/// When a partition heals, its members return one by one. The last ones have this many detection times for that.
-const HEALING_FACTOR: u32 = 2;
+/// Members fail one by one when a partition begins, and return one by one when it heals. Either may take this many
+/// detection times.
+const SPREAD_FACTOR: u32 = 2;
 
 /// What the agent knows in addition to its view.
 pub(super) struct Facts {
@@ -66,6 +67,7 @@ impl FailOpen {
         let is_outage = self.holds_for_outage(&pool, facts.detection_time, now);
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
         let any_is_suspect = view.members.iter().any(|it| State::of(it) == State::Suspect);
+        let spread_s = (facts.detection_time * SPREAD_FACTOR).as_secs_f64();
 
         let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
         for member in pool {
@@ -83,6 +85,8 @@ impl FailOpen {
                 Some(Some(held_since)) => *held_since,
                 // A watcher that starts during an outage assumes that the member was listed before.
                 None if is_outage => None,
+                // It was dropped before the outage showed.
+                Some(None) if is_outage && is_down(member) && member.since_s < spread_s => None,
                 _ => continue,
             };
             let since = held_since.unwrap_or(now);
@@ -107,7 +111,7 @@ impl FailOpen {
         detection_time: Duration,
         now: Instant,
     ) -> bool {
-        self.outage.take_if(|outage| now >= outage.seen_at + detection_time * HEALING_FACTOR);
+        self.outage.take_if(|outage| now >= outage.seen_at + detection_time * SPREAD_FACTOR);
         if 2 * pool.iter().filter(|member| is_silent(member)).count() > pool.len() {
             // A restart of the watcher does not extend the hold.
             let down = pool.iter().filter(|member| self.listed.is_none() && is_down(member));
@@ -203,8 +207,13 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_member_does_not_return_and_members_that_are_gone_do_not_count() {
-        assert_steps("0 ++++ abcd, 1 F+++ bcd, 2 FFF+ bcd");
+    fn a_dropped_member_returns_only_if_it_failed_just_before_the_others() {
+        assert_steps("0 ++++ abcd, 1 F+++ bcd, 2 F??+ abcd");
+        assert_steps("0 ++++ abcd, 1 F+++ bcd, 541 9FF+ bcd");
+    }
+
+    #[test]
+    fn members_that_are_gone_do_not_count() {
         assert_steps("0 +++OOOX abc, 1 F++OOOX bc");
         assert_steps("0 ++LLKK ab, 1 FFLLKK ab");
     }
@@ -227,7 +236,7 @@ mod tests {
     #[test]
     fn a_real_loss_is_accepted_after_ten_minutes_for_all_members_at_once() {
         let held = stays(5, 600, "FFF+ abcd");
-        assert_steps(&format!("0 ++++ abcd, 1 F??+ abcd, {held}, 601 FFF+ d, 602 FFF+ d"));
+        assert_steps(&format!("0 ++++ abcd, 1 F??+ abcd, {held}, 601 999+ d, 602 999+ d"));
     }
 
     #[test]

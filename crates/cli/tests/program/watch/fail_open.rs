@@ -1,5 +1,6 @@
 //! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
 
+use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -53,7 +54,8 @@ fn a_silent_majority_is_held_across_a_restart_of_the_watcher_until_it_is_forgott
     let backends = [1, 2, 3, 4].map(|port| backend(&a, port));
     let watcher = folder.watch(FLAGS, "");
     lists(&folder, "1234");
-    backends[..3].iter().for_each(|agent| agent.signal("STOP"));
+    let processes = backends[..3].iter().map(|agent| agent.process.id().to_string());
+    assert!(Command::new("kill").arg("-STOP").args(processes).status().expect("kill").success());
     eventually("three have failed", || {
         a.members().iter().filter(|it| it.1 == "failed").count() == 3
     });

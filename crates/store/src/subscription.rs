@@ -13,6 +13,10 @@ use crate::topic::{PREFIX, parse};
 /// example after it was displaced.
 const PROCESSES_MAX: usize = 4;
 
+/// Beyond this many publishers, a subscription forgets those whose keys the store has dropped. If such a process
+/// returns, its last messages are delivered again.
+const PUBLISHERS_MIN: usize = 1_024;
+
 /// What a subscriber reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Published {
@@ -43,6 +47,8 @@ pub struct Subscription {
     forgotten: u64,
     /// The latest processes of each member, each with the number of its next message.
     next: BTreeMap<Name, Vec<(u64, u64)>>,
+    /// The length of `next` at which it is pruned.
+    prune_at: usize,
     ready: VecDeque<Published>,
 }
 
@@ -50,7 +56,14 @@ impl Subscription {
     /// Subscribes to a topic, from the next message on.
     pub fn new(store: &Store, topic: &str) -> Subscription {
         let (topic, next, ready) = (topic.to_owned(), BTreeMap::new(), VecDeque::new());
-        let mut subscription = Subscription { topic, position: 0, forgotten: 0, next, ready };
+        let mut subscription = Subscription {
+            topic,
+            position: 0,
+            forgotten: 0,
+            next,
+            prune_at: PUBLISHERS_MIN,
+            ready,
+        };
         while subscription.read_next_process(store) {
             subscription.ready.clear();
         }
@@ -73,6 +86,11 @@ impl Subscription {
             self.read(&member.name, &member.content);
         } else {
             return false;
+        }
+        if self.next.len() > self.prune_at {
+            let is_kept = |id| store.knows(id) || store.forgotten().held(id..=id).next().is_some();
+            self.next.retain(|name, _| is_kept(name.id()));
+            self.prune_at = PUBLISHERS_MIN.max(self.next.len() * 2);
         }
         true
     }

@@ -107,3 +107,23 @@ fn a_refused_write_drops_no_message() {
     assert!(owner.set(Time::from_millis(5_000), "k", vec![0; 40_000]).is_err());
     assert_eq!(owner.prefix("messages/").count(), 2);
 }
+
+#[test]
+fn a_subscription_forgets_only_publishers_whose_keys_are_gone() {
+    let (mut owner, mut reader) = pair(Limits::default());
+    let mut subscription = Subscription::new(&reader, "topic");
+    publish(&mut owner, &mut reader, "a");
+    assert_eq!(read(&mut subscription, &reader), ["a"]);
+    for number in 0..3_000 {
+        let name = format!("job-{number}");
+        set_member(&mut reader, &name, 1, true);
+        publish(&mut store(&name, 1, Limits::default()), &mut reader, "j");
+        reader.remove_member(MemberId::of(&name));
+        assert_eq!(read(&mut subscription, &reader), ["j"]);
+        reader.tick(Time::from_millis(number * 60_000));
+    }
+    let remembered = format!("{subscription:?}").matches("job-").count();
+    assert!(remembered <= 1_024, "{remembered} publishers");
+    publish(&mut owner, &mut reader, "b");
+    assert_eq!(read(&mut subscription, &reader), ["b"]);
+}

@@ -17,15 +17,15 @@
 //! ```
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
-use headcount_state::{MemberId, Serving};
-use headcount_swim::Member;
+use headcount_state::{MemberId, Name, Serving};
+use headcount_swim::{Event, Member};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::events::Events;
@@ -50,13 +50,22 @@ pub struct Assignment {
 impl Assignment {
     /// Assigns keys to those of `members` that are live and in the state [`Serving::Serving`].
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Assignment {
-        // Not `Member::is_serving`, which also depends on what this node has observed.
-        let takes_keys =
-            |member: &&Member| member.is_live() && member.serving() == Serving::Serving;
-        let mut members: Vec<Member> = members.into_iter().filter(takes_keys).cloned().collect();
+        let mut members: Vec<Member> =
+            members.into_iter().filter(|it| takes_keys(it)).cloned().collect();
         members.sort_by(|a, b| a.name().cmp(b.name()));
         members.dedup_by_key(|member| member.id());
         Assignment { members: members.into() }
+    }
+
+    /// A hash of the members' names and zones. Assignments with equal ids give every key the same replicas. The id is
+    /// the same on all platforms and in all versions, so nodes can compare theirs.
+    pub fn id(&self) -> u64 {
+        self.members().fold(0, |hash, member| {
+            xxh3_64_with_seed(
+                member.zone().as_bytes(),
+                xxh3_64_with_seed(member.name().as_str().as_bytes(), hash),
+            )
+        })
     }
 
     /// The members that keys are assigned to, sorted by name.
@@ -90,15 +99,14 @@ impl Assignment {
         ranked.into_iter().take(count).map(|(_, member)| member).collect()
     }
 
-    /// Whether every key has the same replicas in both, and these are the same processes.
-    fn is_equivalent(&self, other: &Assignment) -> bool {
-        let same = |(a, b): (&Member, &Member)| is_same_process(a, b) && a.zone() == b.zone();
-        self.members.len() == other.members.len() && self.members().zip(other.members()).all(same)
+    fn get(&self, name: &Name) -> Option<&Member> {
+        self.members.get(self.members.binary_search_by(|member| member.name().cmp(name)).ok()?)
     }
 }
 
-fn is_same_process(a: &Member, b: &Member) -> bool {
-    a.id() == b.id() && a.life().instance == b.life().instance
+/// Not `Member::is_serving`, which also depends on what this node has observed.
+fn takes_keys(member: &Member) -> bool {
+    member.is_live() && member.serving() == Serving::Serving
 }
 
 /// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and in all versions.
@@ -122,15 +130,23 @@ pub struct Change {
     pub old: Assignment,
     /// The current assignment.
     pub new: Assignment,
+    /// Every member that had keys at some time from `old` to `new`.
+    all: Assignment,
+    /// The members that had keys all that time, without a restart.
+    steady: BTreeSet<MemberId>,
 }
 
 impl Change {
-    /// Those of the `count` replicas of `key` that were not replicas before, and so need a copy of its value. A member
-    /// that has restarted counts as new.
+    /// Those of the `count` replicas of `key` that need a copy of its value, because they may not have been replicas
+    /// all the time since `old`. A member that has restarted, or has dropped out and returned, counts as new.
     pub fn new_replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
-        let before = self.old.replicas(&key, count);
+        // A replica among all members is also a replica among any part of them.
+        let before = [&self.old, &self.all].map(|assignment| assignment.replicas(&key, count));
+        let stayed = |id| {
+            self.steady.contains(&id) && before.iter().all(|it| it.iter().any(|old| old.id() == id))
+        };
         let mut replicas = self.new.replicas(&key, count);
-        replicas.retain(|replica| !before.iter().any(|old| is_same_process(old, replica)));
+        replicas.retain(|replica| !stayed(replica.id()));
         replicas
     }
 }
@@ -153,19 +169,33 @@ impl Stream for Changes {
     type Item = Change;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Change>> {
+        let Changes { events, select, reported } = &mut *self;
+        let (mut added, mut dropped, mut has_gap) = (Vec::new(), BTreeSet::new(), false);
         // Reads all waiting events first, so that a burst of them costs one comparison.
-        while let Poll::Ready(event) = Pin::new(&mut self.events).poll_next(context) {
-            if event.is_none() {
-                return Poll::Ready(None);
+        while let Poll::Ready(event) = Pin::new(&mut *events).poll_next(context) {
+            let Some(event) = event else { return Poll::Ready(None) };
+            has_gap |= matches!(event, Event::Gap { .. });
+            let Some(member) = event.member() else { continue };
+            match (reported.get(member.name()), takes_keys(member) && select(member)) {
+                (None, true) => added.push(member.clone()),
+                // The event about an earlier life may come after the snapshot that has the present one.
+                (Some(old), false) if member.life() >= old.life() => _ = dropped.insert(old.id()),
+                _ => {}
             }
         }
-        let members = self.events.members();
-        let new = Assignment::of(members.iter().filter(|member| (self.select)(member)));
-        if new.is_equivalent(&self.reported) {
+        let new = Assignment::of(events.members().iter().filter(|member| select(member)));
+        let is_steady = |old: &&Member| {
+            let is_same = |new: &Member| (new.life(), new.zone()) == (old.life(), old.zone());
+            !has_gap && !dropped.contains(&old.id()) && new.get(old.name()).is_some_and(is_same)
+        };
+        let steady: BTreeSet<MemberId> =
+            reported.members().filter(is_steady).map(Member::id).collect();
+        let all = Assignment::of(new.members().chain(reported.members()).chain(&added));
+        if steady.len() == all.members.len() {
             return Poll::Pending;
         }
-        let old = std::mem::replace(&mut self.reported, new.clone());
-        Poll::Ready(Some(Change { old, new }))
+        let old = std::mem::replace(reported, new.clone());
+        Poll::Ready(Some(Change { old, new, all, steady }))
     }
 }
 
@@ -187,7 +217,8 @@ impl Node {
     ///
     /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The first change
     /// leads from an empty assignment to the current one. A slow reader gets one change that covers all that it has
-    /// missed. The stream does not keep the node running.
+    /// missed, so `old` and `new` may have the same members. After a [gap](Event::Gap) in the events, every replica
+    /// counts as new. The stream does not keep the node running.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

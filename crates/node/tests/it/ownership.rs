@@ -116,3 +116,59 @@ async fn the_watch_reports_every_change_of_the_assignment_and_nothing_else() {
     n0.shutdown().await;
     assert!(changes.next().await.is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_reader_learns_of_every_replica_that_has_missed_writes() {
+    for absence in ["failure", "drain", "displacement"] {
+        let mut cluster = in_zones("aaa").await;
+        let (n0, n2) = (cluster.node("n0").clone(), cluster.node("n2").clone());
+        let mut changes = n0.watch_assignment(|_| true);
+        next(&mut changes).await.expect("the first change");
+        let has = |count| n0.assignment(|_| true).members().len() == count;
+        match absence {
+            "failure" => cluster.freeze("n2").await,
+            "drain" => n2.set_serving(Serving::Draining).await.expect("it runs"),
+            _ => _ = cluster.add("n3", |builder| builder.zone("a")).await,
+        }
+        cluster.until(|| !has(3)).await;
+        let meanwhile = n0.assignment(|_| true);
+        match absence {
+            "failure" => cluster.thaw("n2"),
+            "drain" => n2.set_serving(Serving::Serving).await.expect("it runs"),
+            _ => cluster.kill("n3").await,
+        }
+        cluster.until(|| has(3)).await;
+
+        let change = next(&mut changes).await.expect(absence);
+        for key in keys() {
+            let mut missed = names(change.new.replicas(&key, 2));
+            missed.retain(|name| !names(meanwhile.replicas(&key, 2)).contains(name));
+            assert_eq!(names(change.new_replicas(&key, 2)), missed, "{absence}: {key}");
+        }
+        assert!(next(&mut changes).await.is_none(), "{absence}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_has_lost_events_takes_every_replica_for_new() {
+    let node = Cluster::new(1).add("n0", |builder| builder.event_buffer(16)).await;
+    let mut changes = node.watch_assignment(|_| true);
+    next(&mut changes).await.expect("the first change");
+    for number in 0..20 {
+        node.set_tag("number", number.to_string()).await.expect("it fits");
+    }
+    assert_eq!(names(next(&mut changes).await.expect("a change").new_replicas("key", 1)), ["n0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_id_of_an_assignment_depends_on_its_names_and_zones() {
+    let (cluster, moved) = (in_zones("abc").await, in_zones("abb").await);
+    let id = |cluster: &Cluster, name| cluster.node(name).assignment(|_| true).id();
+    assert_eq!(
+        [id(&cluster, "n0"), id(&cluster, "n1")],
+        [6_438_421_038_460_545_506; 2],
+        "it is the same in all versions"
+    );
+    assert_ne!(id(&moved, "n0"), id(&cluster, "n0"));
+    assert_ne!(cluster.node("n0").assignment(|it| it.zone() != "c").id(), id(&cluster, "n0"));
+}

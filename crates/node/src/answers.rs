@@ -35,6 +35,9 @@ const READING_MAX: usize = 160;
 /// and the store out.
 const READING_LARGE_MAX: usize = 128;
 
+/// A large request counts once for each this many bytes, so that 64 MiB are read at once at most.
+const READING_UNIT_BYTES: usize = 512 << 10;
+
 const LARGE_BYTES: usize = 16 * 1024;
 
 /// At most this many connections wait until the caller has read their last reply. Others are closed at once.
@@ -129,7 +132,8 @@ impl Answers {
         if cluster != self.cluster {
             return Ok(Next::Close);
         }
-        let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire());
+        let units = length.min(MAX_REQUEST_BYTES).div_ceil(READING_UNIT_BYTES) as u32;
+        let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire_many(units));
         let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
         let bytes = read(connection, length, MAX_REQUEST_BYTES).await?;
         let Ok((header, request)) = decode_request_with(&bytes) else {
@@ -143,12 +147,23 @@ impl Answers {
 
         let (class, lane) = self.classify(&header, &request);
         let is_for_another = header.callee.as_ref().is_some_and(|callee| *callee != self.name);
-        let slot = (!is_for_another).then(|| self.room.answering[class].try_take(lane)).flatten();
+        let is_application_call =
+            class == Class::Application && matches!(request, Request::Call { .. });
+        let is_banned = is_application_call
+            && header.caller.as_ref().is_some_and(|it| self.shared.is_banned(it));
+        let take_slot = || self.room.answering[class].try_take(lane, class.weight(&request));
+        let slot = (!is_for_another && !is_banned).then(take_slot).flatten();
+        // Until the reply is written.
+        let _running =
+            (is_application_call && slot.is_some()).then(|| self.shared.running_calls.begin());
         let reply = if slot.is_some() {
             drop(reading);
             self.reply(&header, request).await
         } else if is_for_another {
             Reply::Refused(Refusal::OtherMember(self.name.clone()))
+        } else if is_banned {
+            self.shared.overload.refused_banned();
+            Reply::Refused(Refusal::Banned)
         } else {
             self.shared.overload.refused(Some(request::classify(&request).1));
             Reply::Refused(Refusal::Overloaded)

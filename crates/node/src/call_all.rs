@@ -8,14 +8,14 @@ use headcount_state::Name;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
 
-use crate::error::CallError;
+use crate::error::{CallError, NodeError};
 use crate::node::Node;
 use crate::service::CallScope;
 
 impl Node {
     /// Calls a service of each of `members` at the same time, as [`Node::try_call_within`] does, and returns one result
     /// per member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not
-    /// answered by then gets [`NoAnswer`](crate::NodeError::NoAnswer), and its call may still have had an effect. A call
+    /// answered by then gets [`NodeError::NoAnswer`], and its call may still have had an effect. A call
     /// that found no room gets [`CallError::Overloaded`]. Cancel safe.
     ///
     /// ```
@@ -45,15 +45,22 @@ impl Node {
             (members.into_iter().map(|member| member.name().clone()).collect(), body.into());
         async move {
             let (mut calls, scope) = (JoinSet::new(), CallScope::current());
-            for name in names {
+            for name in names.iter().cloned() {
                 let (node, service, body) = (self.clone(), service.to_owned(), body.clone());
-                calls.spawn(scope.run(async move {
+                let call = scope.run(async move {
                     let result =
                         node.try_call_within(name.as_str(), &service, body, deadline).await;
                     (name, result)
-                }));
+                });
+                calls.spawn_on(call, self.runtime());
             }
-            calls.join_all().await.into_iter().collect()
+            // A task has no result if the node's runtime has shut down.
+            let stopped = |name| (name, Err(NodeError::Stopped.into()));
+            let mut results: BTreeMap<_, _> = names.into_iter().map(stopped).collect();
+            while let Some(result) = calls.join_next().await {
+                results.extend(result.ok());
+            }
+            results
         }
     }
 }

@@ -7,11 +7,16 @@ use std::ops::Index;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use headcount_wire::Request;
+
 use crate::problem::{Problem, RecurringFault, ReportedProblems};
 use crate::stats::CallStats;
 
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";
+
+/// A call of the application takes a slot for each this many bytes of its request. So the slots bound memory, too.
+const SLOT_BYTES: usize = 256 << 10;
 
 /// Traffic with capacity of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +41,16 @@ impl Class {
             Class::Application => 192,
             Class::Leases => 144,
             Class::Internal => 48,
+        }
+    }
+
+    /// The number of slots that a request takes.
+    pub(crate) fn weight(self, request: &Request) -> usize {
+        match (self, request) {
+            (Class::Application, Request::Call { body, .. }) => {
+                body.len().div_ceil(SLOT_BYTES).max(1)
+            }
+            _ => 1,
         }
     }
 
@@ -77,6 +92,7 @@ pub(crate) struct Overload {
     waited: AtomicU64,
     overloaded: AtomicU64,
     refused: AtomicU64,
+    banned: AtomicU64,
     sending: Mutex<RecurringFault>,
     receiving: Mutex<RecurringFault>,
 }
@@ -87,6 +103,7 @@ impl Overload {
             waited: AtomicU64::new(0),
             overloaded: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            banned: AtomicU64::new(0),
             sending: Mutex::new(RecurringFault::new(problems)),
             receiving: Mutex::new(RecurringFault::new(problems)),
         }
@@ -97,6 +114,7 @@ impl Overload {
             waited: self.waited.load(Ordering::Relaxed),
             overloaded: self.overloaded.load(Ordering::Relaxed),
             refused: self.refused.load(Ordering::Relaxed),
+            banned: self.banned.load(Ordering::Relaxed),
         }
     }
 
@@ -118,6 +136,11 @@ impl Overload {
     pub(crate) fn gave_up(&self, member: &str, service: &str) {
         self.overloaded.fetch_add(1, Ordering::Relaxed);
         self.waits_long(member, service);
+    }
+
+    /// This node has refused a banned caller, which reports its eviction itself.
+    pub(crate) fn refused_banned(&self) {
+        self.banned.fetch_add(1, Ordering::Relaxed);
     }
 
     /// This node has refused an inspector. That is no problem of the node, because no member is affected.

@@ -11,8 +11,12 @@ const CLOSED: &str = "it closed the connection; its handler took too long, it is
 /// What to do about overload.
 const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
 
+/// Begins the `problem` of a [`NodeError::NoAnswer`] if no handler has run, because that variant cannot gain a field.
+/// A peer's text never stands at the beginning.
+const NOT_DELIVERED: &str = "not delivered: ";
+
 /// Why a node cannot start or cannot carry out a call. Nothing has changed when an error is
-/// returned. After a failed start no port is bound.
+/// returned, except after a call that [may have run](NodeError::may_have_run). After a failed start no port is bound.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -84,6 +88,15 @@ pub enum NodeError {
 }
 
 impl NodeError {
+    /// For the error of a call: as [`CallError::may_have_run`].
+    pub fn may_have_run(&self) -> bool {
+        match self {
+            NodeError::UnknownMember(_) => false,
+            NodeError::NoAnswer { problem, .. } => !problem.starts_with(NOT_DELIVERED),
+            _ => true,
+        }
+    }
+
     pub(crate) fn setting(
         field: &'static str,
         value: impl ToString,
@@ -115,7 +128,7 @@ pub enum CallError {
         member: String,
     },
     /// Too many calls were in flight, from this node or to the member, and this one found no room before its deadline.
-    /// It had no effect, unless it is repeatable and an earlier connection failed.
+    /// It had no effect.
     #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
     #[non_exhaustive]
     Overloaded {
@@ -129,8 +142,32 @@ pub enum CallError {
     Node(#[from] NodeError),
 }
 
+impl CallError {
+    /// Whether the handler may have run, or may still run. If not, the call had no effect and is safe to send again.
+    /// True whenever this node cannot tell.
+    pub fn may_have_run(&self) -> bool {
+        match self {
+            CallError::Service { failure, .. } => *failure != CallFailure::UnknownService,
+            CallError::Closed { .. } => true,
+            CallError::Overloaded { .. } => false,
+            CallError::Node(error) => error.may_have_run(),
+        }
+    }
+
+    /// The request may have run.
+    pub(crate) fn no_answer(member: &str, problem: impl Into<String>) -> CallError {
+        NodeError::NoAnswer { member: member.to_owned(), problem: problem.into() }.into()
+    }
+
+    /// The request has not run.
+    pub(crate) fn not_delivered(member: &str, problem: &str) -> CallError {
+        CallError::no_answer(member, format!("{NOT_DELIVERED}{problem}"))
+    }
+}
+
 impl From<CallError> for NodeError {
     fn from(error: CallError) -> NodeError {
+        let prefix = if error.may_have_run() { "" } else { NOT_DELIVERED };
         let (member, problem) = match error {
             CallError::Service { member, service, failure } => {
                 (member, format!("the service {service} {failure}"))
@@ -141,7 +178,7 @@ impl From<CallError> for NodeError {
             }
             CallError::Node(error) => return error,
         };
-        NodeError::NoAnswer { member, problem }
+        NodeError::NoAnswer { member, problem: format!("{prefix}{problem}") }
     }
 }
 

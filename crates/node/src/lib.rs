@@ -99,6 +99,7 @@ mod remote_view;
 mod request;
 mod requester;
 mod restarts;
+mod running_calls;
 mod saved;
 mod sealing;
 mod seeds;

@@ -85,6 +85,10 @@ pub struct Leave {
     /// smaller cluster. Also true, with 0 acknowledged, for a cluster's only member. False if the
     /// deadline passed first or the node has stopped.
     pub complete: bool,
+    /// Whether the peers have confirmed all [messages](Store::publish) and writes to [shared maps](Store::map) of this
+    /// node, or no peer is live. If not, some may be lost: the time was too short, the node was no member any more, or
+    /// it wrote during the leave.
+    pub writes_delivered: bool,
 }
 
 impl Node {
@@ -493,27 +497,40 @@ impl Node {
         Ok(RemoteView::new(reply, self.now()))
     }
 
-    /// Leaves the cluster, so that peers see this member as left, not failed. Returns when enough
-    /// peers have acknowledged, at the latest at the deadline. The node keeps answering until it is
-    /// shut down.
+    /// Leaves the cluster, so that peers see this member as left, not failed. Returns at the latest at the deadline. The
+    /// node keeps answering until it is shut down.
     ///
-    /// First it delivers the [messages](Store::publish) and the writes to [shared maps](Store::map) that peers lack, for
-    /// half the deadline at most. It logs a warning if that is not enough.
+    /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
+    /// 2. It delivers the [messages](Store::publish) and the writes to [shared maps](Store::map) that peers lack, for
+    ///    half the deadline at most.
+    /// 3. It announces the departure, and waits until enough peers have acknowledged.
+    /// 4. If it has ever been called, it waits until no handler runs and no call has come for 250 ms.
+    ///
+    /// Neither wait for handlers takes longer than the time limit of a handler.
     pub async fn leave(&self, deadline: Duration) -> Leave {
-        let start = tokio::time::Instant::now();
-        if !self.inner.store.flush(deadline / 2).await {
+        let (Inner { shared, store, requester, .. }, start) =
+            (&*self.inner, tokio::time::Instant::now());
+        let (time_left, handler_time) =
+            (|| deadline.saturating_sub(start.elapsed()), requester.handler_time());
+        // Before the flush, because peers ignore what a handler writes after the departure.
+        let _ = timeout(handler_time.min(deadline / 4), shared.running_calls.finished()).await;
+        let (writes, is_flushed) = (store.last_writes(), store.flush(deadline / 2).await);
+        let (acknowledged, complete) =
+            match timeout(time_left(), self.execute(Command::Leave)).await {
+                Ok(Ok(acknowledged)) => (acknowledged, true),
+                _ => (shared.departed_acks(), false),
+            };
+        let _ = timeout(handler_time.min(time_left()), shared.running_calls.quiet()).await;
+        let writes_delivered = is_flushed && store.last_writes() == writes;
+        if !writes_delivered {
             // Not a `Problem`: the node is about to stop.
             tracing::event!(
                 tracing::Level::WARN,
-                "not all peers have confirmed this node's last messages and map writes, so some may be lost; allow \
-                 more time for the leave"
+                "not all peers have confirmed this node's last messages and map writes, so some may be lost; stop \
+                 writing before the leave, and allow more time for it"
             );
         }
-        match timeout(deadline.saturating_sub(start.elapsed()), self.execute(Command::Leave)).await
-        {
-            Ok(Ok(acknowledged)) => Leave { acknowledged, complete: true },
-            _ => Leave { acknowledged: self.inner.shared.departed_acks(), complete: false },
-        }
+        Leave { acknowledged, complete, writes_delivered }
     }
 
     /// Waits until the node has stopped for any reason and its port is free. Cancel safe.
@@ -541,11 +558,15 @@ impl Node {
         self.inner.runtime.spawn(task);
     }
 
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.inner.runtime
+    }
+
     pub(crate) fn requester(&self) -> &Requester {
         &self.inner.requester
     }
 
-    pub(crate) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.inner.shared
     }
 

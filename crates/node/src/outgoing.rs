@@ -46,7 +46,7 @@ impl Outgoing {
             Ok(connection) => connection,
             Err(end) => {
                 report(Outcome::NotOpened(request::describe(end.clone())));
-                let _ = turn.reply.send(Err(end));
+                let _ = turn.reply.send(Ok(Reply::NotOpened(end)));
                 return;
             }
         };

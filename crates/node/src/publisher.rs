@@ -81,6 +81,9 @@ impl Publisher {
             self.shared.directory.insert(member.id(), member.clone());
             self.dirty = true;
         }
+        if let Event::Failed(_) = event {
+            self.shared.verdicts.notify_waiters();
+        }
         if let Event::Forgotten(id) = event {
             self.shared.directory.remove(&id);
             self.dirty = true;

@@ -50,6 +50,8 @@ pub(crate) enum Reply {
     Closed,
     /// The kept connection that was to carry it ended before any byte of it was sent.
     NotSent,
+    /// The new connection that was to carry it did not open.
+    NotOpened(StreamEnd),
 }
 
 /// The class of a request, and the service that it counts for.

@@ -21,12 +21,15 @@ use crate::kept::{Destination, Kept, Turn};
 use crate::request::{self, Reply, StreamLimits};
 use crate::service::CallScope;
 use crate::shared::Shared;
-use crate::slots::{Lane, Slots};
+use crate::slots::{Lane, Slot, Slots};
 
 /// The pause after a member's first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The pause of a call that waits for a kept connection, or for its turn to open one.
+const DIAL_PAUSE: Duration = Duration::from_millis(2);
 
 /// Waiting for room for this long is a problem, and a request that ends without an answer after this long was stuck.
 const LONG_WAIT: Duration = Duration::from_secs(1);
@@ -78,6 +81,8 @@ struct Pending<'a> {
     is_waiting: bool,
     /// It may take a kept connection.
     may_reuse: bool,
+    /// Why its first attempt failed, if it is repeated although that attempt may have run.
+    first_error: &'a mut Option<CallError>,
 }
 
 impl Requester {
@@ -101,13 +106,30 @@ impl Requester {
         request: Request,
         delivery: Delivery,
     ) -> Result<Vec<u8>, CallError> {
+        let mut first_error = None;
+        let result = self.attempt(name, request, delivery, &mut first_error).await;
+        result.map_err(|error| first_error.filter(|_| !error.may_have_run()).unwrap_or(error))
+    }
+
+    /// The time that a handler has.
+    pub(crate) fn handler_time(&self) -> Duration {
+        self.limits.total
+    }
+
+    async fn attempt(
+        &self,
+        name: &str,
+        request: Request,
+        delivery: Delivery,
+        first_error: &mut Option<CallError>,
+    ) -> Result<Vec<u8>, CallError> {
         let (member, depth) = (self.find(name)?, CallScope::current().depth());
         let (class, service) = request::classify(&request);
         let lane = Lane { service: service.into(), peer: Some(member.id()), depth };
         let mut header = RequestHeader::default();
         (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
         header.depth = depth;
-        let too_long = || no_answer(name, "the request exceeds 4 MiB; split it");
+        let too_long = || CallError::not_delivered(name, "the request exceeds 4 MiB; split it");
         if matches!(&request, Request::Call { body, .. } if body.len() > MAX_REQUEST_BYTES) {
             return Err(too_long());
         }
@@ -121,8 +143,9 @@ impl Requester {
             has_waited: false,
             is_waiting: false,
             may_reuse: false,
+            first_error,
         };
-        let mut slot = self.slots[class].request(lane);
+        let mut slot = self.slots[class].request(lane, class.weight(&request));
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
             // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
@@ -141,8 +164,8 @@ impl Requester {
             let sent = pending.elapsed();
             // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
             pending.may_reuse = is_call && !slot.is_stuck();
-            let reply = pending.send(&bytes, class, is_call, delivery.is_repeatable).await;
-            let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed));
+            let reply = pending.send(&bytes, &slot, class, is_call, delivery.is_repeatable).await;
+            let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed | Reply::NotOpened(_)));
             slot.set_stuck(is_unanswered && pending.elapsed() >= sent + LONG_WAIT);
             match reply? {
                 Reply::Body(body) => return Ok(body),
@@ -151,7 +174,13 @@ impl Requester {
                     return Err(CallError::Service { member, service, failure });
                 }
                 Reply::Refused(Refusal::OtherMember(other)) => return Err(is_other(name, &other)),
+                Reply::Refused(Refusal::Banned) => {
+                    return Err(CallError::not_delivered(name, "this node is banned"));
+                }
                 Reply::Refused(_) | Reply::NotSent => {}
+                Reply::NotOpened(end) => {
+                    return Err(CallError::not_delivered(name, &request::describe(end)));
+                }
                 Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
             }
             let now = self.now();
@@ -214,8 +243,9 @@ impl Pending<'_> {
 
     /// Sends the request over a kept connection if there is one, and otherwise over a new one.
     async fn send(
-        &self,
+        &mut self,
         request: &Bytes,
+        slot: &Slot,
         class: Class,
         is_call: bool,
         is_repeatable: bool,
@@ -232,15 +262,35 @@ impl Pending<'_> {
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
         let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();
-        let (first, answer) = turn();
-        if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
-            match self.reply(answer).await {
-                Ok(Reply::NotSent) => {}
+        let mut last_try = None;
+        let _dial = loop {
+            let (first, answer) = turn();
+            if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
+                let error = match self.reply(answer).await {
+                    Ok(Reply::NotSent) => break None,
+                    Ok(Reply::Closed) => CallError::Closed { member: self.member.to_owned() },
+                    Err(error) => error,
+                    reply => return reply,
+                };
                 // The request may have run. Only one that may run twice gets another connection.
-                Ok(Reply::Closed) | Err(_) if is_repeatable && self.elapsed() < self.limit => {}
-                reply => return reply,
+                if !is_repeatable || self.elapsed() >= self.limit {
+                    return Err(error);
+                }
+                self.first_error.get_or_insert(error);
+                break None;
             }
-        }
+            let now = self.requester.now();
+            let dial = slot.try_dial(last_try.replace(now), now);
+            if dial.is_some() || !may_reuse || class != Class::Application {
+                break dial;
+            }
+            if self.until(self.limit, self.requester.sleep(DIAL_PAUSE)).await?.is_none() {
+                return Err(CallError::not_delivered(
+                    self.member,
+                    "no connection became free in time",
+                ));
+            }
+        };
         let (turn, answer) = turn();
         self.requester.dials.send(Dial { to, turn, is_call }).map_err(|_| NodeError::Stopped)?;
         self.reply(answer).await
@@ -259,7 +309,7 @@ impl Pending<'_> {
             Some(Err(_)) => "the task of its connection has panicked".to_owned(),
             None => return Err(too_late(self.member, self.limit)),
         };
-        Err(no_answer(self.member, problem))
+        Err(CallError::no_answer(self.member, problem))
     }
 
     /// Awaits `future` until this time after the start.
@@ -291,14 +341,10 @@ impl Drop for Pending<'_> {
     }
 }
 
-fn no_answer(member: &str, problem: impl Into<String>) -> CallError {
-    NodeError::NoAnswer { member: member.to_owned(), problem: problem.into() }.into()
-}
-
 pub(crate) fn too_late(member: &str, limit: Duration) -> CallError {
-    no_answer(member, format!("no answer came within {limit:?}"))
+    CallError::no_answer(member, format!("no answer came within {limit:?}"))
 }
 
 fn is_other(member: &str, other: &Name) -> CallError {
-    no_answer(member, format!("another member, {other}, is at its address"))
+    CallError::not_delivered(member, &format!("another member, {other}, is at its address"))
 }

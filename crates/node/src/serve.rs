@@ -8,7 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use headcount_state::Name;
 use headcount_wire::{CallFailure, Request};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
 
+use crate::capacity::Class;
 use crate::error::{CallError, NodeError};
 use crate::node::Node;
 use crate::requester::{Delivery, too_late};
@@ -16,7 +19,8 @@ use crate::service::{Call, CallScope, Service};
 
 impl Node {
     /// Answers the calls of other members to a service. Another service of this name is replaced. The answer must come
-    /// within ten periods, and at least five seconds are left for it. It may go on after its caller has given up.
+    /// within ten periods, and at least five seconds are left for it. The handler goes on after its caller has given up.
+    /// It is cancelled when that time is over, unless this node itself is the caller and still waits.
     ///
     /// The handler is dropped when the node stops. If it holds a [`Node`], the node runs until [`Node::shutdown`]; with a
     /// [`WeakNode`](crate::WeakNode), dropping the last other handle stops it, too.
@@ -61,7 +65,8 @@ impl Node {
     }
 
     /// Calls a service of a member: see [`Node::serve`]. The call and its answer are as safe as all messages of this
-    /// cluster. It runs at most once, and may have had an effect even if no answer comes. At most 4 MiB. Cancel safe.
+    /// cluster. It runs at most once, and [may have run](NodeError::may_have_run) even if no answer comes. It ends
+    /// early if the member is declared failed meanwhile. At most 4 MiB. Cancel safe.
     ///
     /// While too many calls are in flight, it waits for room, for up to ten periods. `docs/embedding.md` has the limits.
     ///
@@ -143,11 +148,19 @@ impl Node {
     ) -> Result<Bytes, CallError> {
         if member != self.name() {
             let request = Request::Call { service: service.to_owned(), body };
-            return Ok(self.requester().ask(member, request, delivery).await?.into());
+            // Leader election does not depend on the failure detector.
+            let ends_at_verdict = Class::of_service(service) == Class::Application;
+            return tokio::select! {
+                biased;
+                answer = self.requester().ask(member, request, delivery) => Ok(answer?.into()),
+                () = self.shared().new_verdict(member), if ends_at_verdict => {
+                    Err(CallError::no_answer(member, "it was declared failed during the call"))
+                }
+            };
         }
         // It needs no connection, and so no room.
         let call = Call { caller: Name::new(member).ok(), body, scope: CallScope::current() };
-        let answer = self.services().answer(service, call);
+        let answer = self.spawn_handler(service.to_owned(), call);
         let answer = match delivery.deadline {
             None => answer.await,
             Some(deadline) => tokio::select! {
@@ -156,10 +169,33 @@ impl Node {
                 () = self.requester().sleep(deadline) => return Err(too_late(member, deadline)),
             },
         };
-        answer.ok_or(NodeError::Stopped)?.map_err(|failure| CallError::Service {
+        answer.map_err(|_| NodeError::Stopped)?.map_err(|failure| CallError::Service {
             member: member.to_owned(),
             service: service.to_owned(),
             failure,
         })
+    }
+
+    /// Runs a handler in a task of its own, so that it outlives its caller as a remote one does.
+    fn spawn_handler(
+        &self,
+        service: String,
+        call: Call,
+    ) -> oneshot::Receiver<Result<Bytes, CallFailure>> {
+        let (mut reply, answer) = oneshot::channel();
+        let (services, shared) = (self.services().clone(), Arc::clone(self.shared()));
+        let (running, limit) = (shared.running_calls.begin(), self.requester().handler_time());
+        self.spawn(async move {
+            let _running = running;
+            let answer = tokio::select! {
+                biased;
+                () = shared.stopped() => None,
+                answer = services.answer(&service, call) => answer,
+                _ = async { tokio::join!(sleep(limit), reply.closed()) } => None,
+            };
+            // The caller may have stopped waiting.
+            let _ = answer.map(|answer| reply.send(answer));
+        });
+        answer
     }
 }

@@ -71,6 +71,11 @@ impl CallScope {
         SCOPE.try_with(|scope| *scope).unwrap_or(CallScope { depth: 0 })
     }
 
+    /// Whether the current task is a handler, or works for one.
+    pub(crate) fn is_entered() -> bool {
+        SCOPE.try_with(|_| ()).is_ok()
+    }
+
     /// The scope of the handler of a call with this depth.
     pub(crate) fn of_handler(depth: u8) -> CallScope {
         CallScope { depth: depth.saturating_add(1) }

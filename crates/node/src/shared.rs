@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
-use headcount_state::{MemberId, Standing, Time};
+use headcount_state::{MemberId, Name, Standing, Status, Time};
 use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part};
 use tokio::sync::broadcast::{self, WeakSender};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::capacity::Overload;
 use crate::clock::Clock;
@@ -19,13 +19,14 @@ use crate::diagnosis::SeedProblems;
 use crate::listing::Listing;
 use crate::problem::ReportedProblems;
 use crate::quorum::{Quorum, QuorumSnapshot};
+use crate::running_calls::RunningCalls;
 use crate::stats::{Condition, NodeStats, Parameters};
 
 /// An event on its way to the readers. The channel has room for the largest event in each place, so it holds
 /// pointers.
 pub(crate) type SharedEvent = Arc<Event>;
 
-/// Only the driver writes this, except for the problems and the overload. Readers never wait for it.
+/// Only the driver writes this, except for the problems and what concerns calls. Readers never wait for it.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: DashMap<MemberId, Member>,
@@ -39,6 +40,9 @@ pub(crate) struct Shared {
     pub(crate) missing: ArcSwap<Vec<Member>>,
     pub(crate) problems: ReportedProblems,
     pub(crate) overload: Overload,
+    pub(crate) running_calls: RunningCalls,
+    /// Notified when the directory shows that a member has failed.
+    pub(crate) verdicts: Notify,
     /// The node is frozen while this channel has a receiver.
     #[cfg(feature = "testing")]
     pub(crate) frozen: watch::Sender<()>,
@@ -95,6 +99,8 @@ impl Shared {
             bans: ArcSwap::default(),
             seed_problems: ArcSwap::default(),
             overload: Overload::new(&problems),
+            running_calls: RunningCalls::default(),
+            verdicts: Notify::new(),
             #[cfg(feature = "testing")]
             frozen: watch::Sender::new(()),
             problems,
@@ -130,6 +136,27 @@ impl Shared {
     pub(crate) fn member(&self, name: &str) -> Option<Member> {
         let member = self.directory.get(&MemberId::of(name))?.value().clone();
         (member.name().as_str() == name).then_some(member)
+    }
+
+    pub(crate) fn is_banned(&self, name: &Name) -> bool {
+        self.bans.load().list.iter().any(|ban| ban.name == *name)
+    }
+
+    /// Waits until the process that has this name is declared failed. A verdict that is known already does not count.
+    pub(crate) async fn new_verdict(&self, name: &str) {
+        let failed_life =
+            |member: &Member| (member.status() == Status::Failed).then(|| member.life());
+        let Some(first) = self.member(name) else { return std::future::pending().await };
+        loop {
+            let verdict = self.verdicts.notified();
+            let life = self.member(name).as_ref().and_then(failed_life);
+            if life != failed_life(&first)
+                && life.is_some_and(|it| it.instance == first.life().instance)
+            {
+                return;
+            }
+            verdict.await;
+        }
     }
 
     /// Subscribes to future events. The channel is closed if the node has stopped.

@@ -4,6 +4,8 @@
 //! already hold, the more slots must be free for it to get another one. So a stuck handler or a dead member never takes
 //! all slots, and several of them leave a share to the others. Switches divide their buffers in the same way ("dynamic
 //! thresholds").
+//!
+//! A large request takes several slots. It is admitted like a small one, so that small ones cannot starve it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +29,10 @@ const DEPTH_MAX: u8 = 8;
 /// The requests of a lane that is stuck, or that its peer has refused, are sent at least this far apart.
 const RETRY_SPACING: Duration = Duration::from_millis(10);
 
+/// While this many requests of a lane are on new connections, further ones take turns to open theirs. So a burst of
+/// quick calls reuses the first connections, and saves the handshakes of the others.
+const DIALS_AT_ONCE: usize = 2;
+
 /// `None` stands for all callers that do not give their name.
 type Peer = Option<MemberId>;
 
@@ -49,6 +55,7 @@ pub(crate) struct Slot {
     slots: Slots,
     lane: Lane,
     arrival: u64,
+    weight: usize,
     /// Resolves when the slot is granted. `None` if it has been.
     granted: Option<oneshot::Receiver<()>>,
 }
@@ -57,6 +64,8 @@ pub(crate) struct Slot {
 struct State {
     size: usize,
     held: usize,
+    /// The number of requests that hold the slots.
+    holders: usize,
     /// Numbers the requests in the order of their arrival.
     arrivals: u64,
     held_by_peer: BTreeMap<(u8, Peer), usize>,
@@ -75,8 +84,12 @@ struct Service {
 #[derive(Debug, Default)]
 struct LaneState {
     held: usize,
-    waiting: BTreeMap<u64, oneshot::Sender<()>>,
+    /// The weight of each request, by its arrival.
+    waiting: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
     last_retry: Option<Instant>,
+    /// Each request on a new connection holds a clone.
+    dials: Arc<()>,
+    last_dial: Option<Instant>,
     /// The last request that ended has timed out.
     is_stuck: bool,
 }
@@ -91,26 +104,26 @@ impl Slots {
         Slots(Arc::new(Mutex::new(State { size, ..State::default() })))
     }
 
-    /// Takes a slot, or a place in the queue if there is no room.
-    pub(crate) fn request(&self, lane: Lane) -> Slot {
+    /// Takes `weight` slots, or a place in the queue if there is no room.
+    pub(crate) fn request(&self, lane: Lane, weight: usize) -> Slot {
         let mut state = self.lock();
         state.arrivals += 1;
         let arrival = state.arrivals;
         // No waiting request has room, so this one cannot overtake any of its lane.
         let granted = if state.has_room(&lane) {
-            state.hold(&lane);
+            state.hold(&lane, weight);
             None
         } else {
             let (grant, granted) = oneshot::channel();
-            state.change_lane(&lane, |lane| lane.waiting.insert(arrival, grant));
+            state.change_lane(&lane, |lane| lane.waiting.insert(arrival, (weight, grant)));
             Some(granted)
         };
-        Slot { slots: self.clone(), lane, arrival, granted }
+        Slot { slots: self.clone(), lane, arrival, weight, granted }
     }
 
-    /// Takes a slot if there is room.
-    pub(crate) fn try_take(&self, lane: Lane) -> Option<Slot> {
-        Some(self.request(lane)).filter(Slot::is_granted)
+    /// Takes `weight` slots if there is room.
+    pub(crate) fn try_take(&self, lane: Lane, weight: usize) -> Option<Slot> {
+        Some(self.request(lane, weight)).filter(Slot::is_granted)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -143,6 +156,18 @@ impl Slot {
         self.slots.lock().change_lane(&self.lane, |lane| lane.is_stuck)
     }
 
+    /// Permission to open a connection, to be held until the reply. It is the request's turn if no other one has opened
+    /// a connection since its last try. So the turns slow down when handshakes keep the runtime busy.
+    pub(crate) fn try_dial(&self, last_try: Option<Instant>, now: Instant) -> Option<Arc<()>> {
+        self.slots.lock().change_lane(&self.lane, |lane| {
+            if last_try < lane.last_dial && Arc::strong_count(&lane.dials) > DIALS_AT_ONCE {
+                return None;
+            }
+            lane.last_dial = Some(now);
+            Some(Arc::clone(&lane.dials))
+        })
+    }
+
     /// The earliest time to send a request that the peer has refused, or whose lane is stuck.
     pub(crate) fn next_retry(&self, now: Instant) -> Instant {
         self.slots.lock().change_lane(&self.lane, |lane| {
@@ -155,7 +180,7 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.slots.lock();
         if state.change_lane(&self.lane, |lane| lane.waiting.remove(&self.arrival)).is_none() {
-            state.release(&self.lane);
+            state.release(&self.lane, self.weight);
         }
     }
 }
@@ -163,7 +188,12 @@ impl Drop for Slot {
 impl State {
     fn load_limit(&self, depth: u8) -> usize {
         let size = self.size + SLOTS_PER_DEPTH * usize::from(depth.min(DEPTH_MAX));
-        LOAD_PER_FREE_SLOT * size.saturating_sub(self.held)
+        // A large request can take more slots than were free. It must not shut out the calls that it waits for.
+        let is_unused = || {
+            self.held_by_peer.range((depth, None)..).next().is_none_or(|((at, _), _)| *at != depth)
+        };
+        let is_reserved = (1..=DEPTH_MAX).contains(&depth) && self.holders < size && is_unused();
+        LOAD_PER_FREE_SLOT * size.saturating_sub(self.held).max(is_reserved.into())
     }
 
     fn has_room(&self, lane: &Lane) -> bool {
@@ -177,23 +207,30 @@ impl State {
         load(by_lane, service.held, by_peer) < self.load_limit(depth)
     }
 
-    fn hold(&mut self, lane: &Lane) {
-        self.held += 1;
-        *self.held_by_peer.entry((lane.depth, lane.peer)).or_default() += 1;
-        self.change_lane(lane, |lane| lane.held += 1);
+    fn hold(&mut self, lane: &Lane, weight: usize) {
+        self.held += weight;
+        self.holders += 1;
+        *self.held_by_peer.entry((lane.depth, lane.peer)).or_default() += weight;
+        self.change_lane(lane, |lane| lane.held += weight);
     }
 
-    /// Frees a slot, and admits the waiting requests that then have room.
-    fn release(&mut self, lane: &Lane) {
-        self.held -= 1;
+    /// Frees the slots of a request, and admits the waiting requests that then have room.
+    fn release(&mut self, lane: &Lane, weight: usize) {
+        self.held -= weight;
+        self.holders -= 1;
         let peer = (lane.depth, lane.peer);
-        if let Some(held @ 2..) = self.held_by_peer.remove(&peer) {
-            self.held_by_peer.insert(peer, held - 1);
+        if let Some(held) = self.held_by_peer.remove(&peer).filter(|held| *held > weight) {
+            self.held_by_peer.insert(peer, held - weight);
         }
-        self.change_lane(lane, |lane| lane.held -= 1);
-        while let Some(next) = self.oldest_with_room() {
-            self.hold(&next);
-            if let Some((_, grant)) = self.change_lane(&next, |lane| lane.waiting.pop_first()) {
+        self.change_lane(lane, |lane| lane.held -= weight);
+        let first_weight =
+            |lane: &mut LaneState| lane.waiting.values().next().map(|(weight, _)| *weight);
+        while let Some(next) = self.oldest_with_room()
+            && let Some(weight) = self.change_lane(&next, first_weight)
+        {
+            self.hold(&next, weight);
+            if let Some((_, (_, grant))) = self.change_lane(&next, |lane| lane.waiting.pop_first())
+            {
                 // The receiver is dropped only after its slot has left the queue.
                 let _ = grant.send(());
             }
@@ -251,7 +288,7 @@ mod tests {
     }
 
     fn fill(slots: &Slots, lane: impl Fn(usize) -> Lane) -> Vec<Slot> {
-        (0..1_000).filter_map(|number| slots.try_take(lane(number))).collect()
+        (0..1_000).filter_map(|number| slots.try_take(lane(number), 1)).collect()
     }
 
     fn is_waiting(slot: &Slot) -> bool {
@@ -276,6 +313,20 @@ mod tests {
     }
 
     #[test]
+    fn each_depth_has_room_when_large_requests_have_taken_more_than_was_free() {
+        let slots = Slots::new(192);
+        let level =
+            |depth| (0..1_000).filter_map(|it| slots.try_take(lane(it, it, depth), 15)).collect();
+        let levels: Vec<Vec<Slot>> = (0..=DEPTH_MAX + 1).map(level).collect();
+        assert_eq!(
+            levels.iter().map(Vec::len).collect::<Vec<_>>(),
+            [13, 1, 1, 1, 1, 1, 1, 1, 1, 0]
+        );
+        drop(levels);
+        assert_eq!(fill(&slots, |it| lane(it, it, 0)).len(), 192);
+    }
+
+    #[test]
     fn no_request_waits_while_it_has_room_and_nothing_is_left_behind() {
         let (slots, mut rng) = (Slots::new(12), Xoshiro256PlusPlus::seed_from_u64(0));
         let mut all: Vec<Slot> = Vec::new();
@@ -284,7 +335,7 @@ mod tests {
                 all.remove(rng.random_range(0..all.len()));
             } else {
                 let (service, peer) = (rng.random_range(0..3), rng.random_range(0..3));
-                all.push(slots.request(lane(service, peer, rng.random_range(0..2))));
+                all.push(slots.request(lane(service, peer, rng.random_range(0..2)), 1));
             }
             let state = slots.lock();
             assert_eq!(state.held, all.iter().filter(|slot| !is_waiting(slot)).count());

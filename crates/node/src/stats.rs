@@ -23,7 +23,7 @@ pub struct NodeStats {
     pub calls: CallStats,
 }
 
-/// Counters of calls that found no room, including those of the voters and the store.
+/// Counters of calls that found no room or were refused, including those of the voters and the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CallStats {
@@ -33,6 +33,8 @@ pub struct CallStats {
     pub overloaded: u64,
     /// Times that this node refused a call for lack of room. The caller repeats the call until its deadline.
     pub refused: u64,
+    /// Calls that this node refused because their caller is banned.
+    pub banned: u64,
 }
 
 /// Counters of encryption. Refused datagrams and streams change nothing on this node.

@@ -197,7 +197,7 @@ pub fn decode_call_failure(bytes: &[u8]) -> Result<CallFailure, DecodeError> {
     Ok(match failure.cause() {
         Cause::UnknownService => CallFailure::UnknownService,
         Cause::Panicked => CallFailure::Panicked,
-        Cause::Failed | Cause::Overloaded | Cause::OtherMember => {
+        Cause::Failed | Cause::Overloaded | Cause::OtherMember | Cause::Banned => {
             CallFailure::Failed(failure.message)
         }
     })
@@ -211,6 +211,8 @@ pub enum Refusal {
     Overloaded,
     /// The request is not for this member, whose name this is.
     OtherMember(Name),
+    /// The caller's name is banned.
+    Banned,
 }
 
 /// Encodes a refusal, without its length.
@@ -219,6 +221,7 @@ pub fn encode_refusal(refusal: &Refusal) -> Vec<u8> {
         // An older caller shows the text.
         Refusal::Overloaded => (Cause::Overloaded, "the member is overloaded".to_owned()),
         Refusal::OtherMember(name) => (Cause::OtherMember, name.to_string()),
+        Refusal::Banned => (Cause::Banned, "the caller is banned".to_owned()),
     };
     proto::CallFailure { cause: cause.into(), message }.encode_to_vec()
 }
@@ -229,6 +232,7 @@ pub fn decode_refusal(bytes: &[u8]) -> Option<Refusal> {
     match failure.cause() {
         Cause::Overloaded => Some(Refusal::Overloaded),
         Cause::OtherMember => Name::new(&failure.message).ok().map(Refusal::OtherMember),
+        Cause::Banned => Some(Refusal::Banned),
         Cause::Failed | Cause::UnknownService | Cause::Panicked => None,
     }
 }

@@ -66,7 +66,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 39] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 40] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -162,6 +162,11 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 39] {
             "calls_refused",
             "Times that this node refused a call for lack of room",
             stats.calls.refused,
+        ),
+        (
+            "calls_banned",
+            "Calls that this node refused because their caller is banned",
+            stats.calls.banned,
         ),
         ("send_errors", "Datagrams that the operating system failed to send", s.send_errors),
         ("send_blocked", "Datagrams dropped because the send buffer was full", s.send_blocked),

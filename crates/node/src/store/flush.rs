@@ -1,5 +1,6 @@
 //! Delivers the last messages and writes to shared maps before this node leaves.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use headcount_store::HandOver;
@@ -19,21 +20,27 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 const PEERS: usize = 8;
 
 impl Store {
+    /// Changes with each message of this node, and with each of its writes to a shared map.
+    pub(crate) fn last_writes(&self) -> (u64, u64) {
+        (self.lock().message_revision(), self.inner.map_writes.load(Ordering::Relaxed))
+    }
+
     /// Waits until all live members have this node's messages, and enough of them have its writes to shared maps.
     /// Messages must reach each member now, because nobody passes on the keys of a member that has left. Returns
-    /// false if the time was too short.
+    /// false if some may lack them.
     pub(crate) async fn flush(&self, time: Duration) -> bool {
         let (own, revision) = {
             let store = self.lock();
             (store.owner().member, store.message_revision())
         };
+        let shared = &self.inner.shared;
         // Peers ignore a node that has left already, or was evicted.
-        if self.inner.shared.directory.get(&own).is_none_or(|own| !own.is_live()) {
-            return true;
+        if !shared.is_running() || shared.directory.get(&own).is_none_or(|own| !own.is_live()) {
+            return self.last_writes() == (0, 0);
         }
         let messages = self.until_confirmed(revision, CONFIRM_INTERVAL);
         let both = async { tokio::join!(messages, self.hand_over_entries()) };
-        timeout(time.min(FLUSH_TIME_MAX), both).await.is_ok()
+        timeout(time.min(FLUSH_TIME_MAX), both).await.is_ok() && shared.is_running()
     }
 
     async fn hand_over_entries(&self) {

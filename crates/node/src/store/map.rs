@@ -1,5 +1,6 @@
 //! Maps that any member writes.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -112,7 +113,9 @@ impl SharedMap {
         self.store.change_and_send(|store| {
             store.set_unix_time(now, unix_ms);
             let value = change(store.entry(&self.name, &key))?;
-            Ok(store.put(now, &self.name, key, value, written_ms)?)
+            let is_latest = store.put(now, &self.name, key, value, written_ms)?;
+            self.store.inner.map_writes.fetch_add(is_latest.into(), Ordering::Relaxed);
+            Ok(is_latest)
         })
     }
 

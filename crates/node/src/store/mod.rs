@@ -80,6 +80,8 @@ struct Inner {
     /// The instance of this process, from the driver.
     instance: AtomicU64,
     dropped: AtomicU64,
+    /// Counts this node's writes to shared maps.
+    map_writes: AtomicU64,
 }
 
 impl Store {
@@ -105,6 +107,7 @@ impl Store {
                 hash: AtomicU32::new(0),
                 instance: AtomicU64::new(instance.as_u64()),
                 dropped: AtomicU64::new(0),
+                map_writes: AtomicU64::new(0),
             }),
         }
     }

@@ -1,5 +1,6 @@
 //! One call to several members.
 
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use headcount::testing::Cluster;
@@ -61,4 +62,17 @@ async fn each_member_has_its_own_result_at_the_deadline() {
         "{results:?}"
     );
     assert!(caller.call_all([], "work", "", deadline).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_all_works_on_a_thread_outside_tokio() {
+    let cluster = Cluster::start(2).await;
+    cluster.nodes().for_each(|node| node.serve("echo", async |body| body));
+    let node = cluster.node("n0").clone();
+    let mut call = Box::pin(async move {
+        node.call_all(&node.members(), "echo", "", Duration::from_secs(1)).await
+    });
+    let poll = || call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
+    assert!(std::thread::scope(|threads| threads.spawn(poll).join()).expect("no panic"));
+    assert_eq!(call.await.values().flatten().count(), 2);
 }

@@ -244,7 +244,7 @@ async fn a_call_does_not_run_on_another_member_that_took_the_address() {
     other.serve("echo", async |_| panic!("the call is for a"));
     for answer in [b.call("a", "echo", "").await, b.call_repeatable("a", "echo", "").await] {
         let error = answer.expect_err("a is gone").to_string();
-        assert_eq!(error, "a does not answer: another member, c, is at its address");
+        assert_eq!(error, "a does not answer: not delivered: another member, c, is at its address");
     }
 }
 
@@ -345,4 +345,89 @@ async fn the_connections_to_an_older_member_are_reused_only_for_repeatable_calls
     }
     b.call_repeatable("a", "echo", "").await.expect("it answers");
     assert_eq!((calls.load(Ordering::Relaxed), members.opened()), (6, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_quick_calls_shares_a_few_connections() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    a.serve("quick", async |body| body);
+    let mut calls = JoinSet::new();
+    for b in std::iter::repeat_n(b, 100) {
+        calls.spawn(async move { b.call("a", "quick", "").await.expect("it answers") });
+    }
+    calls.join_all().await;
+    let opened = members.opened();
+    assert!(opened <= 25, "{opened} connections");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_outlives_its_callers_deadline_until_its_own_time_is_over() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    let state = Arc::new(());
+    let weak = Arc::downgrade(&state);
+    a.serve("stuck", move |_| {
+        let held = weak.upgrade();
+        async move {
+            let _held = held;
+            std::future::pending().await
+        }
+    });
+    for caller in [&b, &a] {
+        caller.try_call_within("a", "stuck", "", Duration::from_secs(1)).await.expect_err("late");
+        sleep(Duration::from_secs(8)).await;
+        assert_eq!(Arc::strong_count(&state), 2, "called by {}", caller.name());
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(Arc::strong_count(&state), 1, "called by {}", caller.name());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_to_the_own_node_has_no_time_limit_while_its_caller_waits() {
+    let node = Members::new().add("a", 1).await;
+    node.serve("slow", async |body| {
+        sleep(Duration::from_secs(60)).await;
+        body
+    });
+    node.call("a", "slow", "").await.expect("it answers");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_tells_whether_the_handler_may_have_run() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    members.add("dead", 3).await.shutdown().await;
+    a.try_serve("fail", async |_| Err("not delivered: a call of its own"));
+    for (member, service, bytes, may_have_run) in [
+        ("nobody", "echo", 0, false),
+        ("dead", "echo", 0, false),
+        ("a", "echo", 5 << 20, false),
+        ("a", "unknown", 0, false),
+        ("a", "fail", 0, true),
+        ("a", "echo", 0, true),
+    ] {
+        let error =
+            b.try_call_within(member, service, vec![0; bytes], Duration::from_millis(500)).await;
+        let error = error.expect_err("no answer");
+        assert_eq!(error.may_have_run(), may_have_run, "{error}");
+        assert_eq!(NodeError::from(error).may_have_run(), may_have_run, "{service} of {member}");
+    }
+
+    a.evict("b", Duration::from_secs(60), "").await.expect("it runs");
+    let error = b.try_call("a", "echo", "").await.expect_err("b is banned");
+    assert!(!error.may_have_run() && a.stats().calls.banned == 1, "{error}");
+    b.view_of("a").await.expect("only the application's calls are refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_call_may_have_run_although_its_second_connection_is_refused() {
+    let mut members = Members::new();
+    let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
+    call(&b, "a").await.expect("it answers");
+    let (result, ()) = tokio::join!(call(&b, "a"), async {
+        sleep(Duration::from_millis(500)).await;
+        a.shutdown().await;
+    });
+    assert!(result.expect_err("a has stopped").may_have_run());
 }

@@ -3,6 +3,7 @@
 mod call_all;
 mod calls;
 mod delivery;
+mod leave;
 mod member_keys;
 mod memory;
 mod networks;

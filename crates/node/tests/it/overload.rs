@@ -107,6 +107,8 @@ async fn a_burst_of_encrypted_connections_from_distant_callers_is_accepted_whole
 async fn large_calls_from_many_callers_all_succeed() {
     let cluster = Cluster::start(4).await;
     cluster.node("n0").serve("length", async |body| body.len().to_string().into());
+    // So that the transfers overlap, although their connections open one after another.
+    cluster.delay(PROMPT * 5, ["n1", "n2", "n3"], ["n0"]);
     let (mut calls, body) = (Calls::new(), Bytes::from(vec![0; 300_000]));
     for caller in cluster.nodes().skip(1).flat_map(|node| [node; 100]) {
         let (caller, body) = (caller.clone(), body.clone());
@@ -114,6 +116,23 @@ async fn large_calls_from_many_callers_all_succeed() {
     }
     all_succeed(calls).await;
     assert!(cluster.node("n0").stats().calls.refused > 0, "some had to be sent again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_large_calls_hold_a_bounded_number_of_bytes_and_leave_room_for_others() {
+    let cluster = Cluster::start(3).await;
+    let runs = serve_after(cluster.node("n0"), "stuck", SECOND * 3_600);
+    serve_after(cluster.node("n0"), "echo", Duration::ZERO);
+    let (mut calls, body) = (Calls::new(), Bytes::from(vec![0; 1 << 20]));
+    for (caller, mebibytes_max) in [("n1", 32), ("n2", 52)] {
+        for _ in 0..200 {
+            let (caller, body) = (cluster.node(caller).clone(), body.clone());
+            calls.spawn(async move { caller.try_call("n0", "stuck", body).await });
+        }
+        sleep(SECOND).await;
+        assert!((16..=mebibytes_max).contains(&runs.load(Ordering::Relaxed)), "{runs:?}");
+        answers_promptly(cluster.node(caller), "n0", "echo").await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -955,6 +955,8 @@ pub mod call_failure {
         Overloaded = 3,
         /// A refusal: the receiver is not the callee. The request had no effect. The message is the receiver's name.
         OtherMember = 4,
+        /// A refusal: the caller's name is banned. The request had no effect.
+        Banned = 5,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -968,6 +970,7 @@ pub mod call_failure {
                 Self::Panicked => "CAUSE_PANICKED",
                 Self::Overloaded => "CAUSE_OVERLOADED",
                 Self::OtherMember => "CAUSE_OTHER_MEMBER",
+                Self::Banned => "CAUSE_BANNED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -978,6 +981,7 @@ pub mod call_failure {
                 "CAUSE_PANICKED" => Some(Self::Panicked),
                 "CAUSE_OVERLOADED" => Some(Self::Overloaded),
                 "CAUSE_OTHER_MEMBER" => Some(Self::OtherMember),
+                "CAUSE_BANNED" => Some(Self::Banned),
                 _ => None,
             }
         }

@@ -129,7 +129,7 @@ pub(super) fn call_any(world: &mut World, caller: &Process) {
         let limit = if kind == 0 { SECOND * 11 / 10 } else { CALL_TIME_MAX };
         let result = timeout(limit, call).await.expect("a call ends in time");
         assert!(is_truthful(service, &body, &result), "{service} of {member}: {result:?}");
-        if kind < 2 && matches!(result, Err(CallError::Overloaded { .. })) {
+        if result.is_err_and(|error| !error.may_have_run()) {
             log.limit_runs(&body, 0);
         }
     });
@@ -160,7 +160,7 @@ pub(super) fn flood(world: &mut World, caller: &Process, count: usize) {
         let body = log.begin(&node, &[member.node.name()], 0);
         world.spawn(async move {
             let call = node.try_call_within(member.node.name(), "stuck", body.clone(), 5 * SECOND);
-            if let CallError::Overloaded { .. } = call.await.expect_err("it never answers") {
+            if !call.await.expect_err("it never answers").may_have_run() {
                 log.limit_runs(&body, 0);
             }
         });

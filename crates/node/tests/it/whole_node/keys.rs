@@ -96,6 +96,10 @@ pub(super) fn write(world: &mut World, process: &Process) {
 
 pub(super) fn write_conditionally(process: &Process) {
     let (store, key) = (process.node.store(), "candidate/group");
+    // The keys of an evicted member are hidden, also from itself, so they have no revisions.
+    if store.get(process.node.name(), PROCESS).is_none() {
+        return;
+    }
     let before = store.get_with_revision(process.node.name(), key).map(|(_, revision)| revision);
     let mut batch = Batch::default();
     batch.set(key, before.map_or(0, |before| before.revision).to_string());

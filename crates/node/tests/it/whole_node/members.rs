@@ -7,8 +7,8 @@ use headcount::ownership::{Assignment, Changes};
 use headcount::{Event, Events, Member, Members, Name, Node, Serving};
 use tokio::sync::watch::Receiver;
 
-use super::at_once;
 use super::world::{Process, World};
+use super::{SECOND, at_once};
 
 pub(super) struct State {
     events: Events,
@@ -55,10 +55,19 @@ pub(super) fn change_serving(world: &mut World, process: &Arc<Process>) {
     world.spawn(async move {
         let node = &process.node;
         if node.set_serving(serving).await.is_ok() && node.set_tag(&tag, "").await.is_ok() {
-            let is_visible = node.own().is_none_or(|own| own.tags().contains_key(&tag));
+            // The record of an evicted member does not change until it returns.
+            let is_banned = node.bans().iter().any(|ban| ban.name.as_str() == node.name());
+            let own = node.own().filter(|own| own.is_live() && !is_banned);
+            let is_visible = own.is_none_or(|own| own.tags().contains_key(&tag));
             assert!(is_visible, "{process} does not see its own change");
         }
     });
+}
+
+pub(super) fn evict(world: &mut World, operator: &Process) {
+    let (node, name) = (operator.node.clone(), world.any_process().node.name().to_owned());
+    // Fails only if the operator's node stops meanwhile.
+    world.spawn(async move { _ = node.evict(&name, 5 * SECOND, "").await });
 }
 
 pub(super) fn check(reader: &Process) {

@@ -1,5 +1,5 @@
 //! The whole node under a random schedule, in virtual time: calls, stuck handlers, writes up to the limits, messages,
-//! leaves, crashes, restarts at reused addresses and network faults, all at once.
+//! drains, leaves, evictions, crashes, restarts at reused addresses and network faults, all at once.
 //!
 //! A run has rounds. Each begins with faults, during which the safety promises of `docs/state.md` and
 //! `docs/embedding.md` are checked after every step. Then the network heals, and the cluster must converge and deliver.
@@ -7,6 +7,7 @@
 //! `HEADCOUNT_NODE_SEEDS=1000` runs more seeds, and `HEADCOUNT_NODE_SEED=7` runs that one.
 
 mod calls;
+mod endings;
 mod keys;
 mod maps;
 mod members;
@@ -77,7 +78,8 @@ async fn step(world: &mut World) {
         82..84 => members::change_serving(world, &process),
         84..86 => world.end(&process, true).await,
         86..88 => world.end(&process, false).await,
-        88..94 => world.restart_any().await,
+        88 => members::evict(world, &process),
+        89..94 => world.restart_any().await,
         94..98 => world.add_fault().await,
         _ => world.end_faults(),
     }

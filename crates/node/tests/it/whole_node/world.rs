@@ -225,8 +225,7 @@ impl World {
         for process in self.running() {
             self.stop(&process).await;
         }
-        // Calls of a node to itself go on until their deadline.
-        sleep(5 * SECOND).await;
+        sleep(SECOND / 10).await;
         self.check();
         assert!(self.tasks.is_empty(), "an operation outlives its node");
         self.calls.check_freed();

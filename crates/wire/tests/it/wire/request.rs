@@ -115,7 +115,7 @@ fn a_request_may_name_its_callee_and_its_depth() {
 #[test]
 fn a_refusal_is_told_apart_from_the_failure_of_a_handler() {
     let other = Refusal::OtherMember(headcount_state::Name::new("c").unwrap());
-    for refusal in [Refusal::Overloaded, other] {
+    for refusal in [Refusal::Overloaded, Refusal::Banned, other] {
         assert_eq!(decode_refusal(&encode_refusal(&refusal)), Some(refusal));
     }
     let failure = CallFailure::Failed("the member is overloaded".to_owned());

@@ -1,0 +1,142 @@
+//! A graceful leave while the node answers calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use headcount::keys::Key;
+use headcount::testing::Cluster;
+use headcount::{Builder, Node, Serving};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn encrypted(builder: Builder) -> Builder {
+    builder.keys(Key::from_bytes([7; Key::BYTES]).to_text())
+}
+
+/// Serves `work`, which takes as many milliseconds as its request has bytes, and then writes to a shared map.
+fn serve_work(node: &Node) {
+    let store = node.store().clone();
+    node.serve("work", move |body| {
+        let store = store.clone();
+        async move {
+            sleep(Duration::from_millis(body.len() as u64)).await;
+            store.map("done", None).put("work", "").expect("it fits");
+            body
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_under_a_steady_load_loses_no_answer() {
+    const SERVERS: [&str; 4] = ["a", "b", "c", "d"];
+    let start = async |cluster: &mut Cluster, name| {
+        let node = cluster.add(name, |it| encrypted(it).serving(Serving::Starting)).await;
+        serve_work(&node);
+        node.set_serving(Serving::Serving).await.expect("it runs");
+    };
+    let mut cluster = Cluster::new(0);
+    let client = cluster.add("client", |it| encrypted(it).serving(Serving::Starting)).await;
+    for name in SERVERS {
+        start(&mut cluster, name).await;
+    }
+    cluster.delay(SECOND / 50, ["client"], SERVERS);
+    cluster.delay(SECOND / 50, SERVERS, ["client"]);
+    cluster.until(|| client.members().serving().count() == 4).await;
+
+    let (mut calls, restarted) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
+    let load = async {
+        while restarted.load(Ordering::Relaxed) < SERVERS.len() {
+            for member in client.members().serving() {
+                let (client, name) = (client.clone(), member.name().to_string());
+                let body = vec![0; [0, 5, 400][calls.len() % 3]];
+                calls.spawn(async move { client.try_call(&name, "work", body).await });
+            }
+            sleep(SECOND / 50).await;
+        }
+    };
+    let restarts = async {
+        for name in SERVERS {
+            sleep(SECOND).await;
+            let node = cluster.node(name).clone();
+            node.set_serving(Serving::Draining).await.expect("it runs");
+            assert!(node.leave(3 * SECOND).await.complete);
+            node.shutdown().await;
+            start(&mut cluster, name).await;
+            cluster.until(|| client.members().serving().count() == 4).await;
+            restarted.fetch_add(1, Ordering::Relaxed);
+        }
+    };
+    tokio::join!(load, restarts);
+    let results = calls.join_all().await;
+    let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
+    assert!(results.len() > 500 && errors.is_empty(), "of {} calls: {errors:?}", results.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stuck_handler_and_endless_calls_do_not_hold_up_a_leave_without_a_deadline() {
+    let cluster = Cluster::start(2).await;
+    let (node, caller) = (cluster.node("n0"), cluster.node("n1").clone());
+    node.serve("stuck", |_| std::future::pending());
+    let mut calls = JoinSet::new();
+    for caller in [node.clone(), caller] {
+        calls.spawn(async move { while caller.call("n0", "stuck", "").await.is_err() {} });
+    }
+    sleep(SECOND).await;
+    let start = Instant::now();
+    assert!(node.leave(Duration::MAX).await.complete);
+    assert!(start.elapsed() < 21 * SECOND, "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_leaves_does_not_wait_for_itself() {
+    let cluster = Cluster::start(2).await;
+    let node = cluster.node("n0").clone();
+    cluster.node("n0").serve("leave", move |_| {
+        let node = node.clone();
+        async move { node.leave(60 * SECOND).await.complete.to_string().into() }
+    });
+    let answer = cluster.node("n1").try_call_within("n0", "leave", "", SECOND).await;
+    assert_eq!(answer.expect("it answers"), "true");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_tells_whether_the_writes_of_a_running_handler_were_delivered() {
+    for (handler_ms, is_delivered) in [(500, true), (2_000, false)] {
+        let cluster = Cluster::start(2).await;
+        let (node, peer) = (cluster.node("n0"), cluster.node("n1"));
+        serve_work(node);
+        let (answer, leave) = tokio::join!(peer.call("n0", "work", vec![0; handler_ms]), async {
+            sleep(SECOND / 10).await;
+            let leave = node.leave(3 * SECOND).await;
+            node.shutdown().await;
+            leave
+        });
+        assert!(answer.is_ok() && leave.complete, "{answer:?}, {leave:?}");
+        assert_eq!(leave.writes_delivered, is_delivered);
+        assert!(!is_delivered || peer.store().map("done", None).get("work").is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_tells_that_a_slow_network_or_an_eviction_has_kept_writes_back() {
+    for is_evicted in [false, true] {
+        let cluster = Cluster::start(2).await;
+        let (node, peer) = (cluster.node("n0"), cluster.node("n1"));
+        cluster.delay(SECOND / 10, ["n0"], ["n1"]);
+        if is_evicted {
+            peer.evict("n0", 60 * SECOND, "").await.expect("it runs");
+            cluster.until(|| !node.is_ready()).await;
+        }
+        for number in 0..200 {
+            node.store()
+                .map("map", None)
+                .put(format!("k{number}"), vec![1; 20_000])
+                .expect("it fits");
+        }
+        let leave = node.leave(3 * SECOND).await;
+        assert!(!leave.writes_delivered && (leave.complete || is_evicted), "{leave:?}");
+    }
+}

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use headcount::{CallFailure, Node, NodeError, WeakNode};
+use headcount::{CallError, CallFailure, Node, NodeError, WeakNode};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
@@ -50,11 +50,9 @@ impl Network for Streams {
     async fn call(&self, voter: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
         let node = self.0.upgrade().ok_or(NodeError::Stopped).map_err(io::Error::other)?;
         // Voters tolerate duplicate requests, so the connection can be reused.
-        let answer = node.call_repeatable(voter, Elections::SERVICE, request).await;
+        let answer = node.try_call_repeatable(voter, Elections::SERVICE, request).await;
         answer.map(Vec::from).map_err(|error| match error {
-            NodeError::NoAnswer { problem, .. }
-                if problem.ends_with(&CallFailure::UnknownService.to_string()) =>
-            {
+            CallError::Service { failure: CallFailure::UnknownService, .. } => {
                 io::Error::other("it is not a voter (start it with --arbiter)")
             }
             error => io::Error::other(error),
@@ -92,6 +90,7 @@ impl Elections {
                 started => break started?,
             }
         };
+        voter.0.node.get_or_init(|| node.downgrade());
         let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
         node.try_serve(Elections::SERVICE, move |call| {
             let voter = answering.upgrade().map(Voter).ok_or("the voter has stopped");

@@ -1,8 +1,9 @@
 //! What the tasks of one voter share.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use headcount::WeakNode;
 use headcount_lead::ledger::Clerk;
 
 use crate::age::Age;
@@ -28,6 +29,8 @@ pub(crate) struct Inner<N: Network> {
     /// Of the last term in which this voter led the others.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
+    /// The node that knows the bans. A voter on another [`Network`] has none.
+    pub(crate) node: OnceLock<WeakNode>,
     /// This voter will stop. It takes no more claims, so that the next leader has all of the log.
     /// A request holds the read lock while it is decided.
     pub(crate) stops: tokio::sync::RwLock<bool>,
@@ -57,6 +60,11 @@ impl<N: Network> Inner<N> {
     /// False before the voters' first start, and after this voter has lost its disk.
     pub(crate) fn has_log(&self) -> bool {
         self.running().raft.metrics().borrow().membership_config.nodes().next().is_some()
+    }
+
+    pub(crate) fn is_banned(&self, member: &str) -> bool {
+        let node = self.node.get().and_then(WeakNode::upgrade);
+        node.is_some_and(|node| node.bans().iter().any(|ban| ban.name.as_str() == member))
     }
 
     pub(crate) fn leads(&self) -> bool {

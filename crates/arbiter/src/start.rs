@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Duration;
 
 use headcount_lead::ledger::Clerk;
@@ -136,6 +136,7 @@ impl<N: Network> Voter<N> {
             age: Mutex::new(Age::new(age)),
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
+            node: OnceLock::new(),
             stops: tokio::sync::RwLock::new(false),
         });
         tokio::spawn(tend(Arc::downgrade(&voter)));

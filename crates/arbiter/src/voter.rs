@@ -171,7 +171,16 @@ impl<N: Network> Inner<N> {
     }
 
     /// Answers if this voter leads the others, and else may ask the one that does.
-    async fn serve(&self, ask: Ask, may_forward: bool) -> Reply {
+    async fn serve(&self, mut ask: Ask, may_forward: bool) -> Reply {
+        // Each voter on the way checks, because the one that decides may run an earlier release.
+        match &mut ask {
+            Ask::Claim(Claim { candidate, .. }) if self.is_banned(&candidate.name) => {
+                return Reply::Refused(format!("{} is banned", candidate.name));
+            }
+            // Its position still counts, but no election may wait for its claim.
+            Ask::Report { report, .. } => report.stands &= !self.is_banned(&report.member),
+            _ => {}
+        }
         let limit = self.running().heartbeat * 5;
         let reply = match self.leader() {
             Some((id, _)) if id == self.id => {

@@ -15,6 +15,9 @@ const LATE: u32 = 2;
 /// After an error, a candidate asks again when this part of a lease has passed.
 const RETRY: u32 = 10;
 
+/// With a lease of zero, a candidate would otherwise ask without ever yielding.
+const RETRY_TIME_MIN: Duration = Duration::from_millis(1);
+
 /// An arbiter that waits for nothing answers within this time.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
@@ -92,7 +95,7 @@ impl Campaign {
         match self.state {
             State::Leading { .. } => self.claim.lease / RENEWAL,
             // The answer may come when the seat is free.
-            State::Waiting { .. } => self.claim.lease * 2 + ANSWER_TIME,
+            State::Waiting { .. } => self.claim.lease.saturating_mul(2).saturating_add(ANSWER_TIME),
         }
     }
 
@@ -115,8 +118,10 @@ impl Campaign {
                 *ask_at = now + free_in;
             }
             // It has the seat since a late answer, and must not keep it.
-            (State::Waiting { ask_at }, Ok(Answer::Resign)) => *ask_at = now + time * 2,
-            (State::Waiting { ask_at }, Err(_)) => *ask_at = now + time / RETRY,
+            (State::Waiting { ask_at }, Ok(Answer::Resign)) => {
+                *ask_at = now + time.saturating_mul(2)
+            }
+            (State::Waiting { ask_at }, Err(_)) => *ask_at = now + RETRY_TIME_MIN.max(time / RETRY),
             // The leadership has ended at the deadline, and its holder may have noticed that.
             (State::Leading { lease, .. }, Ok(Answer::Granted(_) | Answer::Resign))
                 if now >= lease.until =>

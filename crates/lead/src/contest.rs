@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use headcount::health::Standing;
 use headcount::store::{self, Batch, Changes};
 use headcount::{Node, Problem, ProblemReporter};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ const HEAD_START: u32 = 10;
 
 /// The longest name of a group. It is a part of keys.
 const GROUP_BYTES: usize = 200;
+
+/// Over a hundred years. Multiples of such a lease overflow no clock.
+const LEASE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// A candidate counts for so many leases after its last claim.
 const CANDIDATE_LEASES: u32 = 4;
@@ -99,8 +103,8 @@ impl<A: Arbiter> Contest<A> {
     /// candidate with the highest fitness asks first.
     ///
     /// # Errors
-    /// As [`Arbiter::claim`]; also if the group's name is too long, or if this member's keys leave no room to announce
-    /// a leader.
+    /// As [`Arbiter::claim`]; also if the group's name or the lease is invalid, or if this member could not announce
+    /// that it leads: it has stopped, has left or is evicted, or its keys leave no room.
     pub async fn claim(&self, claim: &Claim, fitness: i64) -> Result<Answer, ArbiterError> {
         self.compete(claim, fitness.into()).await
     }
@@ -111,7 +115,10 @@ impl<A: Arbiter> Contest<A> {
     /// As [`Contest::claim`].
     pub async fn compete(&self, claim: &Claim, fitness: Fitness) -> Result<Answer, ArbiterError> {
         let (group, lease) = (&claim.group, claim.lease);
-        check_group(group)?;
+        self.check_permanent(group, lease)?;
+        if self.node.condition().standing == Standing::Evicted {
+            return Err(ArbiterError::Refused("this member is evicted".to_owned()));
+        }
         let mut has_waited = false;
         if own_notice(&self.node, group).is_none() {
             has_waited = self.let_others_go_first(group, lease).await;
@@ -138,6 +145,22 @@ impl<A: Arbiter> Contest<A> {
             }
             Answer::Resign => answer,
         })
+    }
+
+    /// Fails if this process can never lead with these settings. A holder then stops renewing, and its lease expires.
+    /// Only the holder knows when its work has stopped, so the lease is not released for it.
+    pub(crate) fn check_permanent(&self, group: &str, lease: Duration) -> Result<(), ArbiterError> {
+        check_group(group)?;
+        let condition = self.node.condition();
+        if lease.is_zero() || lease > LEASE_MAX {
+            Err(ArbiterError::Refused(format!("a lease of {lease:?} is out of range")))
+        } else if !condition.running {
+            Err(ArbiterError::Unreachable("this node has stopped".to_owned()))
+        } else if condition.standing == Standing::Left {
+            Err(ArbiterError::Refused("this member has left the cluster".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 
     /// Tells all members that this one is a candidate.

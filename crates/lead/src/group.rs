@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount::Node;
+use tokio::time::sleep;
 
 use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::contest::Contest;
-use crate::seat::{Seat, campaign};
+use crate::seat::{LOOK_INTERVAL, Seat, campaign_reporting};
 
 /// A group of members, one of which leads.
 pub struct Group<A> {
     name: String,
-    member: String,
+    node: Node,
     lease: Duration,
     arbiter: Arc<Standing<A>>,
 }
@@ -30,7 +31,7 @@ impl<A: Arbiter> Group<A> {
         let contest = Contest::new(node.clone(), arbiter);
         Group {
             name: name.into(),
-            member: node.name().to_owned(),
+            node: node.clone(),
             lease: Duration::from_secs(3),
             arbiter: Arc::new(Standing { contest, fitness: Box::new(|| 0) }),
         }
@@ -52,10 +53,31 @@ impl<A: Arbiter> Group<A> {
         Group { arbiter, ..self }
     }
 
-    /// Waits until this member leads. Errors of the arbiter are logged, and it is asked again. Cancel safe, but the
-    /// seat may stay taken for a lease.
+    /// Waits until this member leads. After an error it asks again, forever, and errors that last five seconds appear in
+    /// [`Node::problems`]. Cancel safe, but the seat may stay taken for a lease.
     pub async fn campaign(&self) -> Seat {
-        campaign(Arc::clone(&self.arbiter), &self.member, &self.name, self.lease).await
+        let (arbiter, reporter) = (Arc::clone(&self.arbiter), Some(self.node.problem_reporter()));
+        campaign_reporting(arbiter, self.node.name(), &self.name, self.lease, reporter).await
+    }
+
+    /// As [`Group::campaign`], but it ends if this process can never lead. Silent or unknown voters may still come, and
+    /// an eviction ends, so it waits for those.
+    ///
+    /// # Errors
+    /// [`ArbiterError::Refused`] if the group's name or the lease is invalid, or the node has left.
+    /// [`ArbiterError::Unreachable`] if the node has stopped.
+    pub async fn try_campaign(&self) -> Result<Seat, ArbiterError> {
+        let permanent_error = async {
+            loop {
+                self.arbiter.contest.check_permanent(&self.name, self.lease)?;
+                sleep(LOOK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            error = permanent_error => error,
+            seat = self.campaign() => Ok(seat),
+        }
     }
 }
 

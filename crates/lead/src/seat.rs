@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headcount::{Problem, ProblemReporter};
 use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -14,7 +15,10 @@ use crate::campaign::Campaign;
 use crate::clock::{Clock, time_since_boot};
 
 /// A timer looks at the clock at least this often, because timers stand still while the host is suspended.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Errors that last this long are a problem. A Raft election takes less.
+const LASTING_TIME: Duration = Duration::from_secs(5);
 
 /// The seat of a group, held by this process. It is renewed until it is lost or dropped. After a drop it stays taken
 /// until the lease is over, because work of the leader may still go on. [`Seat::resign`] gives it back at once.
@@ -54,16 +58,36 @@ pub async fn campaign<A: Arbiter>(
     group: &str,
     lease: Duration,
 ) -> Seat {
+    campaign_reporting(arbiter, name, group, lease, None).await
+}
+
+/// As [`campaign`], and reports errors that last.
+pub(crate) async fn campaign_reporting<A: Arbiter>(
+    arbiter: Arc<A>,
+    name: &str,
+    group: &str,
+    lease: Duration,
+    reporter: Option<ProblemReporter>,
+) -> Seat {
     // Without random numbers, the time since boot distinguishes terms well enough.
     let term = SysRng.try_next_u64().unwrap_or_else(|_| time_since_boot().as_micros());
     let candidate = Candidate { name: name.to_owned(), term };
     let claim = Claim { group: group.to_owned(), candidate, lease };
     let clock = Clock::start();
-    let mut candidacy = Candidacy { campaign: Campaign::new(claim), clock, arbiter, problem: None };
+    let mut candidacy = Candidacy {
+        campaign: Campaign::new(claim),
+        clock,
+        arbiter,
+        problem: None,
+        answered: clock.now(),
+    };
     let token = loop {
         candidacy.step(group).await;
         if let Some(token) = candidacy.campaign.leads(clock.now()) {
             break token;
+        }
+        if let Some(reporter) = &reporter {
+            reporter.set_without_log(candidacy.lasting_problem(group));
         }
     };
     tracing::info!(group, %token, "this member leads the group");
@@ -79,6 +103,8 @@ struct Candidacy<A> {
     arbiter: Arc<A>,
     /// What was logged last.
     problem: Option<ArbiterError>,
+    /// The time of the last answer that was no error, or of the start.
+    answered: Time,
 }
 
 impl<A: Arbiter> Candidacy<A> {
@@ -95,9 +121,12 @@ impl<A: Arbiter> Candidacy<A> {
             Err(ArbiterError::Unreachable(format!("no answer within {timeout_after:?}")))
         });
         let problem = answer.as_ref().err().cloned();
+        if problem.is_none() {
+            self.answered = self.clock.now();
+        }
         if problem != self.problem {
             match &problem {
-                // Not a `Problem`: a campaign has no node to report to.
+                // Not a `Problem` yet: see `lasting_problem`.
                 Some(problem) => {
                     tracing::event!(tracing::Level::WARN, group, %problem, "no answer to the lease request")
                 }
@@ -106,6 +135,21 @@ impl<A: Arbiter> Candidacy<A> {
             self.problem = problem;
         }
         self.campaign.answered(self.clock.now(), answer);
+    }
+
+    fn lasting_problem(&self, group: &str) -> Option<Problem> {
+        let error = self
+            .problem
+            .as_ref()
+            .filter(|_| self.clock.now().since(self.answered) >= LASTING_TIME)?;
+        let problem = Problem::custom(
+            "cannot_lead",
+            format!("this member cannot compete in the group {group:?}: {error}"),
+        );
+        Some(match error {
+            ArbiterError::Refused(_) => problem,
+            _ => problem.with_remedy("check the names of the voters, and that most of them run"),
+        })
     }
 
     fn held(&self) -> Held {

@@ -1,12 +1,13 @@
 //! Nodes in memory that are voters and candidates. Time is virtual.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use headcount::Node;
 use headcount::testing::{Cluster, Network};
+use headcount::{Node, Serving};
 use headcount_arbiter::{Elections, StartError, Voters, published_groups};
-use headcount_lead::ledger::{Keeper, Order};
-use headcount_lead::{ArbiterError, ask_to_resign, followers, leader};
+use headcount_lead::ledger::{Keeper, Order, Report};
+use headcount_lead::{ArbiterError, ask_to_resign, campaign, followers, leader};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -243,4 +244,99 @@ async fn the_first_start_names_the_member_that_is_not_a_voter_yet() {
     voter(&cluster, &disk, "n2").await.unwrap();
     sleep(LEASE * 3).await;
     assert_eq!(VOTERS.map(|name| voters_problems(cluster.node(name))), [""; 3]);
+}
+
+fn client(cluster: &Cluster) -> Elections {
+    Elections::client(cluster.node("n3"), Voters::new(VOTERS).unwrap())
+}
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[tokio::test(start_paused = true)]
+async fn the_lease_of_an_evicted_or_departed_leader_expires_before_the_next_one_begins() {
+    for ending in ["eviction", "eviction of a voter", "leave"] {
+        let (cluster, _disk, elections) = start().await;
+        let (name, holder) = match ending {
+            "eviction of a voter" => ("n2", elections[2].clone()),
+            _ => ("n3", client(&cluster)),
+        };
+        let seat = holder.group("g").lease(LEASE).campaign().await;
+        match ending {
+            "leave" => assert!(cluster.node(name).leave(LEASE).await.complete),
+            _ => cluster.node("n0").evict(name, HOUR, "").await.unwrap(),
+        }
+        let next = elections[1].group("g").lease(LEASE);
+        timeout(LEASE * 3, next.campaign()).await.expect(ending);
+        assert!(seat.token().is_err(), "{ending}: two leaders");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_refuse_a_banned_holder_that_does_not_step_down_until_the_ban_ends() {
+    let (cluster, _disk, elections) = start().await;
+    // Like a member of an earlier release, this campaign does not look at its node.
+    let compete = || campaign(Arc::new(client(&cluster)), "n3", "g", LEASE);
+    let seat = compete().await;
+    cluster.node("n0").evict("n3", HOUR, "").await.unwrap();
+    timeout(LEASE * 3, seat.lost()).await.expect("the voters renew the lease");
+    assert!(timeout(LEASE * 3, compete()).await.is_err(), "the voters grant a new lease");
+
+    let mut report = Report::default();
+    (report.member, report.lease, report.stands) = ("n3".to_owned(), LEASE, true);
+    client(&cluster).report("g", &report).await.unwrap();
+    let chosen = elections[0].order("g", &Order::Prefer("n3".to_owned())).await;
+    assert!(matches!(chosen, Err(ArbiterError::Refused(_))), "n3 is a candidate: {chosen:?}");
+
+    cluster.node("n0").unban("n3").await.unwrap();
+    timeout(LEASE * 10, compete()).await.expect("the ban has ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_drains_or_is_declared_failed_keeps_its_lease() {
+    let (cluster, _disk, _elections) = start().await;
+    let lease = Duration::from_secs(20);
+    let seat = client(&cluster).group("g").lease(lease).campaign().await;
+    cluster.node("n3").set_serving(Serving::Draining).await.unwrap();
+    cluster.cut(["n3"], VOTERS);
+    cluster.until(|| cluster.node("n0").member("n3").is_some_and(|it| !it.is_live())).await;
+    cluster.heal();
+    assert!(timeout(lease * 2, seat.lost()).await.is_err(), "the lease is lost");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_campaign_that_keeps_failing_is_a_problem_until_it_ends() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.node("n0");
+    let elections = Elections::client(node, Voters::new(["misspelt"]).unwrap());
+    for (group, lease, cause) in [
+        ("g", LEASE, "no member is called misspelt"),
+        ("", LEASE, "name"),
+        ("g", Duration::MAX, "lease"),
+    ] {
+        let group = elections.group(group).lease(lease);
+        let mut campaign = Box::pin(group.campaign());
+        assert!(timeout(Duration::from_secs(2), &mut campaign).await.is_err());
+        assert_eq!(node.problems(), [], "a Raft election may take this long");
+        assert!(timeout(Duration::from_secs(10), &mut campaign).await.is_err());
+        let [problem] = &node.problems()[..] else { panic!("{cause}: {:?}", node.problems()) };
+        assert!(problem.kind == "cannot_lead" && problem.text.contains(cause), "{problem}");
+        drop(campaign);
+        assert_eq!(node.problems(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_campaign_returns_permanent_errors_and_waits_through_others() {
+    let (cluster, _disk, _elections) = start().await;
+    let (node, group) = (cluster.node("n3"), |name| client(&cluster).group(name));
+    for invalid in [group(""), group("g").lease(Duration::MAX), group("g").lease(Duration::ZERO)] {
+        assert!(matches!(invalid.try_campaign().await, Err(ArbiterError::Refused(_))));
+    }
+    cluster.node("n0").evict("n3", LEASE * 5, "").await.unwrap();
+    let group = group("g").lease(LEASE);
+    let _seat = group.try_campaign().await.expect("the ban ends");
+    let (left, _) = tokio::join!(group.try_campaign(), node.leave(LEASE));
+    assert!(matches!(left, Err(ArbiterError::Refused(_))), "{left:?}");
+    node.shutdown().await;
+    assert!(matches!(group.try_campaign().await, Err(ArbiterError::Unreachable(_))));
 }

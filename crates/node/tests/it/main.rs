@@ -1,5 +1,6 @@
 //! Nodes on sockets and in memory, through the public API.
 
+mod cache;
 mod call_all;
 mod calls;
 mod delivery;

@@ -4,7 +4,8 @@ python sharded_cache.py ZONE [SEED]
 
 Type `KEY VALUE` to write, `KEY` to read, or an empty line to count the keys of all members. Each value is kept in two
 zones, and is copied again when members come or go. The latest write wins, by the writers' clocks. While keys are being
-copied, a read can miss a value or return an older one.
+copied, a read can miss a value or return an older one. A copy that fails is not repeated: a real cache also needs the
+periodic repair of crates/node/examples/cache.rs.
 """
 
 import contextlib

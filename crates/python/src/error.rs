@@ -11,6 +11,7 @@ import_exception!(headcount.errors, ForkedError);
 import_exception!(headcount.errors, HeadcountError);
 import_exception!(headcount.errors, LimitError);
 import_exception!(headcount.errors, NoAnswerError);
+import_exception!(headcount.errors, NotDeliveredError);
 import_exception!(headcount.errors, NotRunningError);
 import_exception!(headcount.errors, OverloadedError);
 import_exception!(headcount.errors, SeatLostError);
@@ -32,6 +33,7 @@ pub(crate) fn of_node(error: NodeError) -> PyErr {
         NodeError::UnknownMember(_) => {
             UnknownMemberError::new_err(format!("{text}; node.members has the known ones"))
         }
+        NodeError::NoAnswer { .. } if !error.may_have_run() => NotDeliveredError::new_err(text),
         NodeError::NoAnswer { .. } => NoAnswerError::new_err(text),
         NodeError::Stopped => NotRunningError::new_err(text),
         NodeError::Ban(_) => LimitError::new_err(

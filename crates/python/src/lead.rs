@@ -43,7 +43,7 @@ pub(crate) async fn elections(node: &Node, options: &Options) -> PyResult<Option
     voter.map(Some).map_err(|error| invalid("arbiter", error))
 }
 
-/// Checks the arguments first, since a campaign only logs refusals and goes on asking.
+/// Checks the arguments first, so that the error names the one that is wrong.
 pub(crate) fn campaign(
     node: Node,
     elections: Option<&Elections>,
@@ -63,10 +63,9 @@ pub(crate) fn campaign(
     let (name, lease) = (group.to_owned(), Duration::from_secs_f64(lease));
     let group = elections.group(group).lease(lease).fitness(move || fitness);
     spawn(async move {
-        let seat = tokio::select! {
-            seat = group.campaign() => RwLock::new(Some(seat)),
-            () = node.stopped() => return Err(of_node(NodeError::Stopped)),
-        };
+        // The arguments are valid, so the node has left or stopped.
+        let seat = group.try_campaign().await.map_err(|_| of_node(NodeError::Stopped))?;
+        let seat = RwLock::new(Some(seat));
         let held = Held { node, group: name, seat, resigned: watch::Sender::new(false) };
         Ok(Seat(ProcessBound::new(Arc::new(held))))
     })

@@ -240,21 +240,24 @@ impl Node {
         Ok(asked.map_err(crate::error::limit)?.map(lead::row))
     }
 
-    /// Leaves within a time, if one is given, and stops. This goes on if the caller is cancelled.
+    /// Leaves within a time, if one is given, and stops. This goes on if the caller is cancelled. Yields whether the
+    /// last writes were delivered.
     fn stop(&self, leave_within: Option<f64>) -> PyResult<Source> {
         let deadline = leave_within.map(|seconds| duration("timeout", seconds)).transpose()?;
         let (node, elections) = (self.node.get()?.clone(), self.elections.get()?.clone());
         let seed_ports = std::mem::take(&mut *lock(self.seed_ports.get()?));
         let stopping = handle()?.spawn(async move {
+            let mut writes_delivered = false;
             if let Some(deadline) = deadline.filter(|_| node.condition().running) {
                 if let Some(elections) = elections {
                     elections.hand_over().await;
                 }
-                node.leave(deadline).await;
+                writes_delivered = node.leave(deadline).await.writes_delivered;
             }
             node.shutdown().await;
             seed_ports.close().await;
+            writes_delivered
         });
-        spawn(async { Ok(stopping.await.is_ok()) })
+        spawn(async { Ok(stopping.await.unwrap_or(false)) })
     }
 }

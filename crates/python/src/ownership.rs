@@ -16,6 +16,10 @@ pub(crate) struct Assignment(pub(crate) ownership::Assignment);
 
 #[pymethods]
 impl Assignment {
+    fn id(&self) -> u64 {
+        self.0.id()
+    }
+
     fn rows(&self) -> Vec<Row> {
         self.0.members().map(Row::of).collect()
     }

@@ -52,6 +52,39 @@ async def test_each_failure_has_its_exception(start, caplog):
         await a.call("b", "number")
 
 
+async def test_an_error_tells_whether_the_handler_may_have_run(start):
+    a, b, dead = await start("a"), await start("b"), await start("dead")
+    await dead.close()
+    b.serve("number", lambda call: str(int(call.body)))
+    errors = await a.call_all(["b", "dead", "nobody"], "number", "x", timeout=60)
+    assert {name: error.may_have_run for name, error in errors.items()} == {"b": True, "dead": False, "nobody": False}
+    for service, body in [("number", bytes(5 << 20)), ("other", b"")]:
+        with pytest.raises(headcount.CallError) as raised:
+            await a.call("b", service, body)
+        assert not raised.value.may_have_run
+
+
+async def test_close_waits_for_a_handler_whose_caller_has_given_up_and_delivers_its_write(start):
+    a, b = await start("a"), await start("b")
+    began, may_finish = asyncio.Event(), asyncio.Event()
+
+    async def work(call):
+        began.set()
+        await may_finish.wait()
+        b.store.map("done")["work"] = "yes"
+
+    b.serve("work", work)
+    call = asyncio.create_task(b.call("b", "work"))
+    await began.wait()
+    call.cancel()
+    closed = asyncio.create_task(b.close(timeout=60))
+    await asyncio.wait([closed], timeout=0.2)
+    may_finish.set()
+    await closed
+    assert b.writes_delivered and not a.writes_delivered
+    assert a.store.map("done")["work"] == b"yes"
+
+
 async def test_a_service_goes_on_if_its_failure_cannot_be_logged(start, monkeypatch):
     a = await start("a")
     a.serve("number", lambda call: str(int(call.body)))

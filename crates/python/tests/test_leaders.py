@@ -42,6 +42,15 @@ async def test_the_block_is_cancelled_when_the_voters_are_gone(start, voter):
     assert asyncio.current_task().cancelling() == 0
 
 
+async def test_a_campaign_with_a_misspelt_voter_is_a_problem_and_ends_with_its_node(start):
+    a = await start("a", voters=["misspelt"])
+    campaign = asyncio.create_task(a.lead("billing").__aenter__())
+    await until(lambda: any(problem.kind == "cannot_lead" for problem in a.problems()))
+    await a.close()
+    with pytest.raises(headcount.NotRunningError):
+        await campaign
+
+
 async def test_the_block_is_cancelled_when_the_node_stops(voter):
     with pytest.raises(headcount.SeatLostError, match="stopped"):
         async with voter.lead("billing", lease=600):

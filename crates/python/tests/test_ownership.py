@@ -20,6 +20,7 @@ async def test_replicas_are_in_different_zones_and_the_same_at_all_nodes():
         await cluster.agreement()
         first, *others = [node.assignment(role="cache") for node in cluster]
         assert names(first.members) == ["a1", "a2", "a3", "b1"]
+        assert {other.id for other in others} == {first.id} != {cluster["n0"].assignment().id}
         for key in KEYS:
             replicas = first.replicas(key, 2)
             assert {replica.zone for replica in replicas} == {"a", "b"}

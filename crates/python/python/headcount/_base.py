@@ -100,6 +100,7 @@ class BaseNode:
         self._starter: int | None = None
         self._closes: list[float | None] = []
         self._started: _native.Node | None = None
+        self._writes_delivered = False
         self._members: tuple[_native.Members, Members] | None = None
         self._ring: tuple[Members, dict[str, str], Ring] | None = None
         self._assignment: tuple[Members, dict[str, str], Assignment] | None = None
@@ -128,6 +129,11 @@ class BaseNode:
     def is_ready(self) -> bool:
         """Whether the node runs and is part of its cluster. A node without seeds is ready at once."""
         return self._started is not None and self._started.is_ready()
+
+    @property
+    def writes_delivered(self) -> bool:
+        """Whether `close` has left gracefully, and the peers have confirmed all messages and writes to shared maps."""
+        return self._writes_delivered
 
     @property
     def members(self) -> Members:
@@ -231,6 +237,7 @@ class BaseNode:
             raise HeadcountError("this node has been started; close it first, or make another one")
         try:
             self._closes, self._starter = [], threading.get_ident()
+            self._writes_delivered = False
             _process.start_threads()
             options = self._options | ({} if serving is None else {"serving": serving})
             if options["name"] is None:
@@ -253,7 +260,7 @@ class BaseNode:
             yield _START_CHECK_INTERVAL_S
 
     @contextmanager
-    def _stopping(self, leave_within: float | None) -> Generator[_native.Source[object], None, None]:
+    def _stopping(self, leave_within: float | None) -> Generator[_native.Source[bool], None, None]:
         node = self._node
         yield node.stop(leave_within)
         # Not after a cancellation, so that the process waits for the graceful leave when it exits.

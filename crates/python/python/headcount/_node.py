@@ -54,14 +54,15 @@ class Node(BaseNode):
     async def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
-        It goes on if it is cancelled. It also stops a node that is still starting, and does nothing to a stopped one.
+        Running handlers may finish within that time. It goes on if it is cancelled. It also stops a node that is still
+        starting, and does nothing to a stopped one.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):
             await asyncio.sleep(pause)
         if self._started in _process.running:
             with self._stopping(leave_within) as stopped:
-                await result(stopped)
+                self._writes_delivered = await result(stopped)
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -148,6 +149,7 @@ class Node(BaseNode):
 
         Raises:
             SeatLostError: The block was cancelled, because the leadership was lost or the node was asked to resign.
+            NotRunningError: The node left or stopped while it waited.
         """
         seat = await result(self._node.campaign(group, lease, fitness))
         try:

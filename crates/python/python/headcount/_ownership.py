@@ -14,10 +14,12 @@ class Assignment:
 
     Attributes:
         members: The members that hold keys.
+        id: A hash of their names and zones. Assignments with equal ids give every key the same replicas.
     """
 
     def __init__(self, native: _native.Assignment) -> None:
         self.members = tuple(map(member_of, native.rows()))
+        self.id = native.id()
         self._by_name = {member.name: member for member in self.members}
         self._native = native
 
@@ -53,7 +55,7 @@ class AssignmentChange:
         self._native = native
 
     def new_replicas(self, key: str | bytes, count: int) -> list[Member]:
-        """Return the replicas of a key that need a copy: those that were no replica before, or have restarted."""
+        """Return the replicas of a key that need a copy: those that may not have been replicas since `old`."""
         return [self.new._by_name[name] for name in self._native.new_replicas(to_bytes(key), _checked(count))]
 
     def __repr__(self) -> str:

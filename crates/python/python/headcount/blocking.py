@@ -72,7 +72,8 @@ class Node(BaseNode):
     def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
-        It also stops a node that is still starting, and does nothing to a stopped one.
+        Running handlers may finish within that time. It also stops a node that is still starting, and does nothing to a
+        stopped one.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):
@@ -81,7 +82,7 @@ class Node(BaseNode):
             time.sleep(pause)
         if self._started in _process.running:
             with self._stopping(leave_within) as stopped:
-                result_blocking(stopped)
+                self._writes_delivered = result_blocking(stopped)
 
     def __enter__(self) -> Self:
         return self.start()

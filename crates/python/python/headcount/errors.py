@@ -26,15 +26,25 @@ class ForkedError(NotRunningError):
 
 
 class CallError(HeadcountError):
-    """A call to a member has no answer."""
+    """A call to a member has no answer.
+
+    Attributes:
+        may_have_run: False if the handler has not run and will not, so that the call is safe to send again.
+    """
+
+    may_have_run: bool = True
 
 
 class UnknownMemberError(CallError, LookupError):
     """This node knows no member of this name."""
 
+    may_have_run = False
+
 
 class UnknownServiceError(CallError, LookupError):
     """The member has no service of this name."""
+
+    may_have_run = False
 
 
 class ServiceError(CallError):
@@ -45,8 +55,16 @@ class NoAnswerError(CallError, ConnectionError):
     """The member is silent or closed the connection. The call may have had an effect."""
 
 
+class NotDeliveredError(NoAnswerError):
+    """The call was too large, no connection opened, or the member refused it. The handler did not run."""
+
+    may_have_run = False
+
+
 class OverloadedError(NoAnswerError):
     """This node or the member had no capacity for the call within its time limit. The handler did not run."""
+
+    may_have_run = False
 
 
 class SeatLostError(HeadcountError):

@@ -47,7 +47,11 @@ impl RenderedFile {
             return Err(invalid("is not a regular file; name a file".to_owned()));
         }
         disk::check(path).map_err(|error| {
-            invalid(format!("{}; name a file in a directory that you may write to", error.kind()))
+            let cause = match error.kind() {
+                io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
+                kind => kind.to_string(),
+            };
+            invalid(format!("{cause}; name a file in a directory that you may write to"))
         })?;
         let (path, problem) = (path.to_owned(), Condition::default());
         Ok(RenderedFile { template, path, allow_empty, validator, last_good: None, problem })

@@ -243,7 +243,9 @@ async fn handle_changes(
     mut schedule: Schedule,
     mut hangups: Signal,
 ) -> Result<(), Failure> {
-    let (mut child_exits, mut recheck_at) = (signals::child_exits()?, Instant::now());
+    let mut child_exits = signals::child_exits()?;
+    // A script may wait for the file to appear. So no placeholder is written while the first view is on its way.
+    let mut recheck_at = Instant::now() + RECHECK_INTERVAL;
     loop {
         tokio::select! {
             biased;

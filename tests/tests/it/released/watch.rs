@@ -41,7 +41,10 @@ fn templates_of_0_1_2_write_the_same_files() {
         let expected = fs::read_to_string(path.with_extension("out")).expect("a file");
         assert_eq!(render(&path.with_extension("j2")), expected, "{name}");
         if name != "own" {
-            assert_eq!(settings(&render(Path::new(name))), settings(&expected), "shipped {name}");
+            // A shipped template may gain settings.
+            let (mut shipped, released) = (settings(&render(Path::new(name))), settings(&expected));
+            shipped.retain(|line| released.contains(line));
+            assert_eq!(shipped, released, "shipped {name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A sharded cache with two replicas of each key, in different zones. Run it in several terminals:
+//! A sharded cache with two replicas of each key, in different zones. Run it in at least two terminals:
 //!
 //! ```sh
 //! cargo run -p headcount --example cache -- NAME ZONE 127.0.0.1:PORT   # one of them on port 7946

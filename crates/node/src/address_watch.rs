@@ -19,6 +19,10 @@ pub(crate) struct AddressWatch {
     bound: SocketAddr,
     /// An address behind NAT never belongs to this host, so it cannot leave the host.
     was_on_host: bool,
+    /// The address of the default route, if the node advertises that of another interface.
+    fallback: Option<IpAddr>,
+    /// Since when the routes to the members have led by the fallback.
+    detour_since: Option<Instant>,
     seeds: Vec<SocketAddr>,
     /// The lookup of a configured name, while it runs.
     lookup: JoinSet<Option<SocketAddr>>,
@@ -37,6 +41,8 @@ impl AddressWatch {
             origin,
             bound,
             was_on_host: !address.ip().is_loopback() && !is_missing(address),
+            fallback: default_source(bound).filter(|ip| *ip != address.ip()),
+            detour_since: None,
             seeds: Vec::new(),
             lookup: JoinSet::new(),
             next_check: Instant::now(),
@@ -58,12 +64,19 @@ impl AddressWatch {
         let is_lost = self.was_on_host && is_missing(address);
         // The old address may linger, and an address that was chosen during an outage may be the wrong one.
         let is_doubtful = is_lost || engine.is_not_reached() || engine.is_isolated();
+        // At the fallback, the node moves back as soon as the routes do.
+        let is_doubtful = is_doubtful || self.fallback == Some(address.ip());
         let next = match self.origin.clone() {
             Origin::NoRoute => self.by_routes(address, engine),
             Origin::Route if is_doubtful && self.was_on_host => self.by_routes(address, engine),
             Origin::Name(name) if is_lost => self.by_name(name),
             _ => None,
         };
+        // While one interface restarts, its routes lead by the other, where members may not reach this node.
+        let is_detour = next.is_some_and(|next| Some(next.ip()) == self.fallback);
+        self.detour_since = self.detour_since.or(Some(now)).filter(|_| is_detour);
+        let has_waited = |since: Instant| now >= since + engine.config().detection_time;
+        let next = next.filter(|_| self.detour_since.is_none_or(has_waited));
         if next.is_some() && self.origin == Origin::NoRoute {
             (self.origin, self.was_on_host) = (Origin::Route, true);
         }
@@ -113,6 +126,13 @@ impl AddressWatch {
         let message = format!("the advertised address {} has left this host", address.ip());
         Problem::new("address_lost", message, remedy)
     }
+}
+
+/// The address from which this host reaches other networks.
+fn default_source(bound: SocketAddr) -> Option<IpAddr> {
+    advertise::outside_addresses(bound)
+        .into_iter()
+        .find_map(|to| advertise::usable_source(bound, to))
 }
 
 /// Whether the host says that it does not have this address. No datagram is sent.

@@ -1,5 +1,7 @@
 //! `headcount health` and `headcount doctor`: what is wrong, since when, why, and what to do.
 
+use std::collections::BTreeSet;
+
 use headcount::Problem;
 use headcount::view::{ContactView, HealthView, MemberView, View};
 
@@ -79,6 +81,15 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 
+/// The zones that have failed members and no live one.
+fn lost_zones(view: &View) -> Vec<&str> {
+    let zones = |has_state: fn(State) -> bool| -> BTreeSet<&str> {
+        let members = view.members.iter().filter(|member| has_state(State::of(member)));
+        members.map(|member| member.zone.as_str()).filter(|zone| !zone.is_empty()).collect()
+    };
+    zones(|state| state == State::Down).difference(&zones(State::is_live)).copied().collect()
+}
+
 fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
@@ -108,9 +119,11 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
             "members that this node cannot reach count as missing, although no other member confirms their failure"
                 .to_owned(),
         ),
-        Some("cut_off") => Some(format!(
-            "at least half of the {missing} missing members fell silent at the same time: probably a network partition"
-        )),
+        Some("cut_off") => Some(match lost_zones(view).as_slice() {
+            [] => format!("at least half of the {missing} missing members fell silent at the same time: probably a network partition"),
+            [zone] => format!("zone {zone} is gone or cut off"),
+            zones => format!("zones {} are gone or cut off", zones.join(", ")),
+        }),
         None if recovers => {
             Some(format!("the level stays {level} until this has lasted for two detection times"))
         }
@@ -301,5 +314,14 @@ mod tests {
             shown(&HealthView { cause: Some(cause.to_owned()), ..health.clone() }, &view)
         };
         assert!(because("cut_off").contains("probably a network partition"));
+        let mut view = view.clone();
+        let east = |name| headcount::view::MemberView {
+            zone: "east".to_owned(),
+            ..member(name, "failed")
+        };
+        view.members.extend([east("x"), east("y")]);
+        let text =
+            shown(&HealthView { cause: Some("cut_off".to_owned()), ..health.clone() }, &view);
+        assert!(text.contains("\nzone east is gone or cut off\n"), "{text}");
     }
 }

@@ -12,7 +12,8 @@ from random import Random
 from .systems import System
 
 FIRST_PORT = 24000
-PATIENCE_S = 120
+PATIENCE_S = 180
+PARTITION_S = 20
 
 
 class Stuck(Exception):
@@ -31,6 +32,7 @@ class Cluster:
         self.system, self.random = system, random
         self.live: dict[str, Member] = {}
         self.powered_off: list[Member] = []
+        self.cut_off: str | None = None
         self.changed_at = 0.0
         self.listeners: list[asyncio.Task[None]] = []
         self.numbers = itertools.count()
@@ -71,6 +73,8 @@ class Cluster:
                 member.sees.add(name)
                 continue
             member.sees.discard(name)
+            if self.cut_off in (name, member.name):
+                continue
             if name in self.live:
                 self.falsely_failed.add(name)
             else:
@@ -98,6 +102,25 @@ class Cluster:
         rule = f"add rule ip dead input meta l4proto {{ tcp, udp }} th dport {{ {ports} }} drop"
         subprocess.run(["nft", f"{chain}; {rule}"], check=True)
         return await self.known_to_all(victims) - stopped_at
+
+    async def partition_repeatedly(self, times: int) -> float:
+        """Cuts one member off again and again. Returns the seconds from the last heal until all see it."""
+        victim = self.live[self.random.choice(list(self.live))]
+        self.cut_off = victim.name
+        others = [member for member in self.live.values() if member is not victim]
+        chain = "add table ip cut; add chain ip cut input { type filter hook input priority 0; }"
+        # On loopback, the source of a TCP connection cannot be told, so no member can open one meanwhile.
+        matches = (f"udp sport {victim.port}", f"udp dport {victim.port}", "tcp flags & (syn | ack) == syn")
+        rules = "; ".join(f"add rule ip cut input {match} drop" for match in matches)
+        for _ in range(times):
+            subprocess.run(["nft", f"{chain}; {rules}"], check=True)
+            try:
+                await asyncio.sleep(PARTITION_S)
+            finally:
+                subprocess.run(["nft", "delete table ip cut"], check=True)
+            healed_at = time.monotonic()
+            await self.until(f"{victim.name} to return", lambda: all(victim.name in each.sees for each in others))
+        return time.monotonic() - healed_at
 
     async def known_to_all(self, victims: list[Member]) -> float:
         """Returns the time at which the last survivor has told of the last victim."""

@@ -1,4 +1,4 @@
-"""Compares the systems on start-up, idle cost and three kinds of failure."""
+"""Compares the systems on start-up, idle cost, three kinds of failure, and a return."""
 
 import asyncio
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from statistics import mean, median
 
-from .cluster import Cluster
+from .cluster import Cluster, Stuck
 from .measure import SETTLE_S, WARM_UP_S, bytes_sent
 from .systems import System
 
@@ -21,6 +21,7 @@ ROWS = (
     ("kills_s", "a process is killed, s", 3),
     ("dead_hosts_s", "a host dies, s", 1),
     ("outages_s", "a third of the hosts die, s", 1),
+    ("returns_s", "back after a 3rd partition, s", 1),
     ("load", "load average while idle", 1),
 )
 
@@ -37,6 +38,7 @@ class Samples:
     kills_s: list[float] = field(default_factory=list)
     dead_hosts_s: list[float] = field(default_factory=list)
     outages_s: list[float] = field(default_factory=list)
+    returns_s: list[float] = field(default_factory=list)
     false_failures: int = 0
     load: list[float] = field(default_factory=list)
 
@@ -85,6 +87,11 @@ async def run_round(system: System, members: int, kills: int, idle_s: int, sampl
             record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
             await replace_victim()
         record(samples.outages_s, "a third of the hosts", await cluster.power_off(members // 3))
+        try:
+            record(samples.returns_s, "a return", await cluster.partition_repeatedly(3))
+        except Stuck as stuck:
+            # Some libraries leave it to their programs to join again.
+            print(f"{samples.system}: {stuck}", file=sys.stderr)
     finally:
         samples.false_failures += len(cluster.falsely_failed)
         await cluster.end()
@@ -100,4 +107,4 @@ def table(results: list[Samples]) -> str:
     rows += [[title, *(cell(getattr(each, name), places) for each in results)] for name, title, places in ROWS]
     rows.append(["false failures", *(str(each.false_failures) if each.start_s else "-" for each in results)])
     rows.append(["completed rounds", *(str(len(each.outages_s)) for each in results)])
-    return "\n".join(f"{title:28}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)
+    return "\n".join(f"{title:30}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)

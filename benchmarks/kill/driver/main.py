@@ -1,6 +1,6 @@
 """Measures the time from `kill -9` until the last member tells its program. Needs Linux with user namespaces.
 
-With --compare, it also measures the start, the idle cost, a dead host and a zone outage.
+With --compare, it also measures the start, the idle cost, a dead host, a zone outage, and a return after partitions.
 """
 
 import argparse

@@ -23,6 +23,8 @@ mod encryption;
 mod failover;
 #[cfg(feature = "system-tests")]
 mod fencing;
+#[cfg(feature = "release-tests")]
+mod half_upgraded;
 mod imports;
 #[cfg(feature = "system-tests")]
 mod ipv6;

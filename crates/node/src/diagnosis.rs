@@ -102,6 +102,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) ban: Option<(u64, String)>,
     /// Failed members that have not returned, the latest first.
     pub(crate) missing: &'a [Member],
+    /// When the rejoin back-off of this node ends, if its link stays as it is.
+    pub(crate) rejoins_at: Option<Time>,
     pub(crate) now: Time,
 }
 
@@ -119,7 +121,11 @@ impl Facts<'_> {
             problems.extend(self.of_voters(quorum));
             problems.extend(of_quorum(quorum));
         }
-        let listed = self.members.iter().filter_map(|member| self.of_member(member));
+        let at = self.members_by_address();
+        let listed = self.members.iter().filter_map(|member| {
+            let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
+            problem.map(|it| it.about(member.name())).or_else(|| self.of_member(member))
+        });
         let mut listed: Vec<Problem> = listed.chain(self.of_missing()).collect();
         let more = listed.len().saturating_sub(MEMBERS_MAX);
         listed.truncate(MEMBERS_MAX);
@@ -163,7 +169,10 @@ impl Facts<'_> {
                 Some(Problem::new("evicted", message, remedy))
             }
             Standing::BackingOff if !self.condition.not_reached => {
-                let message = "the other members declared this node failed";
+                let left = rough_duration(self.rejoins_at.unwrap_or(self.now).since(self.now));
+                let message = format!(
+                    "this node was declared failed because its link loses packets; if the link stays as it is, it rejoins in {left}"
+                );
                 let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
                 Some(Problem::new("backing_off", message, remedy))
             }
@@ -225,6 +234,23 @@ impl Facts<'_> {
         })
     }
 
+    /// The members whose processes seem to run, by their addresses.
+    fn members_by_address(&self) -> BTreeMap<SocketAddr, Vec<&Name>> {
+        let mut names: BTreeMap<SocketAddr, Vec<&Name>> = BTreeMap::new();
+        for member in self.members.iter().filter(|member| seems_to_run(member)) {
+            names.entry(member.address()).or_default().push(member.name());
+        }
+        names
+    }
+
+    fn of_damped(&self, member: &Member) -> Option<Problem> {
+        let left = rough_duration(member.damped_until()?.since(self.now));
+        let message = format!(
+            "it has failed repeatedly, so it is damped and takes no work for another {left}"
+        );
+        Some(Problem::new("damped", message, "check its network and the load of its machine"))
+    }
+
     fn of_member(&self, member: &Member) -> Option<Problem> {
         if member.name() == self.name {
             return None;
@@ -264,10 +290,26 @@ impl Facts<'_> {
             }
             Some(Reason::Refused) => ("its process is gone".to_owned(), "restart it"),
             Some(Reason::Link) => ("its link loses too much".to_owned(), "check its network"),
+            None if self.members.live().any(|other| other.address() == address) => {
+                (format!("another process answers at {address}"), "restart it at another address")
+            }
             _ => (format!("nothing answers at {address}"), "check its machine and its network"),
         };
         Problem::new("failed", format!("failed {ago} ago: {why}"), format!("{remedy}, or {forget}"))
     }
+}
+
+fn seems_to_run(member: &Member) -> bool {
+    member.is_live() || member.heard_from().is_some()
+}
+
+fn of_shared_address(member: &Member, at: &BTreeMap<SocketAddr, Vec<&Name>>) -> Option<Problem> {
+    let (address, names) = at.get_key_value(&member.address()).filter(|_| seems_to_run(member))?;
+    let other = names.iter().find(|name| **name != member.name())?;
+    let message = format!(
+        "it has the same address as {other}, {address}, so another process answers there for some members"
+    );
+    Some(Problem::new("shared_address", message, "give each host an address of its own"))
 }
 
 /// Whether two names differ only in case, in quotes, or in the domain that one of them lacks.
@@ -380,6 +422,7 @@ mod tests {
             seeds,
             ban,
             missing,
+            rejoins_at: None,
             now,
         }
         .problems()

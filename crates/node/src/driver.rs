@@ -558,6 +558,7 @@ pub(crate) fn report(
         address: engine.table().own_attributes().address,
         stats: NodeStats { protocol, sockets, seal, ..NodeStats::default() },
         standing: engine.standing(),
+        rejoins_at: engine.rejoin_backoff().map(|(_, at)| at),
         local_health: engine.local_health(),
         isolated: engine.is_isolated(),
         warning: engine.warning(engine.table().own_id(), now),

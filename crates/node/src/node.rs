@@ -269,6 +269,7 @@ impl Node {
             quorum: shared.settled_quorum(),
             ban: ban.map(|ban| (ban.until_ms, ban.reason)),
             missing: &shared.missing.load(),
+            rejoins_at: shared.report.load().rejoins_at,
             now: self.now(),
         };
         facts.problems()

@@ -66,6 +66,8 @@ impl Problem {
         "not_reached",
         "failed_but_heard",
         "backing_off",
+        "damped",
+        "shared_address",
         "isolated",
         "late",
         "stalled",

@@ -236,6 +236,7 @@ pub(crate) mod tests {
             address: engine.table().own_attributes().address,
             stats: NodeStats::default(),
             standing: engine.standing(),
+            rejoins_at: None,
             local_health: 0,
             isolated: false,
             warning: 0,

@@ -67,6 +67,7 @@ pub(crate) struct Bans {
 /// State of the driver itself, refreshed at least once a period.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DriverReport {
+    pub(crate) rejoins_at: Option<Time>,
     pub(crate) address: SocketAddr,
     pub(crate) stats: NodeStats,
     pub(crate) standing: Standing,

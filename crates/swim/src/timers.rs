@@ -1,4 +1,9 @@
 //! All timers of the engine, with one deadline each.
+//!
+//! Periodic work need not be punctual. Its timers may fire a little early if the node is awake anyway, which an idle node
+//! is whenever it pings or is pinged.
+
+use std::time::Duration;
 
 use headcount_state::Time;
 
@@ -15,16 +20,14 @@ pub(crate) enum Timer {
     Sign,
     /// A query of another member is answered.
     Query,
-    /// An investigation takes its next step.
-    Investigation,
+    /// An investigation or a verification takes its next step.
+    Inquiry,
     /// A link test sends its next ping, or ends.
     LinkTest,
     /// A node in rejoin back-off pings a member, or rejoins.
     Backoff,
     /// A suspicion times out: the member is declared failed.
     Suspicion,
-    /// The verification of a claimed death pings the member again, or ends.
-    Verification,
     /// A gossip round.
     Gossip,
     /// Anti-entropy with a random peer: compares hashes, or exchanges tables.
@@ -44,17 +47,18 @@ pub(crate) enum Timer {
 }
 
 impl Timer {
-    const ALL: [Timer; 18] = [
+    const PERIODIC: [Timer; 3] = [Timer::Look, Timer::Exchange, Timer::Reconnect];
+
+    const ALL: [Timer; 17] = [
         Timer::Ping,
         Timer::Period,
         Timer::Look,
         Timer::Sign,
         Timer::Query,
-        Timer::Investigation,
+        Timer::Inquiry,
         Timer::LinkTest,
         Timer::Backoff,
         Timer::Suspicion,
-        Timer::Verification,
         Timer::Gossip,
         Timer::Exchange,
         Timer::Reconnect,
@@ -73,16 +77,22 @@ pub(crate) struct Timers {
     deadlines: [Time; Timer::ALL.len()],
     /// The earliest deadline. It is read several times as often as it changes.
     earliest: Time,
+    /// From when each of [`Timer::PERIODIC`] may fire.
+    opens: [Time; Timer::PERIODIC.len()],
 }
 
 impl Default for Timers {
     fn default() -> Timers {
-        Timers { deadlines: [Time::MAX; Timer::ALL.len()], earliest: Time::MAX }
+        let opens = [Time::MAX; Timer::PERIODIC.len()];
+        Timers { deadlines: [Time::MAX; Timer::ALL.len()], earliest: Time::MAX, opens }
     }
 }
 
 impl Timers {
     pub(crate) fn set(&mut self, timer: Timer, deadline: Option<Time>) {
+        if let Some(place) = Timer::PERIODIC.iter().position(|it| *it == timer) {
+            self.opens[place] = Time::MAX;
+        }
         let deadline = deadline.unwrap_or(Time::MAX);
         let before = std::mem::replace(&mut self.deadlines[timer as usize], deadline);
         if deadline == before {
@@ -93,6 +103,21 @@ impl Timers {
         } else if before == self.earliest {
             self.earliest = self.deadlines.iter().min().copied().unwrap_or(Time::MAX);
         }
+    }
+
+    /// Sets a periodic timer that may fire up to `slack` before or after this time.
+    pub(crate) fn set_around(&mut self, timer: Timer, at: Time, slack: Duration) {
+        self.set(timer, Some(at + slack));
+        if let Some(place) = Timer::PERIODIC.iter().position(|it| *it == timer) {
+            self.opens[place] = at - slack;
+        }
+    }
+
+    /// Clears and returns a periodic timer that may fire now.
+    pub(crate) fn pop_open(&mut self, now: Time) -> Option<Timer> {
+        let place = self.opens.iter().position(|at| *at <= now)?;
+        self.set(Timer::PERIODIC[place], None);
+        Some(Timer::PERIODIC[place])
     }
 
     pub(crate) fn get(&self, timer: Timer) -> Option<Time> {
@@ -145,6 +170,15 @@ mod tests {
             let earliest = model.iter().min().copied().filter(|at| *at < Time::MAX);
             assert_eq!(timers.next(), earliest);
         }
+    }
+
+    #[test]
+    fn a_periodic_timer_may_fire_early_but_only_once() {
+        let mut timers = Timers::default();
+        timers.set_around(Timer::Look, at_ms(100), Duration::from_millis(10));
+        assert_eq!((timers.pop_open(at_ms(89)), timers.next()), (None, Some(at_ms(110))));
+        assert_eq!(timers.pop_open(at_ms(90)), Some(Timer::Look));
+        assert_eq!((timers.pop_open(at_ms(200)), timers.next()), (None, None));
     }
 
     fn at_ms(ms: u64) -> Time {

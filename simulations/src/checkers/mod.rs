@@ -18,6 +18,8 @@ pub(crate) mod link_history;
 pub(crate) mod metric_rules;
 pub(crate) mod occupancy;
 pub(crate) mod quorum;
+pub(crate) mod readmission;
+pub(crate) mod reconnection;
 pub(crate) mod status_rules;
 pub(crate) mod traffic;
 pub(crate) mod versions;
@@ -45,6 +47,8 @@ use keys::Keys;
 use leaders::Leaders;
 use occupancy::Occupancy;
 use quorum::Quorums;
+use readmission::Readmission;
+use reconnection::Reconnection;
 use status_rules::StatusRules;
 pub use traffic::Packets;
 use traffic::{PacketKind, TrafficBounds};
@@ -118,6 +122,8 @@ pub(crate) struct Checkers {
     pub(crate) quorums: Option<Quorums>,
     /// Only if the scenario asks for it, and the promises apply.
     pub(crate) completeness: Option<Completeness>,
+    /// As `completeness`, and only on a network without loss of its own.
+    pub(crate) rejoining: Option<(Readmission, Reconnection)>,
     idle: Option<Idle>,
     pub(crate) false_failures: FalseFailures,
     announcements: Announcements,
@@ -130,6 +136,7 @@ impl Checkers {
         let expect = &scenario.expect;
         let config = scenario.engine.config();
         let patience = patience(&config, scenario.nodes);
+        let checks_guarantees = scenario.completeness && scenario.promises_completeness();
         Checkers {
             convergence: Convergence::new(expect.converge_within),
             traffic: TrafficBounds::new(
@@ -146,8 +153,11 @@ impl Checkers {
             keys: Keys::default(),
             leaders: Leaders::new(scenario),
             quorums: Quorums::new(&config),
-            completeness: (scenario.completeness && scenario.promises_completeness())
+            completeness: checks_guarantees
                 .then(|| Completeness::new(&config, scenario.network.loss)),
+            rejoining: (checks_guarantees && scenario.network.loss == 0.0).then(|| {
+                (Readmission::new(config.detection_time), Reconnection::new(config.detection_time))
+            }),
             idle: expect.idle_within.map(|within| {
                 let faults = scenario.fault_times().map(|(at, _)| at);
                 Idle::new(within, faults.min().unwrap_or(scenario.duration))
@@ -173,6 +183,9 @@ impl Checkers {
         self.announcements.observe(truth, event);
         self.versions.observe(event);
         self.events.observe(event);
+        if let Some((readmission, _)) = &mut self.rejoining {
+            readmission.observe(truth, event);
+        }
     }
 
     /// The results at `end`. `faulted` are the nodes that a fault has affected.
@@ -190,6 +203,10 @@ impl Checkers {
         checks.extend(scenario.wills.enabled.then(|| self.false_failures.check_proofs()));
         checks.extend(self.detection.finish(truth, end, metrics));
         checks.extend(self.completeness.iter().flat_map(|it| it.finish(metrics)));
+        if let Some((readmission, reconnection)) = &self.rejoining {
+            checks.extend(readmission.finish(metrics));
+            checks.push(reconnection.finish(metrics));
+        }
         if scenario.completeness && self.completeness.is_none() {
             let why = "it applies only to the `observers` detector and up to 100 nodes";
             checks.push(Check::skipped("completeness", why));

@@ -27,13 +27,16 @@ impl Dice {
         Dice { random, nodes: self.nodes, earlier: self.earlier.clone() }
     }
 
-    /// Draws the number of nodes. Small clusters run fast, and show most faults.
+    /// Draws the number of nodes. Small clusters run fast, and show most faults. A fifth have more than 33 nodes,
+    /// from where on verdicts are accepted by other rules.
     pub(super) fn nodes(&mut self) -> usize {
         self.nodes = match self.below(200) {
-            0..=149 => 2 + self.below(6),
-            150..=191 => 8 + self.below(13),
-            192..=198 => 21 + self.below(40),
-            _ => 61 + self.below(140),
+            0..=119 => 2 + self.below(6),
+            120..=154 => 8 + self.below(13),
+            155..=159 => 21 + self.below(13),
+            160..=194 => 34 + self.below(17),
+            195..=198 => 51 + self.below(50),
+            _ => 101 + self.below(100),
         };
         self.nodes
     }

@@ -3,11 +3,13 @@
 //! They all expect the same: some time after the last fault all views are equal, no member is
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
 //! within bounds. Every third seed has a liveness phase instead of equal views: its network faults never end, and
-//! then a member crashes.
+//! then a member crashes. Every sixth seed ends with repeated outages of one node, and every twelfth with a partition
+//! that heals for one protocol only.
 
 mod dice;
 mod faults;
 mod liveness;
+mod outages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,13 +33,16 @@ const END_S: usize = 75;
 /// After the last fault, all views are equal within this many seconds.
 const CONVERGED_S: usize = 90;
 
+/// Larger clusters get no short detection times, and at most this many nodes write keys.
+const SMALL_MAX: usize = 20;
+
 /// The settings, in TOML with blanks for [`dice`]. The detection time is at least five round trips.
 const SETTINGS: &str = "
 start.seeds = <1|$nodes|$nodes>
 <start.known = true|start.interval = '<50ms|400ms>'|>
 network.loss = <0|0|0.01|0.05>
 <network.latency = { constant = '<200us|2ms|30ms>' }
-engine.detection_time = '<5s|5s|1s|2s>'
+engine.detection_time = '<5s|5s|$short>'
 |network.latency = <{ constant = '100ms' }|{ log_normal = { median = '5ms', sigma = 1 } }>
 engine.detection_time = '<5s|10s>'>
 engine.exchange = '<auto|auto|full|sketch|stream>'
@@ -60,6 +65,8 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let extra_faults = draw_faults(&mut extra_dice, EXTRA_FAULTS, count);
     let has_liveness = liveness::is_drawn_by(seed);
     faults.extend(draw_faults(&mut extra_dice, LASTING_FAULTS, usize::from(has_liveness)));
+    // A short detection time multiplies the work of a run, as the number of nodes does.
+    let short_times = if nodes > SMALL_MAX { "5s|4s" } else { "1s|2s" };
     let text = format!(
         "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]\n\
          extra_faults = [\n{}\n]{}\
@@ -67,7 +74,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         END_S + CONVERGED_S + 10,
         faults.join(",\n"),
         extra_faults.join(",\n"),
-        SETTINGS.replace("$nodes", &nodes.to_string()),
+        SETTINGS.replace("$nodes", &nodes.to_string()).replace("$short", short_times),
     );
     let mut scenario = Scenario::from_toml(&dice.alternatives(&text))?;
     shorten_reloads(&mut scenario);
@@ -75,9 +82,18 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     if has_liveness {
         liveness::add(&mut scenario, &mut extra_dice);
     }
+    let tests_rejoining = seed % 6 == 1 || seed % 12 == 2;
+    if tests_rejoining {
+        scenario.network.loss = 0.0;
+        match seed % 6 {
+            1 => outages::repeat(&mut scenario, &mut extra_dice, Duration::from_secs(END_S as u64)),
+            _ => outages::heal_one_protocol(&mut scenario, &mut extra_dice),
+        }
+    }
     let detector = dice.below(10);
-    // Only `observers` promises completeness.
-    choose_detector(&mut scenario, if has_liveness { usize::MAX } else { detector });
+    // Only `observers` gives these guarantees.
+    let needs_observers = has_liveness || tests_rejoining;
+    choose_detector(&mut scenario, if needs_observers { usize::MAX } else { detector });
     scenario.completeness = scenario.promises_completeness();
     let electorate = dice.below(5);
     // A node that finds nobody has no majority.
@@ -86,7 +102,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     }
     bound_traffic(&mut scenario);
     // Keys and leaders need a network that heals.
-    if !has_liveness {
+    if !has_liveness && seed % 12 != 2 {
         add_writes(&mut scenario, &mut dice);
         scenario.lease = choose_lease(&scenario, dice.below(6));
     }
@@ -163,7 +179,7 @@ fn add_writes(scenario: &mut Scenario, dice: &mut Dice) {
         scenario.faults.push(Fault::Write(WriteFault {
             at: seconds(QUIET_S as u64),
             until: Some(seconds(END_S as u64)),
-            nodes: vec![format!("n0-n{}", dice.below(scenario.nodes))],
+            nodes: vec![format!("n0-n{}", dice.below(scenario.nodes.min(SMALL_MAX)))],
             interval: Some(Duration::from_millis([300, 2_000, 20_000][dice.below(3)])),
             keys,
             batch: 1 + dice.below(keys.min(3)),
@@ -296,6 +312,8 @@ mod tests {
         let extra_faults = drawn.iter().flat_map(|scenario| &scenario.extra_faults);
         let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
         assert_eq!(kinds.len(), 7, "{kinds:?}");
+        let large = drawn.iter().filter(|scenario| scenario.nodes > 33).count();
+        assert!((170..=230).contains(&large), "{large}");
     }
 
     #[test]

@@ -107,6 +107,12 @@ fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Te
         let from = list(&member.unreachable_from);
         lines.push(terminal.wrap(&format!("  not reached from {from}"), 2));
     }
+    // These causes are not part of the member's own record.
+    let causes = view.problems.iter().filter(|problem| {
+        problem.about.as_ref() == Some(name)
+            && ["damped", "shared_address"].contains(&problem.kind.as_str())
+    });
+    lines.extend(causes.map(|problem| terminal.wrap(&format!("  {}", problem.message), 2)));
     lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));
     for (ago_s, event) in time_line(member) {
         let entry = format!("{:>12} ago  {event}", span(ago_s));

@@ -12,13 +12,15 @@ use electorate::Electorate;
 /// By default, a lost member no longer counts as missing after this time.
 pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// How long an outage counts towards flap damping. Like [`DAMPED_FOR`], it is long compared to any period.
+pub(crate) const OUTAGE_WINDOW: Duration = Duration::from_mins(10);
+
+/// How long a flapping member takes no work after an outage.
+pub(crate) const DAMPED_FOR: Duration = Duration::from_mins(3);
+
 /// K: the number of observers of each member. With 4, a loss of 30 % still fails healthy members.
 /// Nothing else changes from 3 to 10.
 pub(crate) const OBSERVERS: usize = 8;
-
-/// How long a failure counts. Like all waits of the rejoin back-off it does not depend on the period,
-/// because it is long compared to any period.
-pub(crate) const BACKOFF_WINDOW: Duration = Duration::from_secs(600);
 
 /// The failure detector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

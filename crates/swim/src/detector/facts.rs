@@ -6,12 +6,11 @@ use headcount_heartbeat::LinkCondition;
 use headcount_state::{Claim, MemberId, Reason, Time, Update};
 
 use crate::detector::FailureDetector;
-use crate::detector::links::LinkRecord;
+use crate::detector::link::LinkRecord;
 use crate::detector::local_health::LocalHealth;
+use crate::detector::observers::timing::LOSS_DOUBTFUL;
+use crate::detector::record::HEARD_MAX;
 use crate::member::Observed;
-
-/// Pings pass if less than this share of them gets lost.
-const LOSS_MAX: f64 = 0.1;
 
 /// A link as this node measures it.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,9 +34,9 @@ impl FailureDetector {
     pub(crate) fn observed(&self, claim: Claim, own: MemberId) -> Observed {
         let id = claim.id;
         Observed {
-            verifying: self.verifications.contains(id),
+            verifying: self.verifying(id).is_some(),
             unreachable: id != own && self.is_unreachable(id),
-            datagrams_lost: self.links.get(id).has_lost_datagrams(),
+            datagrams_lost: self.records.link(id).has_lost_datagrams(),
             reporters: if claim.is_live() {
                 self.reach.reporters(id).collect()
             } else {
@@ -47,19 +46,14 @@ impl FailureDetector {
         }
     }
 
-    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
-    pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
-        self.reach.is_unreachable(id) || self.silences.is_unreachable(id)
-    }
-
     /// The number of members that are unreachable because they have long been silent.
     pub(crate) fn silent_members(&self) -> usize {
-        self.silences.unreachable()
+        self.records.overdue()
     }
 
     /// The claim of a member's death, while it is being verified.
     pub(crate) fn verifying(&self, id: MemberId) -> Option<&Update> {
-        self.verifications.get(id)
+        self.records.get(id).verification().map(|open| &open.claim)
     }
 
     pub(crate) fn latest_accuser(&self, id: MemberId) -> Option<MemberId> {
@@ -73,7 +67,12 @@ impl FailureDetector {
 
     /// Why this node is in rejoin back-off, and until when.
     pub(crate) fn backoff(&self) -> Option<(Reason, Time)> {
-        self.backoff.reason()
+        self.backoff.as_ref().map(|backoff| (backoff.reason, backoff.ends()))
+    }
+
+    /// Until when this node takes no work, because it has failed repeatedly.
+    pub(crate) fn damped_until(&self) -> Option<Time> {
+        self.damping.until()
     }
 
     /// Whether no member reaches this node, though it hears them.
@@ -83,14 +82,13 @@ impl FailureDetector {
 
     /// The time within which nearly all pings are answered. Zero before the first ack.
     pub(crate) fn round_trip_max(&self) -> Duration {
-        self.links.pooled().timeout().unwrap_or_default()
+        self.records.pooled().timeout().unwrap_or_default()
     }
 
     /// Whether ordinary pings pass, to `peer` and to others.
     pub(crate) fn pings_pass(&self, peer: MemberId) -> bool {
-        let to_others =
-            self.self_check.is_sure() && self.self_check.loss_to_others(peer) < LOSS_MAX;
-        to_others && !self.links.get(peer).has_lost_datagrams()
+        let to_others = self.own.is_sure() && self.own.loss_to_others(peer) < LOSS_DOUBTFUL;
+        to_others && !self.records.link(peer).has_lost_datagrams()
     }
 
     /// The number of members that are suspected.
@@ -103,11 +101,11 @@ impl FailureDetector {
     }
 
     pub(crate) fn links(&self, now: Time) -> impl Iterator<Item = Link> {
-        self.links.iter().map(move |(peer, link)| Link::of(peer, link, now))
+        self.records.iter().take(HEARD_MAX).map(move |(peer, it)| Link::of(peer, &it.link, now))
     }
 
     pub(crate) fn link(&self, peer: MemberId, now: Time) -> Option<Link> {
-        self.links.known(peer).map(|link| Link::of(peer, link, now))
+        self.records.known(peer).map(|record| Link::of(peer, &record.link, now))
     }
 
     /// The strain of the link to `peer`, from 0 to 1, if it was pinged lately.
@@ -117,14 +115,14 @@ impl FailureDetector {
         now: Time,
         detection_time: Duration,
     ) -> Option<f32> {
-        self.links.known(peer).map(|link| link.strain(now, detection_time))
+        self.records.known(peer).map(|record| record.link.strain(now, detection_time))
     }
 
     /// The median strain of the links to this node's subjects. Of an even number, the lower one of
     /// the two in the middle.
     pub(crate) fn usual_strain(&self, now: Time, detection_time: Duration) -> f32 {
         let subjects = &self.watch.subjects;
-        let links = subjects.iter().filter_map(|subject| self.links.known(*subject));
+        let links = subjects.iter().filter_map(|subject| Some(&self.records.known(*subject)?.link));
         let (mut calm, mut strains) = (0, Vec::new());
         for strain in links.map(|link| link.strain(now, detection_time)) {
             if strain > 0.0 {

@@ -5,17 +5,16 @@ use std::time::Duration;
 use headcount_state::{MemberId, Reason, Time, Version};
 use headcount_wire::{Heartbeat, Hello};
 
-use crate::detector::FailureDetector;
-use crate::detector::links::DatagramPath;
+use crate::detector::link::DatagramPath;
+use crate::detector::observers::backoff::Backoff;
+use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
+use crate::lifecycle::LifeCycle;
 
 impl FailureDetector {
     /// A frame has arrived. The context still has the silence before it.
     pub(crate) fn silence_ends(&mut self, cx: &mut Context<'_>) {
         let silence = cx.now.since(cx.last_heard);
-        if cx.has_observers() && self.is_deaf(cx.table.live_len(), silence) {
-            self.quarantine(cx);
-        }
         if silence > cx.config.period * 2 {
             self.inbound.hears_again(cx.now);
         }
@@ -29,30 +28,42 @@ impl FailureDetector {
         if let Some(reading) = heartbeat.clock.filter(|_| is_member || cx.peers.is_empty()) {
             self.watch.clock.hear(cx.now, heartbeat.sender.id, reading);
         }
-        if is_member {
-            self.links.heard(cx.now, heartbeat.sender.id);
+        let record = self.records.known_mut(heartbeat.sender.id).filter(|_| is_member);
+        if record.is_some_and(|record| record.link.heard(cx.now)) {
+            // The new firewall may cover the other ports too.
+            self.records.iter_mut().for_each(|(_, record)| record.link.port.doubt());
+            self.watch.greeted = None;
         }
+    }
+
+    /// A live member has another address. What this node found at the old one says nothing about the new one.
+    pub(crate) fn member_moved(&mut self, id: MemberId) {
+        if self.verifying(id).is_some() {
+            self.conclude(Conclusion::Dismissed(id));
+        }
+        self.change_reach(id, |records| records.forget(id));
+        self.queries.forget(id);
+        self.link_tests.forget(id);
     }
 
     /// The heartbeat came in a datagram.
     pub(crate) fn datagram_heard(&mut self, now: Time, sender: MemberId) {
-        self.links.datagram_heard(now, sender);
+        if let Some(record) = self.records.known_mut(sender) {
+            record.link.datagram = Some(now);
+        }
     }
 
     /// Once per period. The peers to which datagrams have begun or ceased to pass.
     pub(crate) fn changed_datagrams(&mut self, lately: Time) -> Vec<(MemberId, DatagramPath)> {
-        self.links.changed_datagrams(lately)
+        self.records.changed_datagrams(lately)
     }
 
     /// The sender of this hello joins through this node, or this node through it. It may crash before
     /// it is greeted.
     pub(crate) fn joined_with(&mut self, cx: &Context<'_>, hello: &Hello) {
         let Some(peer) = hello.own.as_ref().map(|own| own.claim) else { return };
-        if cx.has_observers()
-            && cx.table.live_life(peer.id) == Some(peer.life())
-            && let Some(address) = cx.table.peer_address(peer.id)
-        {
-            self.links.port_mut(peer.id).joined((peer.life().instance, address));
+        if cx.has_observers() && cx.table.live_life(peer.id) == Some(peer.life()) {
+            self.records.entry(peer.id).link.port.joined();
         }
     }
 
@@ -78,17 +89,17 @@ impl FailureDetector {
 
     /// This node had to refute an accusation.
     pub(crate) fn refuted_accusation(&mut self, now: Time) {
-        self.arrivals.record_refutation(now);
+        self.own.refutation = Some(now);
         self.local_health.worsen();
     }
 
     /// The table has taken [`Conclusion::BackOff`](super::Conclusion::BackOff).
     pub(crate) fn begin_backoff(&mut self, cx: &mut Context<'_>, reason: Reason, wait: Duration) {
         self.stop_judging(cx);
-        self.backoff.begin(cx.now, reason, wait);
+        self.backoff = Some(Backoff::new(cx.now, reason, wait));
     }
 
     pub(crate) fn end_backoff(&mut self) {
-        self.backoff.end();
+        self.backoff = None;
     }
 }

@@ -7,23 +7,32 @@
 //! ```
 //! The detector owns its state. It reads the rest of the engine through a [`Context`] and changes no
 //! member itself. `inputs.rs` has what the engine tells it, and `facts.rs` what the engine may read.
+//!
+//! | question | answer |
+//! |---|---|
+//! | What does this node know about that member? | `record.rs`, with `link.rs` and `port.rs` |
+//! | Can this node trust what it sees? | `condition.rs` |
+//! | What follows? | the pure functions of `observers/decision.rs` and `observers/trust.rs` |
+//!
 //! [`Config::detector`] selects how it watches members:
 //!
 //! | detector | files |
 //! |---|---|
 //! | `swim`, `lifeguard` | `probe.rs` |
 //! | `observers` | `observers/`, above all `lost_ping.rs` |
-//! | all | `suspicion.rs`, `local_health.rs`, `verification.rs`, `links.rs`, `port.rs`, `reach.rs`, `name_conflict.rs` |
+//! | all | `suspicion.rs`, `local_health.rs`, `verification.rs`, `reach.rs`, `name_conflict.rs` |
 
+mod condition;
 pub(crate) mod facts;
 mod inputs;
-pub(crate) mod links;
+pub(crate) mod link;
 mod local_health;
 mod name_conflict;
 pub(crate) mod observers;
 mod port;
 mod probe;
 mod reach;
+mod record;
 mod suspicion;
 mod verification;
 
@@ -37,31 +46,23 @@ use headcount_wire::Finding;
 
 use crate::config::Config;
 use crate::ground::context::Context;
-use crate::ground::pings::{Ack, Ping, Purpose, Via};
+use crate::ground::pings::{Ack, Ping, Purpose};
 use crate::lifecycle::{MemberChange, life_cycle_of};
-use links::Links;
+use condition::{Condition, OwnHistory};
 use local_health::LocalHealth;
 use name_conflict::NameConflict;
-use observers::backoff::RejoinBackoff;
-use observers::closed_ports::KeptWills;
+use observers::backoff::Backoff;
+use observers::damping::Damping;
 use observers::inbound::Inbound;
-use observers::investigation::{Investigations, Opinion};
+use observers::investigation::Opinion;
 use observers::link_test::LinkTests;
 use observers::query::Queries;
-use observers::self_check::SelfCheck;
-use observers::silence::Silences;
 use observers::timing::Timing;
-use observers::trust::Arrivals;
-use observers::unanswered::NeverAnswered;
 use observers::watch::Watch;
 use probe::Probe;
 use reach::Reach;
+use record::{Inquiry, MemberRecord, Records};
 use suspicion::Suspicions;
-use verification::Verifications;
-
-/// When several members are suspected, more than one in this many of them, the network is at fault
-/// and no single link.
-const MANY_SHARE: usize = 10;
 
 /// What the detector concluded, for the engine to apply.
 #[derive(Clone, Debug, PartialEq)]
@@ -91,6 +92,8 @@ pub(crate) enum Conclusion {
     },
     /// This node rejoins after a back-off.
     Rejoin,
+    /// Flap damping may have begun or ended, which changes the serving state that this node publishes.
+    PublishServing,
     /// No member reaches this node, though it hears them.
     NotReached,
     /// The process that had this newcomer's name is gone.
@@ -101,68 +104,53 @@ pub(crate) enum Conclusion {
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     timing: Timing,
+    records: Records,
+    own: OwnHistory,
     watch: Watch,
-    investigations: Investigations,
     queries: Queries,
     link_tests: LinkTests,
-    unanswered: NeverAnswered,
-    arrivals: Arrivals,
-    self_check: SelfCheck,
-    silences: Silences,
-    kept_wills: KeptWills,
-    backoff: RejoinBackoff,
+    damping: Damping,
+    backoff: Option<Backoff>,
     inbound: Inbound,
     probe: Option<Probe>,
     suspicions: Suspicions,
     local_health: LocalHealth,
-    verifications: Verifications,
-    links: Links,
     reach: Reach,
     name_conflict: Option<NameConflict>,
     conclusions: Vec<Conclusion>,
 }
 
-life_cycle_of!(FailureDetector: investigations, queries, link_tests, unanswered, arrivals, silences, kept_wills,
-    backoff, probe, suspicions, verifications, links, reach);
+life_cycle_of!(FailureDetector: records, own, queries, link_tests, backoff, probe, suspicions, reach);
 
 impl FailureDetector {
     pub(crate) fn new(config: &Config, now: Time) -> FailureDetector {
         FailureDetector {
             timing: Timing::of(config),
+            records: Records::new(config),
+            own: OwnHistory::default(),
             watch: Watch::new(config, now),
-            investigations: Investigations::default(),
             queries: Queries::default(),
             link_tests: LinkTests::default(),
-            unanswered: NeverAnswered::default(),
-            arrivals: Arrivals::default(),
-            self_check: SelfCheck::default(),
-            silences: Silences::default(),
-            kept_wills: KeptWills::default(),
-            backoff: RejoinBackoff::default(),
+            damping: Damping::default(),
+            backoff: None,
             inbound: Inbound::new(now),
             probe: None,
             suspicions: Suspicions::default(),
             local_health: LocalHealth::for_detector(config),
-            verifications: Verifications::default(),
-            links: Links::new(config),
             reach: Reach::default(),
             name_conflict: None,
             conclusions: Vec::new(),
         }
     }
 
-    /// Starts anew with another configuration. What it knows of this node's own failures and of
-    /// unreachable members stays.
+    /// Goes on with another configuration, after [`FailureDetector::stop_judging`]. What it knows of this node itself
+    /// stays.
     pub(crate) fn reconfigure(&mut self, cx: &Context<'_>) {
-        self.assume_all_reachable(cx);
-        let fresh = FailureDetector::new(cx.config, cx.now);
-        let before = std::mem::replace(self, fresh);
-        self.backoff = before.backoff;
-        self.inbound = before.inbound;
-        self.reach = before.reach;
-        self.name_conflict = before.name_conflict;
-        self.arrivals = before.arrivals;
-        self.conclusions = before.conclusions;
+        self.assume_all_reachable();
+        self.timing = Timing::of(cx.config);
+        self.records = Records::new(cx.config);
+        self.watch = Watch::new(cx.config, cx.now);
+        self.local_health = LocalHealth::for_detector(cx.config);
     }
 
     pub(crate) fn has_conclusions(&self) -> bool {
@@ -202,18 +190,15 @@ impl FailureDetector {
         match ping.purpose {
             Purpose::Probe => self.probe_acked(cx, ping, ack),
             Purpose::Verify if ack.not_me => {}
-            Purpose::Verify if ack.via == Via::Stream => {
-                self.verifications.answered_by_stream(ping.id);
-            }
             Purpose::Verify => {
-                self.verifications.answered(ping.id);
-                self.silences.vouched(ping.id);
+                self.count_verifying_ack(ping.id, ack.via);
+                self.vouched(ping.id);
             }
             Purpose::NameConflict => self.name_owner_pinged(cx.now, !ack.not_me),
             purpose if !purpose.is_observation() => {}
             // The process runs but stands aside, perhaps only until it finds its namesake gone.
             _ if ack.not_me && ack.responder == ping.target() => self.observation_late(cx, ping),
-            _ if ack.not_me => self.replaced(cx, ping.id, ping.life, ping.address),
+            _ if ack.not_me => self.replaced(cx, ping),
             _ => self.observation_acked(cx, ping, ack.via),
         }
     }
@@ -236,26 +221,46 @@ impl FailureDetector {
         nonce: u32,
         opinion: Opinion,
     ) {
-        if self.backoff.asked_with(nonce) {
-            self.backoff.count_support(cx.now, from);
-        } else if let Some(subject) = self.link_tests.asked_with(nonce) {
-            self.vote(cx, subject, from, opinion.finding);
-        } else if let Some(subject) = self.investigations.asked_with(nonce) {
-            if opinion.finding == Finding::Vouch {
-                self.silences.vouched(subject);
-            }
-            self.investigations.count(cx.now, subject, from, opinion);
+        if let Some(subject) = self.link_tests.asked_with(nonce) {
+            return self.vote(cx, subject, from, opinion.finding);
         }
+        let has_asked =
+            |it: &MemberRecord| it.investigation().is_some_and(|it| it.has_asked_with(nonce));
+        let Some((subject, _)) = self.records.inquiries().find(|(_, it)| has_asked(it)) else {
+            return;
+        };
+        if opinion.finding == Finding::Vouch {
+            self.vouched(subject);
+        }
+        if let Some(Inquiry::Asking(open)) = self.records.inquiry_mut(subject)
+            && open.count(cx.now, from, opinion)
+            && let Some(inquiry) = self.records.close(subject)
+        {
+            self.records.open(subject, inquiry, cx.now);
+        }
+    }
+
+    /// Takes the next step of one investigation or verification that is due. False if none is.
+    pub(crate) fn next_inquiry_due(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((subject, mut inquiry)) = self.records.pop_due(cx.now) else { return false };
+        let due = match &mut inquiry {
+            Inquiry::Asking(open) => self.continue_investigation(cx, subject, open),
+            Inquiry::Verifying(open) => self.continue_verification(cx, subject, open),
+        };
+        if let Some(due) = due {
+            self.records.open(subject, inquiry, due);
+        }
+        true
     }
 
     /// Judges anew after a member changed. Returns whether a claim of its death was being verified.
     pub(crate) fn follow_change(&mut self, cx: &mut Context<'_>, change: &MemberChange) -> bool {
         let MemberChange { id, kind, claim, accuser, .. } = *change;
         let refuted = kind == ChangeKind::Refuted && self.suspicions.is_accused_here(id);
-        let suspects = self.suspicions.len();
-        let few = suspects <= 1 || suspects * MANY_SHARE <= cx.table.live_len();
+        // If many members are silent, the network is at fault and no single link.
+        let tests_link = refuted && cx.has_observers() && self.condition(cx) == Condition::Sound;
         self.follow_suspicion(cx, claim, accuser);
-        if refuted && few && cx.has_observers() {
+        if tests_link {
             // The member is alive, but was silent for half of the detection time.
             self.start_link_test(cx, id, claim.life());
         }
@@ -267,7 +272,7 @@ impl FailureDetector {
     pub(crate) fn stop_judging(&mut self, cx: &mut Context<'_>) {
         self.probe = None;
         self.suspicions.clear();
-        self.verifications.clear();
+        while self.records.pop_due(Time::MAX).is_some() {}
         self.drop_observations(cx);
     }
 

@@ -18,7 +18,7 @@ use headcount_wire::{Body, Target};
 
 use crate::config::{self, Config};
 use crate::detector::FailureDetector;
-use crate::detector::links::Answer;
+use crate::detector::link::Answer;
 use crate::ground::context::Context;
 use crate::ground::outbox::Outgoing;
 use crate::ground::pings::{Ack, Ping, Purpose, Via};
@@ -83,7 +83,7 @@ impl FailureDetector {
         }
         let Some(id) = cx.peers.next_probe(cx.rng) else { return };
         let timeout = self.local_health.stretch(self.probe_timeout(cx.config, id));
-        let again = cx.config.adapts() && self.links.pooled().loss > LOSS_REPEATED;
+        let again = cx.config.adapts() && self.records.pooled().loss > LOSS_REPEATED;
         let first_timeout = if again { timeout / 2 } else { timeout };
         // An ack in the next period still tells how long the link takes.
         let patience = self.local_health.stretch(self.interval(cx.config)) * 2;
@@ -97,7 +97,7 @@ impl FailureDetector {
 
     /// The length of the current period.
     fn interval(&self, config: &Config) -> Duration {
-        heartbeat_interval(config.period, config.period_max, &self.links.pooled())
+        heartbeat_interval(config.period, config.period_max, &self.records.pooled())
     }
 
     /// How long a direct ping to `id` may take.
@@ -105,7 +105,7 @@ impl FailureDetector {
         if !config.adapts() {
             return config.probe_timeout;
         }
-        let links = [self.links.pooled(), self.links.get(id).condition()];
+        let links = [self.records.pooled(), self.records.link(id).condition()];
         let wanted = links.iter().filter_map(LinkCondition::timeout).max();
         let longest = self.interval(config) * 3 / 4;
         wanted.unwrap_or(config.probe_timeout).clamp(config.probe_timeout, longest)
@@ -123,7 +123,7 @@ impl FailureDetector {
             cx.pings.sent_again(nonce, cx.now, (sent + timeout).since(cx.now));
             return;
         }
-        self.links.unanswered(id);
+        self.records.unanswered(id);
         cx.stats.probes_indirect += 1;
         let want_nack = cx.config.detector == config::Detector::Lifeguard;
         let relays = self.ask_relays(cx, nonce, target, cx.config.indirect_probes, want_nack);
@@ -158,7 +158,7 @@ impl FailureDetector {
         let timeout = probe.map_or(ping.timeout, |probe| probe.ping.timeout);
         if !ack.not_me && matches!(ack.via, Via::Datagram(_)) {
             let (sent, took) = (ping.sent, cx.now.since(ping.sent));
-            self.links.answered(ping.id, Answer { sent, took, timeout, by_stream: false });
+            self.records.answered(ping.id, Answer { sent, took, timeout, by_stream: false });
         }
         if probe.is_some() {
             self.local_health.improve();

@@ -18,16 +18,14 @@
 //! it is not at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
-use rand::RngExt;
 
-use super::links::LINKS_MAX;
-use super::observers::timing::{CONFIRMED_FOR_LINK_TEST, OWN_LOSS_MAX, RECHECKS_PER_PERIOD};
+use super::observers::timing::{OWN_LOSS_MAX, RECHECKS_PER_PERIOD};
+use super::record::{MemberRecord, Records, Silence};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
-use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::lifecycle::{LifeCycle, Size};
 
 /// The most members whose reports are kept.
 pub(crate) const REPORTERS_MAX: usize = 1_024;
@@ -38,20 +36,9 @@ const REPORT_AFTER: u32 = 15;
 /// Periods between two changes of this node's report.
 const REPORT_EVERY: u32 = 10;
 
-/// Periods between two measurements of the link to a member that others cannot reach.
-const MEASURE_EVERY: u32 = 64;
-
-/// In each period about this many members start such a measurement.
-const MEASURING: f64 = 4.0;
-
-/// The highest probability with which a member starts one.
-const MEASURE_SHARE_MAX: f64 = 0.125;
-
-/// Which members are unreachable, from here and from others.
+/// Whether this node is cut off from all members, and which members others cannot reach.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reach {
-    /// Members that this node cannot reach, and since when.
-    unreachable: BTreeMap<MemberId, Time>,
     /// This node has heard nobody for so long that all members are unreachable.
     alone: bool,
     /// What each reporter says it cannot reach.
@@ -63,11 +50,6 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Whether this node cannot reach a member.
-    pub(crate) fn is_unreachable(&self, id: MemberId) -> bool {
-        self.alone || self.unreachable.contains_key(&id)
-    }
-
     pub(super) fn is_alone(&self) -> bool {
         self.alone
     }
@@ -84,20 +66,6 @@ impl Reach {
 
     pub(super) fn is_reported(&self, id: MemberId) -> bool {
         self.reporters.contains_key(&id)
-    }
-
-    /// The link to a member is bad. True if the member was reachable.
-    pub(super) fn lose(&mut self, now: Time, id: MemberId) -> bool {
-        if self.unreachable.len() >= LINKS_MAX || self.unreachable.contains_key(&id) {
-            return false;
-        }
-        self.unreachable.insert(id, now);
-        true
-    }
-
-    /// The link to a member is good. True if the member was unreachable.
-    pub(super) fn regain(&mut self, id: MemberId) -> bool {
-        self.unreachable.remove(&id).is_some()
     }
 
     /// Takes in the report of a member. Returns the members whose reporters changed.
@@ -128,55 +96,54 @@ impl Reach {
         }
         changed
     }
+}
 
-    /// This node's report, sorted by id: the `silent` members, and then those whose links have been bad for longest.
-    fn report(&self, now: Time, after: Duration, mut silent: Vec<MemberId>) -> Vec<MemberId> {
-        let unreachable = self.unreachable.iter().map(|(id, at)| (*at, *id));
-        let mut lasting: Vec<(Time, MemberId)> = unreachable
-            .filter(|(since, id)| now.since(*since) >= after && !silent.contains(id))
-            .collect();
-        lasting.sort_unstable();
-        silent.extend(lasting.into_iter().map(|(_, id)| id));
-        silent.truncate(MAX_UNREACHABLE);
-        silent.sort_unstable();
-        silent
-    }
+/// This node's report, sorted by id: the `silent` members, and then those whose links have been bad for longest.
+fn report(mut silent: Vec<MemberId>, mut bad_since: Vec<(Time, MemberId)>) -> Vec<MemberId> {
+    bad_since.retain(|(_, id)| !silent.contains(id));
+    bad_since.sort_unstable();
+    silent.extend(bad_since.into_iter().map(|(_, id)| id));
+    silent.truncate(MAX_UNREACHABLE);
+    silent.sort_unstable();
+    silent
 }
 
 impl LifeCycle for Reach {
-    fn forget(&mut self, id: MemberId) {
-        self.unreachable.remove(&id);
-    }
-
-    fn member_changed(&mut self, change: &MemberChange) {
-        if change.is_new_process() {
-            self.forget(change.id);
-        }
-    }
-
     fn measure(&self, size: &mut Size) {
         size.bounded("reporters", self.reports.len(), REPORTERS_MAX);
     }
 }
 
 impl FailureDetector {
+    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
+    pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
+        self.reach.alone || self.records.get(id).is_unreachable()
+    }
+
+    /// Changes the record of a member, and tells the engine if it became reachable or unreachable.
+    pub(super) fn change_reach(&mut self, id: MemberId, change: impl FnOnce(&mut Records)) {
+        let was_unreachable = self.is_unreachable(id);
+        change(&mut self.records);
+        match (was_unreachable, self.is_unreachable(id)) {
+            (false, true) => self.conclude(Conclusion::Unreachable(id)),
+            (true, false) => self.conclude(Conclusion::Reachable(id)),
+            _ => {}
+        }
+    }
+
     /// Others vouch for a member that does not answer this node: measures its link.
     pub(super) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        let silent = self.links.get(id).is_silent();
-        let sound = self.self_check.loss_to_others(id) < OWN_LOSS_MAX;
+        let silent = self.records.link(id).is_silent();
+        let sound = self.own.loss_to_others(id) < OWN_LOSS_MAX;
         let lately = cx.now - self.timing.link_test_cooldown();
-        if silent
-            && sound
-            && !self.accusations_suppressed(cx)
-            && !self.link_tests.measured_since(id, lately)
-        {
+        if silent && sound && self.may_accuse(cx) && self.records.get(id).measured <= Some(lately) {
             self.measure_own_link(cx, id);
         }
     }
 
     /// A member answered. If its link was bad, the link is measured again.
     pub(super) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        if self.reach.unreachable.contains_key(&id) {
+        if self.records.get(id).bad_link_since.is_some() {
             self.measure_own_link(cx, id);
         }
     }
@@ -189,6 +156,7 @@ impl FailureDetector {
 
     /// Once per period: measures bad links again, and reports members that stay unreachable.
     pub(crate) fn follow_reach(&mut self, cx: &mut Context<'_>) {
+        self.records.trim(cx.now);
         let alone = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
         if alone && !self.reach.alone {
             let peers = cx.table.live().map(|record| record.id());
@@ -197,7 +165,7 @@ impl FailureDetector {
             self.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
             self.reach.alone = true;
         }
-        if self.accusations_suppressed(cx) {
+        if !self.may_accuse(cx) {
             return;
         }
         if cx.has_observers() {
@@ -215,44 +183,32 @@ impl FailureDetector {
         let own = cx.table.own_id();
         let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
         if cx.has_observers() {
-            peers.for_each(|id| self.silences.assume_unreachable(cx.now, id));
+            for id in peers {
+                let silence = Silence { since: cx.now, next_ping: cx.now, periods_overdue: 0 };
+                self.records.entry(id).silence = Some(silence);
+                self.records.set_overdue(id, true);
+            }
             self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
         } else {
-            let reachable = peers.filter(|id| !self.reach.unreachable.contains_key(id));
-            self.conclusions.extend(reachable.map(Conclusion::Reachable));
+            self.conclusions.extend(peers.map(Conclusion::Reachable));
         }
     }
 
     /// All links are forgotten, and taken for good.
-    pub(super) fn assume_all_reachable(&mut self, cx: &Context<'_>) {
-        let bad_links = std::mem::take(&mut self.reach.unreachable).into_keys();
-        let unreachable: BTreeSet<MemberId> = bad_links.chain(self.silences.clear()).collect();
-        if !self.reach.alone {
-            let known = unreachable.into_iter().filter(|id| cx.table.get(*id).is_some());
-            self.conclusions.extend(known.map(Conclusion::Reachable));
+    pub(super) fn assume_all_reachable(&mut self) {
+        for id in self.records.select(MemberRecord::is_unreachable) {
+            self.change_reach(id, |records| records.forget(id));
         }
     }
 
-    /// Measures bad links again, and now and then those to members that others cannot reach.
+    /// Measures bad links again.
     fn measure_again(&mut self, cx: &mut Context<'_>) {
-        let own = cx.table.own_id();
-        let tests = &self.link_tests;
         let due = cx.now - self.timing.link_test_cooldown();
-        let unreachable = self.reach.unreachable.keys().copied();
         // The fault may have ended during the last measurement, or that measurement was cut short.
-        let answers = |id: MemberId| self.links.get(id).answers();
-        let mut wanted: Vec<MemberId> =
-            unreachable.filter(|id| answers(*id) || !tests.measured_since(*id, due)).collect();
-        let lately = cx.now - self.timing.period * MEASURE_EVERY;
-        let share = (MEASURING / cx.table.live_len() as f64).min(MEASURE_SHARE_MAX);
-        for (id, reporters) in &self.reach.reporters {
-            let doubtful = reporters.len() >= CONFIRMED_FOR_LINK_TEST && *id != own;
-            let known =
-                self.reach.unreachable.contains_key(id) || tests.measured_since(*id, lately);
-            if doubtful && !known && cx.rng.random_bool(share) {
-                wanted.push(*id);
-            }
-        }
+        let wanted = self.records.select(|record| {
+            record.bad_link_since.is_some()
+                && (record.link.answers() || record.measured <= Some(due))
+        });
         for id in wanted {
             self.measure_own_link(cx, id);
         }
@@ -264,8 +220,10 @@ impl FailureDetector {
         }
         // Nobody has vouched for a silent subject, so the other members must hear of it without delay.
         let subjects = self.watch.subjects.iter().copied();
-        let silent = subjects.filter(|id| self.silences.is_unreachable(*id)).collect();
-        let report = self.reach.report(cx.now, cx.config.period * REPORT_AFTER, silent);
+        let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();
+        let lasting = cx.now - cx.config.period * REPORT_AFTER;
+        let bad = self.records.iter().filter_map(|(id, it)| Some((it.bad_link_since?, id)));
+        let report = report(silent, bad.filter(|(since, _)| *since <= lasting).collect());
         if report != cx.table.own_attributes().unreachable {
             self.reach.next_report = cx.now + cx.config.period * REPORT_EVERY;
             self.conclude(Conclusion::Report(report));
@@ -314,16 +272,10 @@ mod tests {
 
     #[test]
     fn members_that_are_unreachable_for_longest_are_reported() {
-        let mut reach = Reach::default();
-        let secs = |secs: u64| Time::from_millis(secs * 1_000);
-        for number in 0..=MAX_UNREACHABLE as u64 {
-            assert!(reach.lose(secs(100 - number), id(&number.to_string())));
-        }
-        let report = |at| reach.report(secs(at), Duration::from_secs(15), Vec::new());
-        assert_eq!(report(106), []);
-        assert_eq!(report(107), [id("8")]);
-        assert_eq!(report(115).len(), MAX_UNREACHABLE);
-        assert!(!report(115).contains(&id("0")));
-        assert!(report(115).is_sorted());
+        let bad = |number: u64| (Time::from_millis(100 - number), id(&number.to_string()));
+        let report = report(vec![id("silent")], (0..MAX_UNREACHABLE as u64).map(bad).collect());
+        assert_eq!(report.len(), MAX_UNREACHABLE);
+        assert!(report.contains(&id("silent")) && !report.contains(&id("0")));
+        assert!(report.is_sorted());
     }
 }

@@ -1,6 +1,5 @@
 //! Each verdict of the detector, without an engine: a table of members, their answers, and time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{Change, Outcome, Reason, Status, Time, Trust, Update};
@@ -10,7 +9,7 @@ use super::observers::investigation::Opinion;
 use super::{Conclusion, FailureDetector};
 use crate::ground::Ground;
 use crate::ground::context::Context;
-use crate::ground::fixture::{START, attributes, claim, ground, id, life};
+use crate::ground::fixture::{START, claim, ground, id, life};
 use crate::ground::outbox::Outgoing;
 use crate::ground::pings::{Ack, Ping, Purpose, Via};
 use crate::lifecycle::{LifeCycle, MemberChange};
@@ -84,7 +83,7 @@ impl Cluster {
             live: self.ground.table.live_len(),
             detection_time: self.ground.config.detection_time,
         };
-        self.detector.investigations.member_changed(&change);
+        self.detector.records.member_changed(&change);
         self.detect(|detector, cx| detector.follow_change(cx, &change));
     }
 
@@ -112,8 +111,8 @@ impl Cluster {
     /// Handles everything that is due until then.
     fn run_until(&mut self, end: Time) {
         let due = |it: &Cluster| {
-            let FailureDetector { investigations, link_tests, .. } = &it.detector;
-            let parts: [&dyn LifeCycle; 3] = [&it.ground.pings, investigations, link_tests];
+            let FailureDetector { records, link_tests, .. } = &it.detector;
+            let parts: [&dyn LifeCycle; 3] = [&it.ground.pings, records, link_tests];
             parts.into_iter().filter_map(|part| part.due()).min()
         };
         while let Some(due) = due(self).filter(|due| *due <= end) {
@@ -121,7 +120,7 @@ impl Cluster {
             while let Some((nonce, ping)) = self.ground.pings.pop_late(self.now) {
                 self.detect(|detector, cx| detector.ping_late(cx, nonce, &ping));
             }
-            while self.detect(FailureDetector::next_investigation_due) {}
+            while self.detect(FailureDetector::next_inquiry_due) {}
             self.detect(FailureDetector::measurements_due);
             while self.detect(FailureDetector::next_link_test_due) {}
         }
@@ -179,8 +178,7 @@ fn two_members_that_see_the_port_refuse_fail_it_at_once() {
         [(true, vec![(Status::Failed, Some(Reason::Refused))]), (false, vec![])]
     {
         let mut cluster = Cluster::new(9);
-        let address = cluster.ground.table.address(id(SUBJECT)).expect("known");
-        cluster.detector.links.stream_answered(id(SUBJECT), (life(SUBJECT).instance, address));
+        cluster.detector.records.entry(id(SUBJECT)).link.port.answered();
         cluster.opinion = opinion(Finding::Confirm, others_refused);
         cluster.detect(|detector, cx| detector.ping_by_stream(cx, id(SUBJECT), Purpose::Evidence));
         let nonce = cluster.ground.pings.nonces().next().expect("the stream's ping");
@@ -204,21 +202,23 @@ fn a_member_behind_a_bad_link_is_failed_only_if_most_measure_it_as_bad() {
 }
 
 #[test]
-fn a_member_is_failed_if_another_process_answers_in_its_place_unless_it_has_moved() {
-    for moves in [false, true] {
+fn a_member_is_failed_if_another_process_answers_in_its_place_unless_it_has_moved_or_is_vouched_for()
+ {
+    for (moves, finding) in
+        [(false, Finding::Confirm), (true, Finding::Confirm), (false, Finding::Vouch)]
+    {
         let mut cluster = Cluster::new(9);
-        let address = cluster.ground.table.address(id(SUBJECT)).expect("known");
-        cluster.detect(|detector, cx| {
-            detector.replaced(cx, id(SUBJECT), life(SUBJECT), address);
-        });
+        cluster.opinion = opinion(finding, false);
+        cluster.ping_subject();
+        let nonce = cluster.ground.pings.nonces().next().expect("the ping");
+        let ping = cluster.ground.pings.take(nonce).expect("it is pending");
+        cluster.detect(|detector, cx| detector.replaced(cx, &ping));
         if moves {
-            let attributes = Some(Arc::new(attributes(SUBJECT, 2)));
-            let update = Update { attributes, ..Update::claim(claim(SUBJECT, Status::Alive)) };
-            cluster.hear_claim(&update);
+            cluster.detector.member_moved(id(SUBJECT));
         }
         cluster.run_until(START + SEC);
-        let expected = if moves { vec![] } else { vec![(Status::Failed, None)] };
-        assert_eq!(cluster.verdicts(), expected);
+        let fails = !moves && finding == Finding::Confirm;
+        assert_eq!(cluster.verdicts(), if fails { vec![(Status::Failed, None)] } else { vec![] });
     }
 }
 
@@ -238,10 +238,10 @@ fn an_ack_ends_the_investigation() {
     let mut cluster = Cluster::new(9);
     cluster.ping_subject();
     cluster.run_until(START + SEC);
-    assert!(cluster.detector.investigations.contains(id(SUBJECT)));
+    assert!(cluster.detector.records.get(id(SUBJECT)).has_inquiry());
     cluster.acks = |_| true;
     cluster.ping_subject();
-    assert!(!cluster.detector.investigations.contains(id(SUBJECT)));
+    assert!(!cluster.detector.records.get(id(SUBJECT)).has_inquiry());
     cluster.run_until(START + 20 * SEC);
     assert_eq!(cluster.verdicts(), []);
 }

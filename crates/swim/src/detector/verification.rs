@@ -18,14 +18,13 @@
 
 use std::time::Duration;
 
-use headcount_state::{DelayMap, MemberId, Reason, Record, Status, Time, Trust, Update};
+use headcount_state::{MemberId, Reason, Record, Status, Time, Trust, Update};
 use rand::RngExt;
 
+use super::record::Inquiry;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
-use crate::lifecycle::{LifeCycle, Size};
-use crate::timers::{Timer, Timers};
+use crate::ground::pings::{Purpose, Via};
 
 /// The most pings of a verification, one a period.
 const PINGS: u32 = 3;
@@ -45,7 +44,7 @@ const RELAYS: usize = 2;
 
 /// How long a verification takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Length {
+pub(super) enum Length {
     Full,
     /// There was time to refute the claim.
     Brief,
@@ -53,19 +52,18 @@ enum Length {
     BriefUnlessDisputed,
 }
 
+/// The verification of one claim.
 #[derive(Clone, Debug)]
-struct Verification {
-    claim: Update,
+pub(super) struct Verification {
+    pub(super) claim: Update,
     pings: u32,
     /// Acks of the member. Only they count: a member that cannot receive still sends.
     acks: u32,
-    /// The port of the member refuses streams.
-    refused: bool,
     length: Length,
 }
 
 impl Verification {
-    fn is_for(&self, reason: Reason) -> bool {
+    pub(super) fn is_for(&self, reason: Reason) -> bool {
         self.claim.evidence.is_some_and(|evidence| evidence.reason == reason)
     }
 
@@ -82,179 +80,86 @@ impl Verification {
         let wanted = if self.is_for(Reason::Link) { LINK_PINGS / 2 } else { 1 };
         self.acks >= wanted
     }
-}
 
-/// What to do next about a verification.
-#[derive(Clone, Debug)]
-enum Step {
-    /// Ping the subject, through relays too.
-    Ping { subject: MemberId, relays: bool },
-    /// Time is up.
-    Judge { claim: Update, alive: bool },
-}
-
-/// The open verifications, by subject.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Verifications {
-    open: DelayMap<MemberId, Verification>,
-}
-
-impl Verifications {
-    /// Opens a verification, or takes a newer claim into one that is open. True if it is new.
-    fn open(&mut self, at: Time, claim: &Update, length: Length) -> bool {
-        let subject = claim.claim.id;
-        if let Some(open) = self.open.get_mut(subject) {
-            if claim.claim.version > open.claim.claim.version {
-                open.claim = claim.clone();
-            }
-            return false;
-        }
-        let claim = claim.clone();
-        let verification = Verification { claim, pings: 0, acks: 0, refused: false, length };
-        self.open.insert(subject, verification, at);
-        true
-    }
-
-    /// The claim about `subject` that is being verified.
-    pub(crate) fn get(&self, subject: MemberId) -> Option<&Update> {
-        self.open.get(subject).map(|open| &open.claim)
-    }
-
-    pub(crate) fn contains(&self, subject: MemberId) -> bool {
-        self.open.contains(subject)
-    }
-
-    pub(super) fn answered(&mut self, subject: MemberId) {
-        if let Some(open) = self.open.get_mut(subject) {
-            open.acks += 1;
-        }
-    }
-
-    /// Whether the claim about `subject` says that its port refuses streams.
-    pub(super) fn claims_refusal(&self, subject: MemberId) -> bool {
-        self.open.get(subject).is_some_and(|open| open.is_for(Reason::Refused))
-    }
-
-    /// The port of `subject` is closed.
-    pub(super) fn refused(&mut self, subject: MemberId) {
-        if let Some(open) = self.open.get_mut(subject) {
-            open.refused = true;
-        }
-    }
-
-    /// `subject` answered over a stream, which says nothing about lost datagrams.
-    pub(super) fn answered_by_stream(&mut self, subject: MemberId) {
-        if let Some(open) = self.open.get_mut(subject).filter(|open| !open.is_for(Reason::Link)) {
-            open.acks += 1;
-        }
-    }
-
-    fn close(&mut self, subject: MemberId) -> bool {
-        self.open.remove(subject).is_some()
-    }
-
-    /// The next step that is due. The second ping follows the first after `answer_time`.
-    fn pop_due(
+    /// Counts the next ping, and returns how long it gets. `None` if it is time to judge. The second ping follows the
+    /// first after `answer_time`.
+    fn next_ping(
         &mut self,
-        now: Time,
         period: Duration,
         answer_time: Duration,
-        is_disputed: bool,
-    ) -> Option<Step> {
-        let (subject, mut open) = self.open.pop_due(now)?;
-        if is_disputed && open.length == Length::BriefUnlessDisputed {
-            open.length = Length::Full;
-        }
+        refuses: bool,
+    ) -> Option<Duration> {
         // A member that neither answers nor accepts streams is dead. Unless others say the same,
         // relays are asked first.
-        let link = open.is_for(Reason::Link);
-        let enough = if open.is_for(Reason::Refused) { 1 } else { 2 };
-        let dead = open.pings >= enough && open.refused && !open.is_alive();
-        if open.pings < open.pings_max() && !dead {
-            open.pings += 1;
-            let soon = open.pings == 1 || open.length != Length::Full;
-            let interval = if link { period / 2 } else { period };
-            let relays = open.pings > 1 && !link;
-            self.open.insert(subject, open, now + if soon { answer_time } else { interval });
-            return Some(Step::Ping { subject, relays });
+        let enough = if self.is_for(Reason::Refused) { 1 } else { 2 };
+        let is_dead = self.pings >= enough && refuses && !self.is_alive();
+        if self.pings >= self.pings_max() || is_dead {
+            return None;
         }
-        let alive = open.is_alive();
-        Some(Step::Judge { claim: open.claim, alive })
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.open.clear();
-    }
-}
-
-impl LifeCycle for Verifications {
-    fn forget(&mut self, id: MemberId) {
-        self.close(id);
-    }
-
-    fn set_timers(&self, timers: &mut Timers) {
-        timers.set(Timer::Verification, self.open.next_due());
-    }
-
-    fn measure(&self, size: &mut Size) {
-        size.bounded("verifications", self.open.len(), size.members_max);
-        size.add_heap(self.open.heap_bytes());
+        self.pings += 1;
+        let interval = if self.is_for(Reason::Link) { period / 2 } else { period };
+        Some(if self.pings == 1 || self.length != Length::Full { answer_time } else { interval })
     }
 }
 
 impl FailureDetector {
-    /// Whether a claim that a live member is dead is accepted at once. It is not if it is old, closes a
-    /// generation that others have forgotten, or was made before the member last answered.
+    /// Whether a claim that a live member is dead is accepted at once.
     pub(crate) fn trust(&self, cx: &Context<'_>, update: &Update) -> Trust {
+        self.doubt(cx, update).map_or(Trust::Accept, |_| Trust::VerifyFirst)
+    }
+
+    /// How long a claim must be verified, if at all. It must if it is old, closes a generation that others have
+    /// forgotten, or was made before the member last answered. `observers/trust.rs` has further reasons.
+    fn doubt(&self, cx: &Context<'_>, update: &Update) -> Option<Length> {
         let claim = update.claim;
         let dead = matches!(claim.status(), Status::Failed | Status::Closed);
         // A node that is no member judges nobody, and accepts what the others say.
         if !dead || !cx.config.checks || !cx.table.is_member() {
-            return Trust::Accept;
+            return None;
         }
         // Most claims in a storm say nothing new.
         let new = |record: &Record<'_>| record.is_live() && record.claim.version < claim.version;
-        let Some(record) = cx.table.get(claim.id).filter(new) else {
-            return Trust::Accept;
-        };
-        // A second copy is no better than the first.
-        if self.verifications.contains(claim.id) {
-            return Trust::VerifyFirst;
-        }
-        let life = record.claim.life();
+        let record = cx.table.get(claim.id).filter(new)?;
         let old = claim.status() == Status::Closed || update.age > cx.config.check_age;
-        if !old && cx.has_observers() {
-            return self.trust_in_verdict(cx, update, life);
+        // A second copy is no better than the first.
+        if old || self.verifying(claim.id).is_some() {
+            return Some(Length::Full);
         }
-        let made = cx.now - update.age;
-        let contradicted = cx
-            .heartbeats
-            .get(claim.id)
-            .is_some_and(|it| it.at > made && it.life.instance == life.instance && it.life >= life);
-        if old || contradicted { Trust::VerifyFirst } else { Trust::Accept }
+        if cx.has_observers() {
+            return self.weigh_verdict(cx, update, record);
+        }
+        let (life, made) = (record.claim.life(), cx.now - update.age);
+        let heard = cx.heartbeats.get(claim.id)?;
+        (heard.at > made && heard.life.instance == life.instance && heard.life >= life)
+            .then_some(Length::Full)
     }
 
-    /// Starts to verify a claim.
+    /// Starts to verify a claim, or takes a newer claim into the verification that is open.
     pub(crate) fn verify(&mut self, cx: &mut Context<'_>, update: &Update) {
         let subject = update.claim.id;
-        let status = cx.table.get(subject).map(|record| record.claim.status());
-        let fresh = update.age <= cx.config.check_age && cx.has_observers();
-        let is_undisputed = fresh && self.is_undisputed(cx, update);
-        let length = match fresh && self.could_have_been_refuted(cx, update) {
-            true => Length::Brief,
-            false if is_undisputed => Length::BriefUnlessDisputed,
-            false => Length::Full,
-        };
-        // The members that doubt a claim do not ping at one instant. Few of them verify an undisputed one.
-        let spread = if is_undisputed { self.timing.floor() } else { cx.config.period };
-        let share = cx.table.live_len().min(SPREAD_OVER_PERIOD) as f64 / SPREAD_OVER_PERIOD as f64;
-        let at = cx.now + spread.mul_f64(share * cx.rng.random::<f64>());
-        if !self.verifications.open(at, update, length) {
+        if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(subject) {
+            if update.claim.version > open.claim.claim.version {
+                open.claim = update.clone();
+            }
             return;
         }
+        let length = self.doubt(cx, update).unwrap_or(Length::Full);
+        // The members that doubt a claim do not ping at one instant.
+        let spread = if length == Length::Full { cx.config.period } else { self.timing.floor() };
+        let share = cx.table.live_len().min(SPREAD_OVER_PERIOD) as f64 / SPREAD_OVER_PERIOD as f64;
+        let at = cx.now + spread.mul_f64(share * cx.rng.random::<f64>());
+        let open = Verification { claim: update.clone(), pings: 0, acks: 0, length };
+        self.records.open(subject, Inquiry::Verifying(open), at);
         cx.stats.verifications += 1;
-        if status == Some(Status::Alive) {
+        if cx.table.get(subject).is_some_and(|record| record.claim.status() == Status::Alive) {
             self.conclude(Conclusion::Verifying(subject));
+        }
+    }
+
+    /// The member has answered. An answer over a stream says nothing about lost datagrams.
+    pub(super) fn count_verifying_ack(&mut self, subject: MemberId, via: Via) {
+        if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(subject) {
+            open.acks += u32::from(via != Via::Stream || !open.is_for(Reason::Link));
         }
     }
 
@@ -264,43 +169,44 @@ impl FailureDetector {
         cx: &Context<'_>,
         subject: MemberId,
     ) -> bool {
-        let Some(verified) = self.verifications.get(subject) else { return false };
+        let Some(verified) = self.verifying(subject) else { return false };
         let version = verified.claim.version;
         let record = cx.table.get(subject);
         let open = record.is_some_and(|r| r.is_live() && r.claim.version < version);
-        !open && self.verifications.close(subject)
+        !open && self.records.close(subject).is_some()
     }
 
-    /// Takes the next step of one verification that is due. False if none is.
-    pub(crate) fn next_verification_due(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Takes the next step of a verification. Returns when the one after it is due, or `None` at the end.
+    pub(super) fn continue_verification(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: MemberId,
+        open: &mut Verification,
+    ) -> Option<Time> {
         let (period, observers) = (cx.config.period, cx.has_observers());
-        let answer_time = if observers { self.timing.floor() } else { period };
-        let is_disputed = self.saw_refutation_around(cx.now);
-        let Some(step) = self.verifications.pop_due(cx.now, period, answer_time, is_disputed)
-        else {
-            return false;
-        };
-        match step {
-            Step::Ping { subject, relays } => {
-                self.ping_to_verify(cx, subject, relays);
-                if observers && !relays {
-                    self.ping_by_stream(cx, subject, Purpose::Evidence);
-                }
-            }
-            // The member refutes the claim, which every frame to it carried. If its refutation is lost,
-            // tables differ and the claim comes again.
-            Step::Judge { claim, alive: true } => {
-                self.conclude(Conclusion::Dismissed(claim.claim.id));
-            }
-            // Nobody answers this node, so the silence proves nothing. If the claim is true, it comes again.
-            Step::Judge { claim, .. }
-                if observers && cx.table.live_len() > 2 && !self.answered_lately(cx.now) =>
-            {
-                self.conclude(Conclusion::Dismissed(claim.claim.id));
-            }
-            Step::Judge { claim, alive: false } => self.conclude(Conclusion::Claim(claim)),
+        let lately = cx.now - self.timing.detection_time;
+        if open.length == Length::BriefUnlessDisputed && self.own.refutation >= Some(lately) {
+            open.length = Length::Full;
         }
-        true
+        let answer_time = if observers { self.timing.floor() } else { period };
+        let refuses = self.records.link(subject).refuses();
+        if let Some(wait) = open.next_ping(period, answer_time, refuses) {
+            let relays = open.pings > 1 && !open.is_for(Reason::Link);
+            self.ping_to_verify(cx, subject, relays);
+            if observers && !relays {
+                self.ping_by_stream(cx, subject, Purpose::Evidence);
+            }
+            return Some(cx.now + wait);
+        }
+        // If nobody answers this node, the silence proves nothing.
+        let is_unheard = observers && cx.table.live_len() > 2 && !self.own.has_ack_since(lately);
+        // A running member refutes the claim, which every frame to it carried. If the claim is true or the refutation
+        // is lost, tables differ and the claim comes again.
+        self.conclude(match open.is_alive() || is_unheard {
+            true => Conclusion::Dismissed(subject),
+            false => Conclusion::Claim(open.claim.clone()),
+        });
+        None
     }
 
     fn ping_to_verify(&mut self, cx: &mut Context<'_>, subject: MemberId, relays: bool) {
@@ -319,72 +225,19 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headcount_state::{Claim, Instance, Life, Version};
-
-    const PERIOD: Duration = Duration::from_secs(1);
-
-    fn failed(incarnation: u32) -> Update {
-        let life = Life { generation: 1, instance: Instance::from_u64(1).expect("not zero") };
-        let version = Version::new(life, incarnation, Status::Failed);
-        Update::claim(Claim { id: MemberId::of("x"), version, over: None })
-    }
-
-    fn due(part: &Verifications) -> Option<Time> {
-        part.due()
-    }
+    use crate::ground::fixture::claim;
 
     #[test]
-    fn the_subject_is_pinged_each_period_and_judged_after_three() {
-        let mut open = Verifications::default();
-        assert!(open.open(Time::ZERO, &failed(0), Length::Full));
-        assert!(!open.open(Time::ZERO, &failed(1), Length::Full), "a newer claim joins");
-        for second in 0..3u64 {
-            let now = Time::from_millis(second * 1_000);
-            assert_eq!(due(&open), Some(now));
-            let step = open.pop_due(now, PERIOD, PERIOD, false);
-            let relays = second > 0;
-            assert!(matches!(step, Some(Step::Ping { relays: r, .. }) if r == relays));
-        }
-        let step = open.pop_due(Time::from_millis(3_000), PERIOD, PERIOD, false);
-        let Some(Step::Judge { claim, alive }) = step else { panic!("{step:?}") };
-        assert_eq!((claim, alive), (failed(1), false));
-        assert_eq!(due(&open), None);
-    }
-
-    #[test]
-    fn a_dispute_turns_a_conditionally_brief_verification_into_a_full_one() {
-        let pings = |length, is_disputed: bool| {
-            let mut open = Verifications::default();
-            open.open(Time::ZERO, &failed(0), length);
-            // The dispute arises only after the last ping of a brief verification.
-            let steps = (0..).map_while(|step| {
-                open.pop_due(due(&open)?, PERIOD, PERIOD, is_disputed && step >= BRIEF_PINGS)
-            });
-            steps.filter(|step| matches!(step, Step::Ping { .. })).count() as u32
+    fn a_verification_takes_three_periods_unless_it_is_brief_or_the_port_refuses() {
+        let waits_ms = |length, refuses| {
+            let claim = Update::claim(claim(1, Status::Failed));
+            let mut open = Verification { claim, pings: 0, acks: 0, length };
+            let (period, answer_time) = (Duration::from_secs(1), Duration::from_millis(200));
+            let waits = std::iter::from_fn(|| open.next_ping(period, answer_time, refuses));
+            waits.map(|wait| wait.as_millis()).collect::<Vec<_>>()
         };
-        assert_eq!(pings(Length::BriefUnlessDisputed, false), BRIEF_PINGS);
-        assert_eq!(pings(Length::BriefUnlessDisputed, true), PINGS);
-        assert_eq!(pings(Length::Brief, true), BRIEF_PINGS);
-    }
-
-    #[test]
-    fn a_closed_verification_takes_no_more_steps() {
-        let mut open = Verifications::default();
-        open.open(Time::ZERO, &failed(0), Length::Full);
-        assert!(open.close(MemberId::of("x")));
-        assert!(open.pop_due(Time::MAX, PERIOD, PERIOD, false).is_none());
-    }
-
-    #[test]
-    fn a_subject_whose_port_refuses_is_judged_after_relays_were_asked() {
-        let answer_time = Duration::from_millis(200);
-        let mut open = Verifications::default();
-        open.open(Time::ZERO, &failed(0), Length::Full);
-        open.refused(MemberId::of("x"));
-        assert!(open.pop_due(Time::ZERO, PERIOD, answer_time, false).is_some());
-        let step = open.pop_due(Time::from_millis(200), PERIOD, answer_time, false);
-        assert!(matches!(step, Some(Step::Ping { relays: true, .. })), "{step:?}");
-        let step = open.pop_due(Time::from_millis(1_200), PERIOD, answer_time, false);
-        assert!(matches!(step, Some(Step::Judge { alive: false, .. })), "{step:?}");
+        assert_eq!(waits_ms(Length::Full, false), [200, 1_000, 1_000]);
+        assert_eq!(waits_ms(Length::Full, true), [200, 1_000]);
+        assert_eq!(waits_ms(Length::Brief, false), [200, 200]);
     }
 }

@@ -10,8 +10,8 @@
 use std::net::SocketAddr;
 
 use headcount_state::{
-    Change, ChangeKind, Claim, MemberId, Outcome, OwnAttributes, OwnChange, Record, Status, Time,
-    Trust, Update,
+    Change, ChangeKind, Claim, MemberId, Merged, Outcome, OwnAttributes, OwnChange, Record, Status,
+    Time, Trust, Update,
 };
 use headcount_wire::Target;
 
@@ -83,6 +83,10 @@ impl Engine {
                 }
             }
             Conclusion::Rejoin => self.rejoin(now),
+            // This fails only if tags fill the record to its last bytes. The node then stays undamped.
+            Conclusion::PublishServing => {
+                drop(self.set_own(now, OwnAttributes::Serving(self.serving)))
+            }
             Conclusion::NotReached => {
                 let address = self.ground.table.own_attributes().address;
                 self.events.push_back(Event::NotReached { address });
@@ -148,7 +152,11 @@ impl Engine {
     fn merge(&mut self, now: Time, update: &Update, trust: Trust) -> Option<MemberId> {
         let (id, own_life) = (update.claim.id, self.ground.table.own_life());
         let predecessor = self.live_predecessor(&update.claim);
+        let before = self.ground.table.get(id).map(|it| (it.attributes.address, it.since));
         let merged = self.ground.table.merge(now, update, trust);
+        if let Some((address, since)) = before {
+            self.follow_record(now, id, address, since, merged);
+        }
         let mut behind = None;
         match merged.outcome {
             Outcome::Changed(change) => {
@@ -179,6 +187,30 @@ impl Engine {
             self.attributes_changed(now, id);
         }
         behind
+    }
+
+    /// Compares the record of a member with the address and the time that it had before a merge.
+    fn follow_record(
+        &mut self,
+        now: Time,
+        id: MemberId,
+        address: SocketAddr,
+        since: Time,
+        merged: Merged,
+    ) {
+        let is_renewed = match merged.outcome {
+            Outcome::Changed(change) => change.kind == ChangeKind::Renewed,
+            Outcome::Own(change) => matches!(change, OwnChange::Refuted | OwnChange::NewGeneration),
+            _ => false,
+        };
+        if is_renewed {
+            self.view.renewals.keep(id, since);
+        }
+        if merged.attributes_changed
+            && self.ground.table.peer_address(id).is_some_and(|to| to != address)
+        {
+            self.detect(now, |detector, _| detector.member_moved(id));
+        }
     }
 
     /// The address of the process whose name the claim takes over, if that process is live here.
@@ -250,6 +282,9 @@ impl Engine {
         if change == OwnChange::Returned && self.settings.is_banned(self.ground.table.own_id()) {
             // The table ends an eviction together with its record. The ban lasts longer.
             return self.enforce_bans(now);
+        }
+        if !matches!(change, OwnChange::Refuted | OwnChange::NewGeneration) {
+            self.view.renewals.forget(self.ground.table.own_id());
         }
         self.detector.end_backoff();
         self.ground.own = Target::of(self.ground.table.own_id(), self.ground.table.own_life());

@@ -194,7 +194,12 @@ impl Engine {
 
     fn to_member(&self, record: Record<'_>) -> Member {
         let id = record.id();
+        let damped_until = match id == self.ground.own.id {
+            true => self.detector.damped_until(),
+            false => self.view.recovery.damped_until(id).filter(|at| *at > self.ground.last_heard),
+        };
         let observed = Observed {
+            damped_until,
             proven_dead: self.wills.proofs.of(&record.claim).is_some(),
             recovering_until: self.view.recovery.until(id),
             namesake: self.view.strangers.namesake(id).filter(|_| record.is_live()),
@@ -202,7 +207,7 @@ impl Engine {
             accusations: self.view.accusations.of(id).cloned(),
             ..self.detector.observed(record.claim, self.ground.own.id)
         };
-        Member::new(record, observed)
+        Member::new(Record { since: self.view.renewals.since(&record), ..record }, observed)
     }
 
     /// Every bounded part, with how full it is.

@@ -38,7 +38,7 @@ mod wills;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use headcount_state::{Attributes, AttributesVersion, Table, Time};
+use headcount_state::{Attributes, AttributesVersion, Serving, Table, Time};
 use headcount_wire::{AttributesPool, PROTOCOL};
 use rand::RngExt;
 
@@ -92,6 +92,8 @@ pub struct Engine {
     attributes: AttributesPool,
     /// The number of the last heartbeat sent.
     seq: u32,
+    /// The serving state that the application has set. Flap damping may publish another.
+    serving: Serving,
     /// The load that heartbeats report, in percent.
     load: Option<u8>,
     /// Whether this process has ever known another live member.
@@ -138,6 +140,7 @@ impl Engine {
             seq: 0,
             #[cfg(feature = "calibration")]
             calibration: Calibration::default(),
+            serving: own.serving,
             load: None,
             settings: Settings::default(),
             reconnect: Reconnect::default(),
@@ -188,6 +191,15 @@ impl Engine {
             self.fire(now, timer);
             self.update_timers(now);
         }
+        self.do_periodic_work(now);
+    }
+
+    /// Does the periodic work that is almost due, so that the driver need not wake up for it.
+    fn do_periodic_work(&mut self, now: Time) {
+        while let Some(timer) = self.ground.timers.pop_open(now) {
+            self.fire(now, timer);
+            self.update_timers(now);
+        }
     }
 
     fn fire(&mut self, now: Time, timer: Timer) {
@@ -201,18 +213,13 @@ impl Engine {
             Timer::Look => self.check_standing(now),
             Timer::Sign => self.detect(now, FailureDetector::ping_for_sign_of_life),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
-            Timer::Investigation => {
-                while self.detect(now, FailureDetector::next_investigation_due) {}
-            }
+            Timer::Inquiry => while self.detect(now, FailureDetector::next_inquiry_due) {},
             Timer::LinkTest => {
                 self.detect(now, FailureDetector::measurements_due);
                 while self.detect(now, FailureDetector::next_link_test_due) {}
             }
             Timer::Backoff => self.detect(now, FailureDetector::backoff_due),
             Timer::Suspicion => while self.detect(now, FailureDetector::next_suspicion_due) {},
-            Timer::Verification => {
-                while self.detect(now, FailureDetector::next_verification_due) {}
-            }
             Timer::Gossip => self.spread.gossip_round(&mut self.ground.at(now)),
             Timer::Exchange => {
                 if self.spread.exchange_round(&mut self.ground.at(now)) {

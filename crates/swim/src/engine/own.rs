@@ -77,12 +77,24 @@ pub(super) fn check_size(config: &Config, own: &Attributes) -> Result<(), Error>
 }
 
 impl Engine {
-    /// Changes an attribute of this node.
+    /// Changes an attribute of this node. While the node [is damped](crate::Member::damped_until), it publishes
+    /// [`Serving::Starting`] in place of [`Serving::Serving`].
     ///
     /// # Errors
     /// [`Error`] names the bound that the new value exceeds. Nothing has changed then.
     pub fn set_own(&mut self, now: Time, change: OwnAttributes) -> Result<(), Error> {
         self.wake(now);
+        let OwnAttributes::Serving(serving) = change else { return self.publish(now, change) };
+        let is_damped = serving == Serving::Serving && self.detector.damped_until().is_some();
+        self.publish(
+            now,
+            OwnAttributes::Serving(if is_damped { Serving::Starting } else { serving }),
+        )?;
+        self.serving = serving;
+        Ok(())
+    }
+
+    fn publish(&mut self, now: Time, change: OwnAttributes) -> Result<(), Error> {
         let own = self.ground.table.own_attributes();
         let may_drop_list =
             !own.unreachable.is_empty() && !matches!(change, OwnAttributes::Unreachable(_));

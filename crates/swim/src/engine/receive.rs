@@ -61,6 +61,10 @@ impl Engine {
             Err(error) => self.count_refused(&error),
         }
         self.update_timers(now);
+        // If a timer is due, this process may have stood still, and more datagrams may wait.
+        if self.poll_timeout().is_none_or(|due| now < due) {
+            self.do_periodic_work(now);
+        }
     }
 
     pub(super) fn receive_datagram(

@@ -7,7 +7,7 @@ use headcount_health::Agreement;
 use headcount_state::{MemberId, Time};
 use headcount_wire::Target;
 
-use crate::detector::links::DatagramPath;
+use crate::detector::link::DatagramPath;
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::lifecycle::Part;

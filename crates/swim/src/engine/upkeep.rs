@@ -66,11 +66,13 @@ impl Engine {
     /// view.
     pub(super) fn check_standing(&mut self, now: Time) {
         let patience = self.ground.config.period * ISOLATED_PERIODS;
-        let next = now + self.ground.config.period;
+        let period = self.ground.config.period;
+        self.ground.at(now).repeat_after(Timer::Look, period);
         // An isolation is reported as soon as it begins, not up to a period later.
         let isolated_at = self.ground.last_heard + patience + Duration::from_micros(1);
-        let next = if isolated_at > now { next.min(isolated_at) } else { next };
-        self.ground.timers.set(Timer::Look, Some(next));
+        if isolated_at > now && Some(isolated_at) < self.ground.timers.get(Timer::Look) {
+            self.ground.timers.set(Timer::Look, Some(isolated_at));
+        }
         let knows_others =
             !self.ground.peers.is_empty() || self.ground.table.occupancy().roster > 0;
         let isolated = knows_others
@@ -96,6 +98,7 @@ impl Engine {
         self.report_health(now);
         self.report_datagrams(now);
         self.detect(now, FailureDetector::follow_reach);
+        self.detect(now, |detector, cx| detector.follow_damping(cx));
         for id in self.view.recovery.end_due(now) {
             self.report(id, Event::RecoveryEnded);
         }

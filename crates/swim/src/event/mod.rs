@@ -174,7 +174,7 @@ pub enum Event {
         /// The address.
         address: SocketAddr,
     },
-    /// Rejoin back-off: this node was declared failed, either repeatedly or because of a bad link.
+    /// Rejoin back-off: this node was declared failed, and its link is lossy or no member reaches it.
     /// It rejoins once its links have been good for `wait`.
     BackingOff {
         /// Why it was declared failed.

@@ -45,6 +45,9 @@ impl Event {
                 "the live process at {address} has this node's name {name}; stop one of the two or \
                  rename it"
             ),
+            Event::RecoveryEnded(_) if member.damped_until().is_some() => {
+                write!(f, "{name} has failed repeatedly, so it is damped and takes no work yet")
+            }
             Event::RecoveryEnded(_) => write!(f, "{name} is stable again and may receive work"),
             Event::Unreachable(_) => write!(f, "this node cannot reach {name}"),
             Event::Reachable(_) => write!(f, "this node reaches {name} again"),

@@ -13,14 +13,13 @@ use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::{Config, Detector, OBSERVERS};
-use crate::ground::lost::LostMembers;
 use crate::ground::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
 use crate::ground::pings::{PendingPings, Ping, Purpose};
 use crate::ground::routes::Routes;
 use crate::ground::streams::{Role, Streams};
 use crate::ground::transfer_budget::TransferBudget;
 use crate::stats::Stats;
-use crate::timers::Timers;
+use crate::timers::{Timer, Timers};
 
 /// The [`Ground`](super::Ground) as a part may use it, at one moment.
 pub(crate) struct Context<'a> {
@@ -28,7 +27,8 @@ pub(crate) struct Context<'a> {
     pub(crate) config: &'a Config,
     pub(crate) table: &'a Table,
     pub(crate) heartbeats: &'a PeerHeartbeats,
-    pub(crate) lost: &'a LostMembers,
+    #[cfg(feature = "calibration")]
+    pub(crate) lost: &'a super::lost::LostMembers,
     pub(crate) last_heard: Time,
     pub(crate) isolated: bool,
     pub(crate) leaving: bool,
@@ -61,9 +61,24 @@ impl Context<'_> {
         self.has_observers() && self.table.get(id).is_some_and(is_suspect)
     }
 
+    /// How many of `max` streams may be open for another one to `peer`. Streams to dead hosts hang for seconds, so some
+    /// room is kept for members that were heard lately.
+    pub(crate) fn stream_limit(&self, peer: MemberId, max: usize) -> usize {
+        let heard = self.heartbeats.get(peer).map(|heartbeat| heartbeat.at);
+        if heard > Some(self.now - self.config.detection_time) { max } else { max - max / 4 }
+    }
+
     /// An interval, made up to a quarter shorter or longer at random.
     pub(crate) fn jittered(&mut self, interval: Duration) -> Duration {
         interval.mul_f64(0.75 + 0.5 * self.rng.random::<f64>())
+    }
+
+    /// Sets a periodic timer. With `observers` it may be off by an eighth of the interval, to share a wake-up.
+    pub(crate) fn repeat_after(&mut self, timer: Timer, interval: Duration) {
+        match self.has_observers() {
+            true => self.timers.set_around(timer, self.now + interval, interval / 8),
+            false => self.timers.set(timer, Some(self.now + interval)),
+        }
     }
 
     /// Queues a datagram. Drops it if too many wait.

@@ -73,6 +73,7 @@ impl LostMembers {
     }
 
     /// The members lost at `since` or later, in id order.
+    #[cfg(any(test, feature = "calibration"))]
     pub(crate) fn since(&self, since: Time) -> Vec<MemberId> {
         let lately = self.latest().take_while(|(_, at)| *at >= since);
         let mut members: Vec<MemberId> = lately.map(|(member, _)| member).collect();

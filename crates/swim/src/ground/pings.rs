@@ -61,7 +61,7 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// Whether it belongs to the detector `observers`, which drops its pings when it stops judging.
+    /// Whether it belongs to the detector `observers`, which excuses its pings when it stops judging.
     pub(crate) fn is_observation(self) -> bool {
         use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Recheck, Sign, Watch};
         matches!(
@@ -234,12 +234,18 @@ impl PendingPings {
         *self = PendingPings::default();
     }
 
-    /// Forgets the pings of the detector `observers`.
-    pub(crate) fn drop_observations(&mut self) {
-        let observation = |(_, pending): (&u32, &Pending)| pending.ping.purpose.is_observation();
+    /// The pending pings of the detector `observers` are not reported as late. Their acks still count.
+    pub(crate) fn excuse_observations(&mut self, now: Time) {
+        let observation =
+            |(_, pending): (&u32, &Pending)| pending.ping.purpose.is_observation() && !pending.late;
         let nonces = self.nonces.iter().zip(&self.pending).filter(|it| observation(*it));
         for nonce in nonces.map(|(nonce, _)| *nonce).collect::<Vec<u32>>() {
-            self.remove(nonce);
+            if let Some(pending) = self.remove(nonce) {
+                self.put(
+                    nonce,
+                    Pending { due: now + pending.ping.patience, late: true, ..pending },
+                );
+            }
         }
     }
 
@@ -378,7 +384,14 @@ mod tests {
         let accepted = (0..PINGS_MAX as u32).filter(|nonce| pings.insert(*nonce, relayed)).count();
         assert_eq!(accepted, RELAYED_MAX);
         assert!(pings.insert(u32::MAX, ping("x")));
-        pings.drop_observations();
-        assert_eq!(pings.len(), RELAYED_MAX);
+    }
+
+    #[test]
+    fn an_excused_ping_is_never_late_and_its_ack_still_counts() {
+        let mut pings = PendingPings::default();
+        pings.insert(1, ping("x"));
+        pings.excuse_observations(Time::from_millis(5));
+        assert!(pings.pop_late(Time::from_millis(11)).is_none());
+        assert!(pings.take(1).is_some());
     }
 }

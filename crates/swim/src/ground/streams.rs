@@ -17,7 +17,7 @@ pub(crate) const STREAMS_MAX: usize = 1_024;
 const ACCEPTED_MAX: usize = 896;
 
 /// At most this many probes over streams. Probes that hang must leave room for exchanges.
-const PROBES_MAX: usize = 64;
+pub(crate) const PROBES_MAX: usize = 64;
 
 /// The purpose of a stream, as this node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +74,10 @@ impl Streams {
     /// Has the driver open a stream for a ping. False if too many streams are open.
     pub(crate) fn open_probe(&mut self, nonce: u32, target: Target, address: SocketAddr) -> bool {
         self.connect(Role::Probe { nonce, target }, address)
+    }
+
+    pub(crate) fn probes(&self) -> usize {
+        self.probes
     }
 
     /// Whether an exchange that this node opened with the peer is under way.

@@ -40,6 +40,7 @@ pub(crate) struct Observed {
     pub(crate) verifying: bool,
     pub(crate) proven_dead: bool,
     pub(crate) recovering_until: Option<Time>,
+    pub(crate) damped_until: Option<Time>,
     pub(crate) unreachable: bool,
     pub(crate) datagrams_lost: bool,
     pub(crate) reporters: Vec<MemberId>,
@@ -153,6 +154,14 @@ impl Member {
         self.observed.recovering_until
     }
 
+    /// Until when the member takes no work because it has failed repeatedly, on the time line of this node.
+    ///
+    /// From its fourth outage within ten minutes, a member publishes [`Serving::Starting`] until it has had no outage
+    /// for three minutes. Only the member itself knows that time. Other nodes infer it from the returns that they saw.
+    pub fn damped_until(&self) -> Option<Time> {
+        self.observed.damped_until.filter(|_| self.is_live() && self.serving() == Serving::Starting)
+    }
+
     /// Whether this node cannot reach the member, though it is live: others can reach it, it has not
     /// answered this node's pings for three detection times, or this node has heard no member for the
     /// detection time. The first two are known only for members that this node pings, and only with the
@@ -203,7 +212,7 @@ impl Member {
         self.incarnation
     }
 
-    /// When the claim behind the status was made, on the time line of this node.
+    /// When the member got its status, on the time line of this node.
     pub fn since(&self) -> Time {
         self.since
     }

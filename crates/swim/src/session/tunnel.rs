@@ -76,7 +76,7 @@ impl Tunnels {
         // An isolated node would use up the few attempts that an address gets before it is verified.
         let is_useful = !cx.isolated || cx.routes.verified_address(peer) == Some(address);
         let opened = is_useful
-            && self.waiting.len() < TUNNELS_MAX
+            && self.waiting.len() < cx.stream_limit(peer, TUNNELS_MAX)
             && cx.routes.admit_stream(cx.now, peer, address, cx.config.period)
             && cx.streams.connect(Role::Tunnel { peer }, address);
         if opened {

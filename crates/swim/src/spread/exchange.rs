@@ -75,7 +75,7 @@ impl Spread {
             true => catch_up_interval(cx),
             false => cx.jittered(cx.config.exchange_interval),
         };
-        cx.timers.set(Timer::Exchange, Some(cx.now + wait));
+        cx.repeat_after(Timer::Exchange, wait);
     }
 
     /// Fetches the table of a peer with another view, if this node is in back-off. It then gets no gossip, and its

@@ -7,6 +7,7 @@ mod full_parts;
 pub(crate) mod health;
 pub(crate) mod partition;
 mod recovery;
+mod renewals;
 mod strangers;
 mod wall_clock;
 
@@ -20,6 +21,7 @@ use crate::view::full_parts::FullParts;
 use crate::view::health::HealthState;
 use crate::view::partition::{IsolationEnd, Losses};
 use crate::view::recovery::Recovery;
+use crate::view::renewals::Renewals;
 use crate::view::strangers::Strangers;
 use crate::view::wall_clock::WallClock;
 
@@ -29,6 +31,7 @@ pub(crate) struct View {
     pub(crate) agreement: ViewAgreement,
     pub(crate) health: HealthState,
     pub(crate) recovery: Recovery,
+    pub(crate) renewals: Renewals,
     pub(crate) accusations: Accusations,
     pub(crate) strangers: Strangers,
     pub(crate) wall_clock: WallClock,
@@ -38,7 +41,7 @@ pub(crate) struct View {
     pub(crate) census: CensusTaker,
 }
 
-life_cycle_of!(View: recovery, accusations, strangers, losses);
+life_cycle_of!(View: recovery, renewals, accusations, strangers, losses);
 
 impl View {
     pub(crate) fn new(id: u64, now: Time) -> View {
@@ -46,6 +49,7 @@ impl View {
             agreement: ViewAgreement::new(id, now),
             health: HealthState::default(),
             recovery: Recovery::default(),
+            renewals: Renewals::default(),
             accusations: Accusations::default(),
             strangers: Strangers::default(),
             wall_clock: WallClock::default(),

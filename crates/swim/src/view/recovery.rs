@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Status, Time};
 
-use crate::config::BACKOFF_WINDOW;
+use crate::config::{DAMPED_FOR, OUTAGE_WINDOW};
 use crate::lifecycle::{LifeCycle, MemberChange, make_room};
 
-/// Recovery time after a second return within ten minutes.
+/// Recovery time after a second restart within ten minutes.
 const CRASH_LOOP_RECOVERY: Duration = Duration::from_secs(30);
 
 /// At most this many members recover at once.
@@ -39,14 +39,30 @@ pub(crate) struct Recovery {
 struct Return {
     /// When the member last returned, or when it left if that was later.
     at: Time,
-    /// Whether the member returned without leaving first. A start after a leave is no crash.
-    after_crash: bool,
+    kind: ReturnKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ReturnKind {
+    /// The member left, so its next start is no crash.
+    Left,
+    Restarted,
+    /// The same process returned.
+    Recovered,
+    /// It did so again within ten minutes.
+    Flapped,
 }
 
 impl Recovery {
     /// Until when a member recovers.
     pub(crate) fn until(&self, id: MemberId) -> Option<Time> {
         self.recovering.get(&id).copied()
+    }
+
+    /// Until when a member that publishes `Starting` is damped, if it has flapped.
+    pub(crate) fn damped_until(&self, id: MemberId) -> Option<Time> {
+        let flapped = self.returns.get(&id).filter(|last| last.kind == ReturnKind::Flapped);
+        flapped.map(|last| last.at + DAMPED_FOR)
     }
 
     /// Ends the recoveries that are over, and returns their members.
@@ -58,7 +74,7 @@ impl Recovery {
     fn left(&mut self, now: Time, id: MemberId) {
         self.stop(id);
         make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
-        self.returns.insert(id, Return { at: now, after_crash: false });
+        self.returns.insert(id, Return { at: now, kind: ReturnKind::Left });
     }
 
     fn stop(&mut self, id: MemberId) {
@@ -75,20 +91,24 @@ impl Recovery {
         live: usize,
         detection_time: Duration,
     ) {
-        let last = self.returns.get(&id).copied();
-        if !same_process && last.is_some_and(|last| !last.after_crash) {
-            self.returns.remove(&id);
-            return;
-        }
-        let repeated =
-            last.is_some_and(|last| last.after_crash && now.since(last.at) <= BACKOFF_WINDOW);
-        make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
-        self.returns.insert(id, Return { at: now, after_crash: true });
-        let wait = match (repeated, same_process) {
-            (true, _) => CRASH_LOOP_RECOVERY.max(detection_time),
-            (false, true) => detection_time,
-            (false, false) => return,
+        let last = self.returns.get(&id).filter(|last| now.since(last.at) <= OUTAGE_WINDOW);
+        let (kind, wait) = match (last.map(|last| last.kind), same_process) {
+            (Some(ReturnKind::Left), false) => {
+                self.returns.remove(&id);
+                return;
+            }
+            (Some(ReturnKind::Restarted), false) => {
+                (ReturnKind::Restarted, Some(CRASH_LOOP_RECOVERY.max(detection_time)))
+            }
+            (_, false) => (ReturnKind::Restarted, None),
+            (Some(ReturnKind::Recovered | ReturnKind::Flapped), true) => {
+                (ReturnKind::Flapped, Some(detection_time))
+            }
+            (_, true) => (ReturnKind::Recovered, Some(detection_time)),
         };
+        make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
+        self.returns.insert(id, Return { at: now, kind });
+        let Some(wait) = wait else { return };
         let max = (live / RECOVERING_SHARE).clamp(1, RECOVERING_MAX);
         if self.recovering.contains_key(&id) || self.recovering.len() < max {
             self.recovering.insert(id, now + wait);
@@ -134,9 +154,9 @@ mod tests {
     #[test]
     fn a_failed_member_recovers_for_the_detection_time_and_after_a_crash_loop_for_longer() {
         let mut recovery = Recovery::default();
-        let returns = [(0, true), (700, false), (1_000, false), (1_500, true), (2_200, true)];
+        let returns = [(0, true), (500, false), (1_000, false), (1_500, true), (2_200, true)];
         let times = returns.map(|(at, same)| recovery_secs(&mut recovery, at, same));
-        assert_eq!(times, [5, 0, 30, 30, 5]);
+        assert_eq!(times, [5, 0, 30, 5, 5]);
     }
 
     #[test]
@@ -158,7 +178,7 @@ mod tests {
         }
         assert_eq!(recovery.recovering.len(), 10);
         recovery.returned(at(1), id("0"), true, 100, DETECTION_TIME);
-        assert_eq!(recovery.until(id("0")), Some(at(31)), "a recovering member may recover longer");
+        assert_eq!(recovery.until(id("0")), Some(at(6)), "a recovering member may recover longer");
         let mut small = Recovery::default();
         small.returned(at(0), id("x"), true, 2, DETECTION_TIME);
         assert!(small.until(id("x")).is_some());

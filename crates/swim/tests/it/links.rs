@@ -38,7 +38,7 @@ fn link_tests(net: &Net) -> u64 {
 
 #[test]
 fn a_refuted_suspicion_starts_a_link_test() {
-    let mut net = Net::warmed_up(30);
+    let mut net = Net::in_turns(30);
     net.passes = without(4);
     net.run(Duration::from_millis(3_800));
     assert_eq!(net.status(0, 4), Some(Status::Suspect));
@@ -71,7 +71,7 @@ fn requests(net: &Net) -> Vec<usize> {
 fn a_member_fails_for_a_bad_link_only_after_two_votes() {
     // First, 14 of 20 members find the link bad. In the second vote, `later` members do.
     for (later, fails) in [(20, true), (16, false), (14, false)] {
-        let mut net = Net::warmed_up(30);
+        let mut net = Net::in_turns(30);
         let before = before_4(&mut net, 29);
         assert_eq!(before.len(), 29);
         // The first nine are the eight observers and the replacement for the one that asks. Two of

@@ -16,7 +16,7 @@ mod quorum;
 mod reach;
 mod traffic;
 
-/// Whether to repeat tests for longer, as CI does.
+/// Whether to repeat tests for longer, as `.ci/release` does.
 fn thorough() -> bool {
     std::env::var_os("HEADCOUNT_THOROUGH").is_some()
 }

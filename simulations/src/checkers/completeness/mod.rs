@@ -18,13 +18,14 @@
 
 mod probes;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_health::{ClusterHealth, HealthLevel};
-use headcount_state::Time;
+use headcount_state::{Serving, Time};
 use headcount_swim::Config;
 use headcount_wire::{ClusterId, Process, Target};
 
@@ -74,6 +75,11 @@ pub(crate) struct Listed {
     pub(crate) process: Option<usize>,
     /// When the survivor last showed it as failed.
     pub(crate) failed_at: Option<Time>,
+    pub(crate) address: SocketAddr,
+    /// It is not suspected.
+    pub(crate) is_alive: bool,
+    /// The state that the member publishes.
+    pub(crate) state: Serving,
     pub(crate) serving: bool,
     pub(crate) unreachable: bool,
 }
@@ -104,11 +110,11 @@ pub(crate) struct Completeness {
     loss: f64,
     last_sample: Time,
     /// The last step of a fault.
-    disturbed: Time,
+    pub(crate) disturbed: Time,
     /// Since when each survivor has been one. A displaced process is none.
     surviving: BTreeMap<usize, Time>,
-    /// The members that each survivor listed last, with [`Listed::failed_at`].
-    listed: BTreeMap<usize, BTreeMap<Process, Option<Time>>>,
+    /// The members that each survivor listed last, with [`Listed::failed_at`] and their addresses.
+    listed: BTreeMap<usize, BTreeMap<Process, (Option<Time>, SocketAddr)>>,
     /// Since when the health level of a survivor has been better than its counts allow.
     level_lags: BTreeMap<usize, Time>,
     /// When each process was last seen impaired or in back-off, if ever.
@@ -220,12 +226,19 @@ impl Completeness {
 
     fn check_silent(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor) {
         // Pings count only since the member was last shown as failed. Failed voters are pinged too, and a member may
-        // fail and return between two samples.
-        let listed = survivor.listed.iter().map(|it| (it.target.process, it.failed_at)).collect();
+        // fail and return between two samples. Pings to an earlier address do not count either.
+        let listed = survivor
+            .listed
+            .iter()
+            .map(|it| (it.target.process, (it.failed_at, it.address)))
+            .collect();
         let before = self.listed.insert(survivor.process, listed).unwrap_or_default();
         let listed = &self.listed[&survivor.process];
         self.probes.forget_pings(survivor.process, |target| {
-            listed.get(&target).is_none_or(|at| *at > before.get(&target).copied().flatten())
+            let (failed_at, address) = before.get(&target).copied().unzip();
+            listed.get(&target).is_none_or(|it| {
+                it.0 > failed_at.flatten() || address.is_some_and(|old| old != it.1)
+            })
         });
         let mut overdue = Vec::new();
         for listed in &survivor.listed {

@@ -6,7 +6,6 @@ use LinkState::{Cut, Poor, Sound};
 
 const SOUND: Path = Path { udp: Sound, tcp: Sound };
 
-/// Nodes that all show each other as serving.
 struct Run {
     checker: Completeness,
     truth: GroundTruth,
@@ -19,29 +18,36 @@ fn target(node: usize) -> Target {
     Target::of(member(node), life(node))
 }
 
+/// Nodes that all show each other as serving.
+pub(crate) fn survivors(nodes: usize) -> Vec<Survivor> {
+    let listed = |node| Listed {
+        target: target(node),
+        process: Some(node),
+        failed_at: None,
+        address: ([10, 0, 0, 1], 7_946).into(),
+        is_alive: true,
+        state: Serving::Serving,
+        serving: true,
+        unreachable: false,
+    };
+    let level = HealthLevel::Healthy;
+    let survivor = |node| Survivor {
+        node,
+        process: node,
+        cluster: ClusterId::of("test"),
+        impaired: false,
+        backs_off: false,
+        health: ClusterHealth { level, present: nodes, suspect: 0, missing: 0, cause: None },
+        listed: (0..nodes).filter(|other| *other != node).map(listed).collect(),
+    };
+    (0..nodes).map(survivor).collect()
+}
+
 impl Run {
     fn new(nodes: usize, loss: f64) -> Run {
         let config = Config::new(ClusterId::of("test"));
-        let listed = |node| Listed {
-            target: target(node),
-            process: Some(node),
-            failed_at: None,
-            serving: true,
-            unreachable: false,
-        };
-        let level = HealthLevel::Healthy;
-        let survivor = |node| Survivor {
-            node,
-            process: node,
-            cluster: config.cluster,
-            impaired: false,
-            backs_off: false,
-            health: ClusterHealth { level, present: nodes, suspect: 0, missing: 0, cause: None },
-            listed: (0..nodes).filter(|other| *other != node).map(listed).collect(),
-        };
-        let survivors = (0..nodes).map(survivor).collect();
         let checker = Completeness::new(&config, loss);
-        Run { checker, truth: cluster(nodes), survivors, path: SOUND, now: 0 }
+        Run { checker, truth: cluster(nodes), survivors: survivors(nodes), path: SOUND, now: 0 }
     }
 
     /// The last node crashes at 10 s.

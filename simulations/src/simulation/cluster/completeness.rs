@@ -1,6 +1,8 @@
-//! Feeds the checker of completeness: with what nodes show, and with the state of hosts and network.
+//! Feeds the checkers of completeness, readmission and reconnection: with what nodes show, and with the state of hosts and network.
 
-use headcount_state::Standing;
+use std::net::SocketAddr;
+
+use headcount_state::{Standing, Status, Table};
 use headcount_wire::Target;
 
 use super::Simulation;
@@ -39,6 +41,9 @@ impl Simulation {
                     .iter()
                     .rfind(|it| !it.status.is_live())
                     .map(|it| it.at),
+                address: member.address(),
+                is_alive: member.status() == Status::Alive,
+                state: member.serving(),
                 serving: member.is_serving(),
                 unreachable: member.is_unreachable(),
             });
@@ -56,5 +61,23 @@ impl Simulation {
         let (bytes, delay) = (world.scenario.engine.config().datagram_budget, checker.delay_max());
         let path = |a, b| world.network.path(a, b, bytes, delay);
         checker.sampled(world.now, &world.ground_truth, &survivors, path);
+        let Some((readmission, reconnection)) = &mut world.checkers.rejoining else { return };
+        let times = (world.now, checker.disturbed);
+        readmission.sampled(times, &world.ground_truth, &survivors, path);
+        reconnection.sampled(times, &survivors, path, |index| {
+            let node = &world.nodes[index];
+            let lost = node.running.iter().flat_map(|it| lost_addresses(it.engine.table()));
+            let addresses = node.seeds(&self.seeds).into_iter().chain(lost);
+            addresses.filter_map(|to| world.nodes.iter().position(|it| it.address == to)).collect()
+        });
     }
+}
+
+fn lost_addresses(table: &Table) -> impl Iterator<Item = SocketAddr> {
+    let next = |from: &mut u64, _| {
+        let (id, address) = table.random_lost_member(*from)?;
+        *from = id.as_u64().wrapping_add(1);
+        Some(address)
+    };
+    (0..table.occupancy().roster).scan(0, next)
 }

@@ -11,10 +11,15 @@ use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
 
-use super::timing::{ASKED_AT_ONCE, ASKED_TIMES, BACKOFF_AFTER_LINK};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
 use crate::ground::outbox::Outgoing;
+
+/// A node that no member pings asks this many of them for a ping.
+const ASKED_AT_ONCE: usize = 4;
+
+/// If none comes after it has asked this many times, one period apart, no member reaches it.
+const ASKED_TIMES: u32 = 2;
 
 /// The pings of other members to this node.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +84,7 @@ impl FailureDetector {
         }
         if update.claim.status() == Status::Failed {
             let (claim, reason) = (update.clone(), Reason::Silent);
-            self.conclude(Conclusion::BackOff { claim, reason, wait: BACKOFF_AFTER_LINK });
+            self.conclude(Conclusion::BackOff { claim, reason, wait: self.timing.period });
         }
         true
     }

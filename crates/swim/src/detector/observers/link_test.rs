@@ -23,12 +23,12 @@ use rand::RngExt;
 
 use super::investigation::evidence;
 use super::query::{QuerySender, answer};
-use super::timing::{LINK_TEST_PINGS, LOSS_BAD, LOSS_BEYOND, OWN_LOSS_MAX, RANDOM_TESTERS, REACH};
-use crate::detector::{Conclusion, FailureDetector};
+use super::timing::{OWN_LOSS_MAX, REACH};
+use crate::detector::FailureDetector;
 use crate::ground::context::Context;
 use crate::ground::outbox::Outgoing;
 use crate::ground::pings::Purpose;
-use crate::lifecycle::{LifeCycle, MemberChange, Size, make_room};
+use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::timers::{Timer, Timers};
 
 /// The most link tests that one node runs at once.
@@ -37,8 +37,18 @@ const TESTS_MAX: usize = 4;
 /// The most links that one node measures at once.
 pub(crate) const MEASUREMENTS_MAX: usize = 32;
 
-/// The most members whose last test is remembered.
-const REMEMBERED_MAX: usize = 64;
+/// Pings that measure a link.
+const LINK_TEST_PINGS: u32 = 10;
+
+/// Loss from which a link is bad.
+const LOSS_BAD: f64 = 0.6;
+
+/// A bad link loses this much more than the other links of the node.
+const LOSS_BEYOND: f64 = 0.4;
+
+/// Random members that measure a link after the observers found it bad. If half of them reach the
+/// member, one in a thousand groups of this size finds four fifths of its links bad.
+const RANDOM_TESTERS: usize = 24;
 
 /// A measurement of this node's own link to a member.
 #[derive(Clone, Debug)]
@@ -101,22 +111,6 @@ impl LinkTest {
 pub(crate) struct LinkTests {
     running: BTreeMap<MemberId, LinkTest>,
     measured: BTreeMap<MemberId, Measurement>,
-    latest: BTreeMap<MemberId, LastTest>,
-}
-
-/// The last test of a member, and this node's last measurement of its link.
-#[derive(Clone, Copy, Debug, Default)]
-struct LastTest {
-    started: Option<Time>,
-    measured: Option<Time>,
-    /// Whether this node found its link bad.
-    bad: bool,
-}
-
-impl LastTest {
-    fn at(&self) -> Option<Time> {
-        self.started.max(self.measured)
-    }
 }
 
 impl LinkTests {
@@ -133,33 +127,6 @@ impl LinkTests {
     /// Whether a measurement has sent at most three pings, and has no ack.
     pub(crate) fn begins_badly(&self, subject: MemberId) -> bool {
         self.measured.get(&subject).is_some_and(|it| it.acked == 0 && it.sent <= 3)
-    }
-
-    /// Whether this node has found its link to a member bad since then.
-    pub(crate) fn found_bad_since(&self, subject: MemberId, since: Time) -> bool {
-        let bad = self.latest.get(&subject).is_some_and(|last| last.bad);
-        bad && self.measured_since(subject, since)
-    }
-
-    /// Whether this node has measured its link to a member since then, or begun to.
-    pub(crate) fn measured_since(&self, subject: MemberId, since: Time) -> bool {
-        let measured = self.latest.get(&subject).and_then(|last| last.measured);
-        measured.is_some_and(|at| at > since)
-    }
-
-    /// Marks the start of a test. False if the last one was too recent.
-    fn start(&mut self, now: Time, subject: MemberId, cooldown: Duration) -> bool {
-        let last = self.latest.get(&subject).and_then(|last| last.started);
-        if last.is_some_and(|last| now.since(last) < cooldown) {
-            return false;
-        }
-        self.latest_mut(subject).started = Some(now);
-        true
-    }
-
-    fn latest_mut(&mut self, subject: MemberId) -> &mut LastTest {
-        make_room(&mut self.latest, subject, REMEMBERED_MAX, LastTest::at);
-        self.latest.entry(subject).or_default()
     }
 }
 
@@ -189,12 +156,12 @@ impl LifeCycle for LinkTests {
 impl FailureDetector {
     /// Asks all observers of a member to measure their links to it, unless that was done lately.
     pub(crate) fn start_link_test(&mut self, cx: &mut Context<'_>, subject: MemberId, life: Life) {
-        let own_loss = self.self_check.loss_to_others(subject);
+        let own_loss = self.own.loss_to_others(subject);
         let full = self.link_tests.running.len() >= TESTS_MAX;
-        if full || own_loss >= OWN_LOSS_MAX || self.accusations_suppressed(cx) {
+        if full || own_loss >= OWN_LOSS_MAX || !self.may_accuse(cx) {
             return;
         }
-        if !self.link_tests.start(cx.now, subject, self.timing.link_test_cooldown()) {
+        if !self.mark_tested(cx.now, subject) {
             return;
         }
         let own = cx.table.own_id();
@@ -203,6 +170,15 @@ impl FailureDetector {
         cx.stats.link_tests += 1;
         self.ask_for_votes(cx, subject, LinkTest::new(life, None), observers);
         self.measure(cx, subject, life, None);
+    }
+
+    /// Marks the start of a test. False if the last one was too recent.
+    fn mark_tested(&mut self, now: Time, subject: MemberId) -> bool {
+        let tested = &mut self.records.entry(subject).tested;
+        tested.take_if(|at| now.since(*at) >= self.timing.link_test_cooldown());
+        let is_due = tested.is_none();
+        tested.get_or_insert(now);
+        is_due
     }
 
     fn ask_for_votes(
@@ -238,18 +214,17 @@ impl FailureDetector {
         life: Life,
         sender: Option<QuerySender>,
     ) {
-        let tests = &mut self.link_tests;
         if sender.is_some() {
-            tests.start(cx.now, subject, self.timing.link_test_cooldown());
+            self.mark_tested(cx.now, subject);
         }
+        let tests = &mut self.link_tests;
         let running = tests.measured.contains_key(&subject);
         if !running && tests.measured.len() >= MEASUREMENTS_MAX {
             cx.stats.queries_dropped += u64::from(sender.is_some());
             return;
         }
         if !running {
-            let last = tests.latest_mut(subject);
-            (last.measured, last.bad) = (Some(cx.now), false);
+            self.records.entry(subject).measured = Some(cx.now);
         }
         let fresh = Measurement {
             life,
@@ -275,13 +250,7 @@ impl FailureDetector {
     }
 
     /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
-    pub(crate) fn measurement_acked(
-        &mut self,
-        cx: &Context<'_>,
-        subject: MemberId,
-        by_tunnel: bool,
-        is_late: bool,
-    ) {
+    pub(crate) fn measurement_acked(&mut self, subject: MemberId, by_tunnel: bool, is_late: bool) {
         let Some(measurement) = self.link_tests.measured.get_mut(&subject) else { return };
         if by_tunnel && is_late {
             measurement.acked_late = measurement.acked_late.map(|count| count + 1);
@@ -290,7 +259,7 @@ impl FailureDetector {
         measurement.acked += 1;
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
         if measurement.acked * 2 >= LINK_TEST_PINGS {
-            self.link_measured(cx, subject, false);
+            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
         }
     }
 
@@ -319,18 +288,15 @@ impl FailureDetector {
         let loss = 1.0
             - f64::from(measurement.acked + measurement.acked_late.unwrap_or(0))
                 / f64::from(LINK_TEST_PINGS);
-        let own_loss = self.self_check.loss_to_others(subject);
+        let own_loss = self.own.loss_to_others(subject);
         let bad = loss >= LOSS_BAD.max(own_loss + LOSS_BEYOND);
-        let complete = measurement.sent == LINK_TEST_PINGS && !self.accusations_suppressed(cx);
+        let complete = measurement.sent == LINK_TEST_PINGS && self.may_accuse(cx);
         let finding = match (complete, bad) {
             (false, _) => Finding::Abstain,
             (true, true) => Finding::Confirm,
             (true, false) => Finding::Vouch,
         };
-        if let Some(last) = self.link_tests.latest.get_mut(&subject) {
-            last.bad = finding == Finding::Confirm;
-        }
-        let acked = self.links.get(subject).acked;
+        let acked = self.records.link(subject).acked;
         let last_ack_age = acked.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
             answer(cx, sender, finding, last_ack_age, false);
@@ -382,7 +348,7 @@ impl FailureDetector {
         let enough = votes * 2 > test.voters && (test.random_round.is_some() || votes > 1);
         let likely = enough && bad * 3 >= votes * 2;
         let current = cx.table.live_life(subject) == Some(test.life);
-        if !likely || !current || self.accusations_suppressed(cx) {
+        if !likely || !current || !self.may_accuse(cx) {
             return;
         }
         let observers_bad = match test.random_round.take() {
@@ -408,7 +374,7 @@ impl FailureDetector {
             }
             Some(RandomRound { second: true, .. }) => return,
         };
-        let last_ack = self.links.get(subject).acked.unwrap_or(Time::ZERO);
+        let last_ack = self.records.link(subject).acked.unwrap_or(Time::ZERO);
         let evidence = evidence(cx, Reason::Link, last_ack, &observers_bad);
         self.accuse(cx, subject, test.life, Status::Failed, Some(evidence));
     }
@@ -424,20 +390,12 @@ impl FailureDetector {
         testers
     }
 
-    /// This node has measured its link to a member: says so if the member became reachable or
-    /// unreachable.
-    fn link_measured(&mut self, cx: &Context<'_>, id: MemberId, bad: bool) {
-        let live = cx.table.live_life(id).is_some();
-        let sound = self.self_check.loss_to_others(id) < OWN_LOSS_MAX;
-        let changed = match bad {
-            true => live && sound && self.reach.lose(cx.now, id),
-            false => self.reach.regain(id) && live,
-        };
-        if changed && !self.reach.is_alone() && !self.silences.is_unreachable(id) {
-            self.conclude(match bad {
-                true => Conclusion::Unreachable(id),
-                false => Conclusion::Reachable(id),
-            });
-        }
+    /// This node has measured its link to a member. If it loses pings to others too, that says nothing about the member.
+    fn link_measured(&mut self, cx: &Context<'_>, id: MemberId, is_bad: bool) {
+        let counts = is_bad && self.own.loss_to_others(id) < OWN_LOSS_MAX;
+        let since = self.records.get(id).bad_link_since.or(counts.then_some(cx.now));
+        self.change_reach(id, |records| {
+            records.entry(id).bad_link_since = since.filter(|_| is_bad)
+        });
     }
 }

@@ -5,30 +5,27 @@
 //!     │  ── subject unknown, or this node is no member ─────────────> abstain
 //!     └─ ping; once more, and over a stream, if the asker saw the port refuse
 //!          ├─ ack ──────────────────────────────────────────────────> vouch, to everyone who asked
-//!          └─ silence ── accusations suppressed: abstain; otherwise ─> confirm
+//!          └─ silence ── this node may not accuse: abstain; otherwise ─> confirm
 //! ```
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{DelayMap, Life, MemberId, Time};
 use headcount_wire::{Body, Finding, Target};
 
-use super::timing::{QUERIES_PER_PERIOD, REACH};
+use super::timing::REACH;
 use crate::detector::FailureDetector;
+use crate::detector::record::LastQuery;
 use crate::ground::context::Context;
 use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::Purpose;
-use crate::lifecycle::{LifeCycle, MemberChange, Size, make_room};
+use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 
 /// The most subjects about which this node finds out at once.
 pub(crate) const QUERIES_MAX: usize = 256;
-
-/// The most subjects, and the most askers, that are remembered.
-const REMEMBERED_MAX: usize = 256;
 
 /// The most members that get one answer.
 const ASKERS_MAX: usize = 16;
@@ -68,63 +65,15 @@ struct OpenQuery {
     second_ping_until: Option<Time>,
 }
 
-/// What the last query about a subject said.
-#[derive(Clone, Copy, Debug)]
-struct LastQuery {
-    at: Time,
-    silent_since: Time,
-    /// It came from an observer of the subject, which will reach a verdict.
-    by_observer: bool,
-    /// When this node found the subject silent itself.
-    confirmed: Option<Time>,
-}
-
-/// Open queries, and the subjects of the latest ones.
+/// The open queries, by subject. All that ask about one subject share its pings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     open: DelayMap<MemberId, OpenQuery>,
-    latest: BTreeMap<MemberId, LastQuery>,
-    /// By sender: when its current period began, and how many queries it has sent since.
-    rates: BTreeMap<MemberId, (Time, u32)>,
 }
 
 impl Queries {
-    /// Whether another observer of the subject has asked about it since then.
-    pub(crate) fn asked_since(&self, subject: MemberId, since: Time) -> bool {
-        self.latest.get(&subject).is_some_and(|last| last.at > since && last.by_observer)
-    }
-
-    /// Since when the subject is silent, by the last query.
-    pub(crate) fn silent_since(&self, subject: MemberId) -> Option<Time> {
-        self.latest.get(&subject).map(|last| last.silent_since)
-    }
-
-    /// Whether this node has confirmed the subject's silence since then.
-    pub(crate) fn confirmed_since(&self, subject: MemberId, since: Time) -> bool {
-        let confirmed = self.latest.get(&subject).and_then(|last| last.confirmed);
-        confirmed.is_some_and(|at| at > since)
-    }
-
     pub(crate) fn clear(&mut self) {
-        *self = Queries::default();
-    }
-
-    /// Counts a query. False if the sender has sent too many in this period.
-    fn admit(&mut self, now: Time, sender: MemberId, period: Duration) -> bool {
-        make_room(&mut self.rates, sender, REMEMBERED_MAX, |(begun, _)| *begun);
-        let (begun, count) = self.rates.entry(sender).or_insert((now, 0));
-        if now.since(*begun) >= period {
-            (*begun, *count) = (now, 0);
-        }
-        *count += 1;
-        *count <= QUERIES_PER_PERIOD
-    }
-
-    fn remember(&mut self, now: Time, subject: MemberId, silent_since: Time, by_observer: bool) {
-        make_room(&mut self.latest, subject, REMEMBERED_MAX, |last| last.at);
-        let confirmed = self.latest.get(&subject).and_then(|last| last.confirmed);
-        let last = LastQuery { at: now, silent_since, by_observer, confirmed };
-        self.latest.insert(subject, last);
+        self.open.clear();
     }
 
     /// Adds the sender to the open query about the subject, if there is one.
@@ -156,7 +105,6 @@ impl Queries {
 impl LifeCycle for Queries {
     fn forget(&mut self, id: MemberId) {
         self.open.remove(id);
-        self.latest.remove(&id);
     }
 
     fn member_changed(&mut self, change: &MemberChange) {
@@ -209,9 +157,7 @@ impl FailureDetector {
             QuerySender { id: sender, address, nonce, since: silent_since, may_gossip, by_tunnel };
         let id = subject.id;
         let life = cx.table.live_life(id).filter(|life| Target::of(id, *life) == subject);
-        let judges = cx.table.is_member() && !self.backoff.is_waiting();
-        let admitted = self.queries.admit(cx.now, sender.id, cx.config.period);
-        let (Some(life), true) = (life, judges && admitted) else {
+        let Some(life) = life.filter(|_| cx.table.is_member()) else {
             return answer(cx, &sender, Finding::Abstain, Duration::ZERO, false);
         };
         if id == cx.table.own_id() {
@@ -221,16 +167,15 @@ impl FailureDetector {
             return self.measure(cx, id, life, Some(sender));
         }
         let by_observer = cx.ring().is_near(id, REACH, sender.id);
-        self.queries.remember(cx.now, id, silent_since, by_observer);
-        let acked = self.links.get(id).acked.filter(|acked| *acked >= silent_since);
-        if let Some(acked) = acked
-            && !self.self_check.is_quarantined(cx.now)
-        {
-            self.queries.latest.remove(&id);
+        let record = self.records.entry(id);
+        let confirmed = record.last_query.and_then(|last| last.confirmed);
+        record.last_query = Some(LastQuery { at: cx.now, silent_since, by_observer, confirmed });
+        if let Some(acked) = record.link.acked.filter(|acked| *acked >= silent_since) {
+            record.last_query = None;
             return answer(cx, &sender, Finding::Vouch, cx.now.since(acked), false);
         }
         // If UDP is blocked here, a lost datagram says nothing about the subject.
-        let is_doubtful = by_tunnel || self.links.get(id).needed_stream();
+        let is_doubtful = by_tunnel || self.records.link(id).needed_stream();
         if is_doubtful && !refused && !cx.needs_stream(id) {
             self.try_port(cx, id, Purpose::Evidence);
         }
@@ -256,13 +201,9 @@ impl FailureDetector {
 
     /// The subject answered a ping that was sent at this time: vouches for it to everyone who asked.
     pub(crate) fn vouch_for(&mut self, cx: &mut Context<'_>, subject: MemberId, sent: Time) {
-        if self.queries.silent_since(subject).is_some_and(|since| sent >= since) {
-            self.queries.latest.remove(&subject);
-        }
-        let quarantined = self.self_check.is_quarantined(cx.now);
-        let finding = if quarantined { Finding::Abstain } else { Finding::Vouch };
+        self.records.entry(subject).last_query.take_if(|last| sent >= last.silent_since);
         for sender in self.queries.take_senders(subject, sent) {
-            answer(cx, &sender, finding, cx.now.since(sent), false);
+            answer(cx, &sender, Finding::Vouch, cx.now.since(sent), false);
         }
     }
 
@@ -275,15 +216,16 @@ impl FailureDetector {
                 continue;
             }
             let current = cx.table.live_life(id) == Some(query.life);
-            let silent = current && !self.accusations_suppressed(cx);
-            let link = self.links.get(id);
+            let silent = current && self.may_accuse(cx);
+            let record = self.records.entry(id);
+            let link = &record.link;
             let last_ack_age = link.acked.map_or(Duration::MAX, |acked| cx.now.since(acked));
             let refused = silent && link.is_refused();
-            if silent && let Some(last) = self.queries.latest.get_mut(&id) {
+            if silent && let Some(last) = &mut record.last_query {
                 last.confirmed = Some(cx.now);
             }
             let finding = if silent { Finding::Confirm } else { Finding::Abstain };
-            let disputes = refused && self.kept_wills.disputes_refusal(cx.now, id);
+            let disputes = refused && cx.now < record.will_until;
             for sender in &query.senders {
                 // Later the sender needs witnesses for the silence itself.
                 match disputes && cx.now.since(sender.since) < self.timing.private() {

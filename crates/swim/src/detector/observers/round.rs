@@ -9,11 +9,17 @@ use headcount_wire::{Body, Target};
 use rand::RngExt;
 
 use super::investigation::{Investigation, Round, Stage};
-use super::timing::{ASKED_FIRST, DEPUTIES, REACH};
+use super::timing::REACH;
 use crate::detector::FailureDetector;
 use crate::ground::context::Context;
 use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::Purpose;
+
+/// Observers that are asked first. Usually one of them vouches, and the others are spared.
+const ASKED_FIRST: usize = 3;
+
+/// Members heard last that are asked if no observer answers.
+const DEPUTIES: usize = 3;
 
 impl FailureDetector {
     /// Asks the members of this stage, and pings the subject meanwhile. Returns when to judge.
@@ -25,14 +31,17 @@ impl FailureDetector {
         stage: Stage,
     ) -> Time {
         let chosen = self.members_to_ask(cx, subject, open, stage);
+        let refuses = self.records.link(subject).refuses();
         if stage != Stage::Rest && stage != Stage::Deputies {
             open.round = Round { nonce: cx.rng.random(), ..Round::default() };
             self.ping_subject(cx, subject, Purpose::Evidence);
-            if stage == Stage::Last {
+            if refuses && open.is_unvouched {
+                // A refusal without a witness counts only if it lasts.
+                self.ping_by_stream(cx, subject, Purpose::Evidence);
+            } else if stage == Stage::Last {
                 self.try_port(cx, subject, Purpose::Evidence);
             }
         }
-        let refuses = self.links.get(subject).refuses();
         for (id, address) in &chosen {
             let query = Body::Query {
                 nonce: open.round.nonce,
@@ -90,7 +99,7 @@ impl FailureDetector {
             });
             let mut deputies: Vec<MemberId> =
                 fresh.filter(|id| !doubted(*id)).take(DEPUTIES).collect();
-            let answered = self.links.answered_last(|id| id != subject && !doubted(id));
+            let answered = self.records.answered_last(|id| id != subject && !doubted(id));
             deputies
                 .extend(answered.filter(|id| !observers.contains(id) && !deputies.contains(id)));
             deputies
@@ -102,7 +111,7 @@ impl FailureDetector {
                     observers.swap(place, cx.rng.random_range(0..=place));
                 }
                 // A refused port is answered fast, so all are asked at once.
-                if !self.links.get(subject).refuses() {
+                if !self.records.link(subject).refuses() {
                     observers.truncate(ASKED_FIRST);
                 }
                 observers
@@ -130,7 +139,7 @@ impl FailureDetector {
         open: &Investigation,
     ) -> Duration {
         let answer = match open.by_tunnel {
-            true => self.stretched(self.links.get(subject).longest_timeout(&self.timing)),
+            true => self.stretched(self.records.link(subject).longest_timeout(&self.timing)),
             false => self.answer_time(cx, subject),
         };
         answer * 2 + self.timing.margin()
@@ -144,7 +153,7 @@ impl FailureDetector {
         open: &Investigation,
         suspected: Option<Time>,
     ) -> Time {
-        let silence = open.last_ack.max(open.floor) + self.time_given(cx) + open.patience;
+        let silence = open.last_ack + self.time_given(cx);
         let refutable = suspected.map(|since| since + self.timing.refutable());
         refutable.map_or(silence, |refutable| refutable.max(silence))
     }

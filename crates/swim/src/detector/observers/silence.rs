@@ -5,195 +5,118 @@
 //!     └─ neither for the detection time ──> pinged every period
 //!          └─ neither for almost three detection times ──> unreachable, until its own ack
 //!
-//!   a subject is unreachable ──> all members are pinged in turn, because more hosts may be unobserved
 //!   a peer reports a member, or a suspicion does not end ──> this node pings that member now and then
 //! ```
 //! A verdict needs a witness, and the rules in `lost_ping.rs` wait for one however long it takes. The rule here needs
 //! no peer and is no verdict: it changes no member table.
 
-use headcount_state::{DelayMap, MemberId, Standing, Time};
+use headcount_state::{MemberId, Standing, Time};
 
-use super::timing::{
-    RECHECKS_AFTER_ACK, RECHECKS_BEFORE_UNREACHABLE, RECHECKS_MAX, RECHECKS_PER_PERIOD,
-    REPORTED_PINGED_BY, SWEPT_PER_PERIOD,
-};
-use crate::detector::{Conclusion, FailureDetector};
+use super::timing::RECHECKS_PER_PERIOD;
+use crate::detector::FailureDetector;
+use crate::detector::record::Silence;
 use crate::ground::context::Context;
 use crate::ground::pings::Purpose;
-use crate::lifecycle::{LifeCycle, MemberChange, Size};
 
-#[derive(Clone, Copy, Debug)]
-struct Silence {
-    /// When the first unanswered ping was sent.
-    since: Time,
-    /// Periods in which the member was due for another ping. A process that was paused has not had them.
-    periods_overdue: u8,
-    is_unreachable: bool,
-}
+/// Periods in which a silent member must have been due for another ping before it is unreachable.
+const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
 
-/// The members that have not answered their last ping, each due when it is pinged again.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Silences {
-    members: DelayMap<MemberId, Silence>,
-    unreachable: usize,
-    /// Pings that acks have caused in this period.
-    rechecks: usize,
-    /// The member that the sweep pinged last.
-    swept: Option<MemberId>,
-}
+/// Further silent members that are pinged when an unreachable one answers. So a heal is found in a few round trips.
+const RECHECKS_AFTER_ACK: usize = 2;
 
-impl Silences {
-    /// A member is pinged. Without an answer, the next ping is `due`.
-    pub(crate) fn pinged(&mut self, now: Time, id: MemberId, due: Time) {
-        if !self.members.contains(id) {
-            let silence = Silence { since: now, periods_overdue: 0, is_unreachable: false };
-            self.members.insert(id, silence, due);
+/// The most such pings in one period. After an outage of the whole network, all members send them at once.
+const RECHECKS_MAX: usize = 256;
+
+/// A reported member is pinged by at most about this many members in two detection times.
+const REPORTED_PINGED_BY: usize = 128;
+
+impl FailureDetector {
+    /// A member is pinged. From here on, the wait for its answer is bounded.
+    pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
+        if cx.has_observers() && cx.table.is_peer(id) {
+            let next_ping = cx.now + self.timing.detection_time;
+            let silence = Silence { since: cx.now, next_ping, periods_overdue: 0 };
+            self.records.entry(id).silence.get_or_insert(silence);
         }
     }
 
     /// Another member has an ack. That does not make an unreachable member reachable from here.
-    pub(crate) fn vouched(&mut self, id: MemberId) {
-        if !self.is_unreachable(id) {
-            self.members.remove(id);
+    pub(in crate::detector) fn vouched(&mut self, id: MemberId) {
+        if let Some(record) = self.records.known_mut(id).filter(|record| !record.is_overdue()) {
+            record.silence = None;
         }
-    }
-
-    /// Whether this node has pinged the member in vain since this time or longer.
-    pub(crate) fn is_silent_since(&self, id: MemberId, time: Time) -> bool {
-        self.members.get(id).is_some_and(|silence| silence.since <= time)
-    }
-
-    pub(crate) fn is_unreachable(&self, id: MemberId) -> bool {
-        self.unreachable > 0 && self.members.get(id).is_some_and(|silence| silence.is_unreachable)
-    }
-
-    /// The number of unreachable members.
-    pub(crate) fn unreachable(&self) -> usize {
-        self.unreachable
-    }
-
-    /// Takes the member for unreachable until it answers.
-    pub(crate) fn assume_unreachable(&mut self, now: Time, id: MemberId) {
-        self.forget(id);
-        let silence = Silence { since: now, periods_overdue: 0, is_unreachable: true };
-        self.members.insert(id, silence, now);
-        self.unreachable += 1;
-    }
-
-    /// Forgets all silences. Returns the members that were unreachable.
-    pub(crate) fn clear(&mut self) -> Vec<MemberId> {
-        let members = std::mem::take(self).members;
-        members.iter().filter(|(_, silence)| silence.is_unreachable).map(|(id, _)| id).collect()
-    }
-}
-
-impl LifeCycle for Silences {
-    fn forget(&mut self, id: MemberId) {
-        let was_unreachable = self.members.remove(id).is_some_and(|it| it.is_unreachable);
-        self.unreachable -= usize::from(was_unreachable);
-    }
-
-    fn member_changed(&mut self, change: &MemberChange) {
-        if change.is_new_process() {
-            self.forget(change.id);
-        }
-    }
-
-    fn measure(&self, size: &mut Size) {
-        size.bounded("silences", self.members.len(), size.members_max);
-        size.add_heap(self.members.heap_bytes());
-    }
-}
-
-impl FailureDetector {
-    /// Once per period.
-    pub(super) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
-        self.silences.rechecks = 0;
-        // An isolated node shows all members as unreachable already, and `watch.rs` looks for a sign of life.
-        let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
-        if self.reach.is_alone() || !pings {
-            return;
-        }
-        self.mark_unreachable(cx);
-        self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
-        self.sweep(cx);
-        self.ping_reported(cx, period);
     }
 
     /// The member itself has answered a ping, whatever its purpose.
     pub(crate) fn member_answered(&mut self, cx: &mut Context<'_>, id: MemberId) {
+        self.own.record_ack(cx.now, &self.timing);
         self.remeasure_unreachable(cx, id);
-        let was_unreachable = self.silences.is_unreachable(id);
-        self.silences.forget(id);
-        if !was_unreachable {
+        let Some(record) = self.records.known_mut(id) else { return };
+        record.silence = None;
+        if !record.is_overdue() {
             return;
         }
-        if !self.is_unreachable(id) {
-            self.conclude(Conclusion::Reachable(id));
-        }
+        self.change_reach(id, |records| records.set_overdue(id, false));
         // The network may have healed for other members too. Those not pinged in this period are next.
-        if self.silences.rechecks < RECHECKS_MAX {
-            self.silences.rechecks += RECHECKS_AFTER_ACK;
+        if self.watch.rechecks < RECHECKS_MAX {
+            self.watch.rechecks += RECHECKS_AFTER_ACK;
             let due = cx.now + self.timing.detection_time - self.timing.period;
             self.recheck(cx, due, RECHECKS_AFTER_ACK);
         }
     }
 
-    fn mark_unreachable(&mut self, cx: &Context<'_>) {
-        let mut marked = Vec::new();
-        for (id, silence) in self.silences.members.iter_mut() {
+    /// Once per period.
+    pub(super) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
+        self.watch.rechecks = 0;
+        // An isolated node shows all members as unreachable already, and `watch.rs` looks for a sign of life.
+        let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
+        if self.reach.is_alone() || !pings {
+            return;
+        }
+        self.mark_overdue(cx);
+        self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
+        self.ping_reported(cx, period);
+    }
+
+    fn mark_overdue(&mut self, cx: &Context<'_>) {
+        let mut overdue = Vec::new();
+        for (id, record) in self.records.iter_mut().filter(|(_, record)| !record.is_overdue()) {
+            let Some(silence) = &mut record.silence else { continue };
             let silent_for = cx.now.since(silence.since);
-            if silence.is_unreachable || silent_for < self.timing.detection_time {
-                continue;
-            }
-            silence.periods_overdue = silence.periods_overdue.saturating_add(1);
+            let is_due = silent_for >= self.timing.detection_time;
+            silence.periods_overdue = silence.periods_overdue.saturating_add(is_due.into());
             if silence.periods_overdue > RECHECKS_BEFORE_UNREACHABLE
                 && silent_for >= self.timing.unreachable()
             {
-                silence.is_unreachable = true;
-                marked.push(id);
+                overdue.push(id);
             }
         }
-        self.silences.unreachable += marked.len();
-        let new = marked.into_iter().filter(|id| !self.reach.is_unreachable(*id));
-        self.conclusions.extend(new.map(Conclusion::Unreachable));
+        for id in overdue {
+            self.change_reach(id, |records| records.set_overdue(id, true));
+        }
     }
 
     /// Pings up to `count` silent members that are due by this time, the most overdue first.
-    pub(crate) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
-        let due: Vec<_> =
-            std::iter::from_fn(|| self.silences.members.pop_due(due)).take(count).collect();
-        for (id, silence) in due {
-            let wait = match silence.is_unreachable {
-                true => self.timing.detection_time,
-                // Due in the next period, wherever in it the timer falls.
-                false => self.timing.floor(),
-            };
-            self.silences.members.insert(id, silence, cx.now + wait);
+    pub(in crate::detector) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
+        let silent = self.records.iter().filter_map(|(id, it)| Some((it.silence?.next_ping, id)));
+        let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
+        silent.sort_unstable();
+        for (_, id) in silent.into_iter().take(count) {
+            let record = self.records.entry(id);
+            let is_overdue = record.is_overdue();
+            // The short wait ends in the next period, wherever in it the timer falls.
+            let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
+            record.silence.iter_mut().for_each(|silence| silence.next_ping = cx.now + wait);
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
                 self.reach.is_reported(id) && !self.watch.subjects.contains(&id);
-            if !silence.is_unreachable && !is_left_to_others && cx.table.is_member() {
+            if !is_overdue && !is_left_to_others && cx.table.is_member() {
                 self.ping_also(cx, vec![id]);
             } else if !cx.pings.awaits(id) {
                 self.ping_subject(cx, id, Purpose::Recheck);
             }
         }
-    }
-
-    /// While a subject is unreachable, the members after it may have no observer that can inform this node.
-    fn sweep(&mut self, cx: &mut Context<'_>) {
-        if !self.watch.subjects.iter().any(|id| self.silences.is_unreachable(*id)) {
-            self.silences.swept = None;
-            return;
-        }
-        let own = cx.table.own_id();
-        let next = cx.table.live_after(self.silences.swept.unwrap_or(own)).filter(|id| *id != own);
-        let mut next: Vec<MemberId> = next.take(SWEPT_PER_PERIOD).collect();
-        self.silences.swept = next.last().copied();
-        next.retain(|id| !self.silences.members.contains(*id));
-        self.ping_also(cx, next);
     }
 
     /// Pings the members that peers report as unreachable, and suspects without a verdict. Each node has its own
@@ -211,7 +134,7 @@ impl FailureDetector {
         let doubtful = self.reach.reported().chain(self.suspicions.suspects().filter(is_lasting));
         let is_new = |id: &MemberId| {
             cx.table.is_peer(*id)
-                && !self.silences.members.contains(*id)
+                && self.records.get(*id).silence.is_none()
                 && !self.is_unreachable(*id)
         };
         let due = doubtful.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);

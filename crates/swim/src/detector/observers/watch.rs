@@ -4,8 +4,8 @@
 //!   each period ── ping the subject of this period ──> ack  ──> the member is alive
 //!        │                                             late ──> lost_ping.rs
 //!        ├─ new subject ── one stream, to learn whether its port answers
-//!        ├─ nobody vouches for a member ── ping all subjects, and those of members in doubt
-//!        └─ nothing heard ── ping the member that answered last, and a random one
+//!        ├─ nobody vouches for a member ── search the ring for further silent ones
+//!        └─ nothing heard ── ping the members that were in contact last, and search the ring
 //! ```
 //! Each member is pinged once a period, by one of its observers, at a point of the period that its id
 //! fixes. So a crash is noticed after half a period on average.
@@ -16,12 +16,19 @@ use headcount_fanout::subject_of_period;
 use headcount_state::{MemberId, Time};
 
 use super::clock::PeriodClock;
-use super::timing::{GREETINGS, REACH};
 use crate::config::{Config, OBSERVERS};
 use crate::detector::FailureDetector;
+use crate::detector::condition::Condition;
 use crate::ground::context::Context;
 use crate::ground::pings::{Ping, Purpose};
+use crate::ground::streams::PROBES_MAX;
 use crate::timers::Timer;
+
+/// Streams that are opened to new subjects in one period, to learn whether their ports accept them.
+const GREETINGS: usize = 2;
+
+/// Members that a wide search pings in one period. So a few survivors of 100 find each other before they are isolated.
+const WIDE_SEARCH: usize = 64;
 
 /// Which members this node observes, and when.
 #[derive(Clone, Debug)]
@@ -32,10 +39,12 @@ pub(crate) struct Watch {
     subjects_of_view: Option<u64>,
     /// The period for which the timer is set.
     next_period: Option<i64>,
-    /// Until then all subjects are pinged every period.
+    /// Until then this node searches the ring.
     pub(crate) alarm_until: Time,
-    /// The hash of the table, and the count of firewalls, with which all subjects answered over a stream.
-    greeted: Option<(u64, u32)>,
+    /// The hash of the table with which all subjects answered over a stream.
+    pub(crate) greeted: Option<u64>,
+    /// Pings that the acks of unreachable members have caused in this period.
+    pub(super) rechecks: usize,
     /// The earliest time for the next pings for a sign of life.
     next_sign: Time,
 }
@@ -49,6 +58,7 @@ impl Watch {
             next_period: None,
             alarm_until: Time::ZERO,
             greeted: None,
+            rechecks: 0,
             next_sign: now,
         }
     }
@@ -82,13 +92,12 @@ impl FailureDetector {
         self.watch.clock.slew(cx.now);
         self.update_subjects(cx);
         let period = self.watch.period(cx.now);
-        if cx.table.is_member() && !self.backoff.is_waiting() {
+        if cx.table.is_member() {
             if let Some(subject) = subject_of_period(&self.watch.subjects, period) {
                 self.ping_subject(cx, subject, Purpose::Watch);
             }
             self.greet_subjects(cx);
-            self.ping_all_in_alarm(cx);
-            self.look_past_unanswered(cx);
+            self.search(cx);
             self.check_inbound(cx);
         }
         self.follow_silences(cx, period);
@@ -103,7 +112,7 @@ impl FailureDetector {
         let timeout = match purpose {
             // These measure this node's own links, so local health must not stretch them.
             Purpose::Backoff | Purpose::Sign => self.link_timeout(cx, id),
-            _ if self.links.get(id).refuses() => self.hasty_time(id),
+            _ if self.records.link(id).refuses() => self.hasty_time(id),
             _ => self.answer_time(cx, id),
         };
         self.ping_within(cx, id, purpose, timeout);
@@ -127,14 +136,10 @@ impl FailureDetector {
         self.expect_answer(cx, id);
     }
 
-    /// A member is pinged. From here on, `silence.rs` bounds the wait for its answer.
-    pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
-        if cx.has_observers() && cx.table.is_peer(id) {
-            self.silences.pinged(cx.now, id, cx.now + self.timing.detection_time);
-        }
-    }
-
     pub(crate) fn ping_by_stream(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
+        if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) {
+            return;
+        }
         let (timeout, patience) = (self.answer_time(cx, id), self.timing.patience());
         let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else { return };
         let Some(nonce) = cx.register_ping(Ping { by_stream: true, ..ping }) else { return };
@@ -147,8 +152,8 @@ impl FailureDetector {
     /// Pings a silent member by stream. One that never answered gets few streams, because a stranger may
     /// have invented it to direct them at somebody.
     pub(super) fn try_port(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
-        let period = self.timing.period;
-        if self.links.get(id).acked.is_some() || self.links.may_greet(cx.now, id, period) {
+        let link = &mut self.records.entry(id).link;
+        if link.acked.is_some() || link.may_greet(cx.now, self.timing.period) {
             self.ping_by_stream(cx, id, purpose);
         }
     }
@@ -160,14 +165,14 @@ impl FailureDetector {
 
     fn link_timeout(&self, cx: &Context<'_>, id: MemberId) -> Duration {
         match cx.needs_stream(id) {
-            true => self.links.get(id).longest_timeout(&self.timing),
-            false => self.links.get(id).timeout(&self.timing),
+            true => self.records.link(id).longest_timeout(&self.timing),
+            false => self.records.link(id).timeout(&self.timing),
         }
     }
 
     /// The same if its port refuses streams.
     pub(crate) fn hasty_time(&self, id: MemberId) -> Duration {
-        self.stretched(self.links.get(id).hasty_timeout(&self.timing))
+        self.stretched(self.records.link(id).hasty_timeout(&self.timing))
     }
 
     pub(super) fn stretched(&self, timeout: Duration) -> Duration {
@@ -178,7 +183,7 @@ impl FailureDetector {
     /// Opens streams to subjects that have not answered over one yet. In a small cluster to all other
     /// members: if most processes die they become subjects at once, and then it is too late.
     fn greet_subjects(&mut self, cx: &mut Context<'_>) {
-        let state = Some((cx.table.summary().sync, self.links.firewalls()));
+        let state = Some(cx.table.summary().sync);
         if self.watch.greeted == state {
             return;
         }
@@ -186,13 +191,12 @@ impl FailureDetector {
         let small = cx.table.live_len() <= 2 * OBSERVERS + 1;
         let count = if small { 2 * OBSERVERS } else { OBSERVERS };
         for id in cx.table.live_after(cx.table.own_id()).take(count) {
-            let Some(record) = cx.table.get(id) else { continue };
-            let (process, address) = (record.claim.life().instance, record.attributes.address);
-            if self.links.get(id).port.is_open((process, address)) {
+            let link = &mut self.records.entry(id).link;
+            if link.port.is_open() {
                 continue;
             }
             all = false;
-            if self.links.may_greet(cx.now, id, self.timing.period) {
+            if link.may_greet(cx.now, self.timing.period) {
                 self.ping_by_stream(cx, id, Purpose::Greet);
                 greeted += 1;
             }
@@ -203,18 +207,36 @@ impl FailureDetector {
         self.watch.greeted = state.filter(|_| all);
     }
 
-    fn ping_all_in_alarm(&mut self, cx: &mut Context<'_>) {
-        if self.watch.alarm_until >= cx.now {
-            let doubted = |id: MemberId| self.is_doubted(id);
-            let subjects = cx.ring().subjects_with_spares(cx.table.own_id(), REACH, doubted);
-            self.ping_also(cx, subjects);
+    /// Pings the next members on the ring that are not being dealt with, because their observers may be gone too. If
+    /// all subjects are silent, most members may be dead, cut off or invented by a stranger. Then the search is wider,
+    /// and includes every member that has answered before.
+    fn search(&mut self, cx: &mut Context<'_>) {
+        let is_isolated = self.condition(cx) == Condition::Isolated;
+        let is_wide = self.watch.subjects.iter().all(|id| self.records.get(*id).is_missed());
+        let is_due = match is_isolated {
+            true => cx.now.since(cx.last_heard) < self.timing.detection_time * 2,
+            false => is_wide,
+        };
+        if !is_due && self.watch.alarm_until < cx.now {
+            return;
         }
+        let is_new = |id: &MemberId| {
+            let record = self.records.get(*id);
+            // An isolated node opens no investigation for a missed ping.
+            let is_dealt_with = record.has_inquiry() || (is_isolated && record.is_missed());
+            !is_dealt_with && !self.suspicions.contains(*id)
+        };
+        let mut members = self.records.select(|record| is_wide && record.link.acked.is_some());
+        members.retain(is_new);
+        let ring = cx.table.live_after(cx.table.own_id());
+        members.extend(ring.filter(is_new).take(if is_wide { WIDE_SEARCH } else { OBSERVERS }));
+        self.ping_also(cx, members);
     }
 
     /// Pings members besides the subject of the period, unless an answer is awaited already.
     pub(super) fn ping_also(&mut self, cx: &mut Context<'_>, members: Vec<MemberId>) {
         for id in members {
-            if !self.investigations.contains(id) && !cx.pings.awaits(id) {
+            if !self.records.get(id).has_inquiry() && !cx.pings.awaits(id) {
                 self.ping_subject(cx, id, Purpose::Watch);
             }
         }
@@ -222,26 +244,27 @@ impl FailureDetector {
 
     /// Whether a live member may be dead, as far as this node knows.
     pub(crate) fn is_doubted(&self, id: MemberId) -> bool {
-        self.investigations.is_silent(id)
-            || self.suspicions.contains(id)
-            || self.unanswered.contains(id)
+        let record = self.records.get(id);
+        let is_unvouched = record.investigation().is_some_and(|open| open.is_unvouched);
+        is_unvouched || record.is_overdue() || self.suspicions.contains(id)
     }
 
     /// Sets the timer for [`FailureDetector::ping_for_sign_of_life`]. The answer must come before this node takes
     /// itself for deaf. Otherwise a node that reaches few members would drop its investigations again and again.
     pub(crate) fn set_sign_timer(&self, cx: &mut Context<'_>) {
-        let watches = cx.has_observers() && cx.table.is_member() && !self.backoff.is_waiting();
+        let watches = cx.has_observers() && cx.table.is_member();
         let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_sign);
         cx.timers.set(Timer::Sign, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
     }
 
-    /// This node has heard nobody for a while: pings two members.
+    /// This node has heard nobody for a while: pings the member that it was in contact with last, and another one.
     pub(crate) fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
         self.watch.next_sign = cx.now + self.timing.period;
-        let answered = self.links.answered_last(|id| !self.investigations.is_silent(id));
-        let latest = answered.map_or_else(|| cx.heartbeats.latest(1), |id| vec![id]);
-        let random = cx.peers.pick(cx.rng, &latest);
-        for id in latest.into_iter().chain(random) {
+        let may_answer = |id: MemberId| !self.records.link(id).is_silent();
+        let heard = cx.heartbeats.latest(1).into_iter().find(|id| may_answer(*id));
+        let last = heard.or_else(|| self.records.answered_last(may_answer));
+        let last = last.or_else(|| cx.peers.next_probe(cx.rng));
+        for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
             if !cx.pings.awaits(id) {
                 self.ping_subject(cx, id, Purpose::Sign);
             }

@@ -203,7 +203,19 @@ impl Net {
     /// The same after 20 s, so that all nodes have measured their links. Streams to unreachable
     /// nodes hang.
     pub fn warmed_up(nodes: usize) -> Net {
-        let mut net = Net::converged(nodes, &config());
+        Net::warmed_up_with(nodes, &config())
+    }
+
+    /// The same without pings to random members, so that only the observer whose turn it is pings a member.
+    pub fn in_turns(nodes: usize) -> Net {
+        Net::warmed_up_with(
+            nodes,
+            &Config { exchange_interval: Duration::from_hours(1), ..config() },
+        )
+    }
+
+    fn warmed_up_with(nodes: usize, config: &Config) -> Net {
+        let mut net = Net::converged(nodes, config);
         net.run(Duration::from_secs(20));
         net.events.clear();
         net.log.clear();

@@ -1,63 +1,104 @@
-//! Rejoin back-off: a member that fails repeatedly waits before it rejoins.
+//! Rejoining: a member that can be reached is alive, and only a lossy link keeps it out.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use headcount_state::{Reason, Standing, Status};
+use headcount_state::{OwnAttributes, Reason, Serving, Standing, Status};
 use headcount_swim::{Detector, Event};
 
-use crate::net::{self, Net};
+use crate::net::{self, Net, id};
 use crate::observers::{count, cut_off, events_about_others, is_failed, secs};
 
 fn is_backing_off(event: &Event) -> bool {
     matches!(event, Event::BackingOff { .. })
 }
 
-/// Applies a rule to the network for `span`, and then runs two seconds without it.
+/// Applies a rule to the network for `span`, and then runs for two detection times without it.
 fn disturb(net: &mut Net, rule: net::Rule, span: Duration) {
     net.passes = rule;
     net.run(span);
     net.passes = Box::new(|_, _| true);
-    net.run(secs(2));
+    net.run(secs(10));
+}
+
+/// The serving state of node 4, which all nodes must show alike.
+fn serving(net: &mut Net) -> Serving {
+    let shown = |at| net.engine(at).member(id(4)).expect("a record").serving();
+    let all: Vec<Serving> = (0..12).map(shown).collect();
+    assert!(all.iter().all(|it| *it == all[0]), "{all:?}");
+    all[0]
+}
+
+/// Node 4 has four outages, in which it can send nothing or is cut off.
+fn flapped(is_one_way: bool) -> Net {
+    let mut net = Net::warmed_up(12);
+    for _ in 0..4 {
+        assert_eq!(serving(&mut net), Serving::Serving);
+        let rule = if is_one_way { Box::new(|from, _| from != 4) } else { cut_off(4) };
+        disturb(&mut net, rule, secs(10));
+        assert!((0..12).all(|at| net.status(at, 4) == Some(Status::Alive)));
+    }
+    net
+}
+
+/// Node 4 loses four of five packets, until it waits to rejoin.
+fn backing_off() -> Net {
+    let (mut net, packets) = (Net::warmed_up(12), Cell::new(0));
+    net.passes = Box::new(move |from, _| from != 4 || packets.replace(packets.get() + 1) % 5 == 0);
+    net.run(secs(60));
+    assert_eq!(net.engine(4).standing(), Standing::BackingOff);
+    net
 }
 
 #[test]
-fn a_member_that_fails_twice_backs_off_and_rejoins_after_its_wait() {
-    let mut net = Net::warmed_up(12);
-    disturb(&mut net, cut_off(4), secs(10));
-    net.run(secs(10));
-    assert_eq!(count(&net, 4, is_backing_off), 0, "after the first failure");
-    assert_eq!(net.status(0, 4), Some(Status::Alive));
-    disturb(&mut net, cut_off(4), secs(10));
-    // It first asks other members whether they have it as failed.
-    net.run(secs(2));
-    let began = net.now;
-    let backing_off = Event::BackingOff { reason: Reason::Silent, wait: secs(30) };
-    assert_eq!(net.events_at(4).filter(|event| **event == backing_off).count(), 1);
-    for second in 1..28 {
-        net.run(secs(1));
-        assert_eq!(net.engine(4).standing(), Standing::BackingOff);
-        assert_eq!(net.status(0, 4), Some(Status::Failed), "after {second} s");
-        let view = net.engine(0).table().summary().view_id;
-        for at in (0..12).filter(|_| second > 5) {
-            assert_eq!(net.engine(at).table().summary().view_id, view, "at {at}, {second} s");
+fn a_member_takes_no_work_for_three_minutes_after_its_fourth_outage() {
+    for is_one_way in [false, true] {
+        let mut net = flapped(is_one_way);
+        net.run(secs(150));
+        assert_eq!(serving(&mut net), Serving::Starting);
+        for at in [0, 4] {
+            let until = net.engine(at).member(id(4)).and_then(|member| member.damped_until());
+            assert!(until.is_some_and(|it| it > net.now && it < net.now + secs(30)), "at {at}");
         }
+        net.run(secs(30));
+        assert_eq!(serving(&mut net), Serving::Serving);
+        assert_eq!(count(&net, 4, is_backing_off), 0);
+        assert_eq!(events_about_others(&net, is_failed, &[4]), Vec::<String>::new());
     }
-    let back = |net: &Net| (0..12).all(|at| net.status(at, 4) == Some(Status::Alive));
-    assert!(net.run_until(began + secs(40), back), "after 30 s with good links");
-    assert_eq!(net.engine(4).standing(), Standing::Member);
+}
+
+#[test]
+fn a_damped_member_can_drain_and_then_has_the_state_that_its_application_set_last() {
+    let mut net = flapped(false);
+    let mut set = |state, wait| {
+        let now = net.now;
+        net.engine(4).set_own(now, OwnAttributes::Serving(state)).expect("it fits");
+        net.run(secs(wait));
+        serving(&mut net)
+    };
+    assert_eq!(set(Serving::Draining, 5), Serving::Draining);
+    assert_eq!(set(Serving::Serving, 5), Serving::Starting);
+    assert_eq!(set(Serving::NotServing, 200), Serving::NotServing);
+}
+
+#[test]
+fn a_member_with_a_lossy_link_rejoins_when_the_link_has_been_good_for_ten_seconds() {
+    let mut net = backing_off();
+    let backing_off = Event::BackingOff { reason: Reason::Link, wait: secs(10) };
+    assert!(net.events_at(4).any(|event| *event == backing_off));
+    net.passes = Box::new(|_, _| true);
+    net.run(secs(9));
+    assert!((0..12).all(|at| net.status(at, 4) == Some(Status::Failed)));
+    net.run(secs(11));
+    assert!((0..12).all(|at| net.status(at, 4) == Some(Status::Alive)));
     assert_eq!(count(&net, 4, is_backing_off), 1);
-    assert_eq!(events_about_others(&net, is_failed, &[4]), Vec::<String>::new());
 }
 
 #[test]
 fn back_off_survives_a_new_detection_time_and_ends_with_another_detector() {
     for (detector, stays) in [(Detector::Observers, true), (Detector::Lifeguard, false)] {
-        let mut net = Net::warmed_up(12);
-        for _ in 0..2 {
-            disturb(&mut net, cut_off(4), secs(10));
-            net.run(secs(10));
-        }
-        assert_eq!(net.engine(4).standing(), Standing::BackingOff);
+        let mut net = backing_off();
+        net.passes = Box::new(|_, _| true);
         let now = net.now;
         net.engine(4).set_parameters(now, detector, secs(4)).expect("in range");
         net.run(secs(2));
@@ -69,40 +110,10 @@ fn back_off_survives_a_new_detection_time_and_ends_with_another_detector() {
 }
 
 #[test]
-fn a_member_that_refuted_in_vain_backs_off_too() {
+fn partitions_neither_keep_members_out_nor_reset_the_time_of_those_that_stayed() {
     let mut net = Net::warmed_up(12);
-    for _ in 0..2 {
-        disturb(&mut net, Box::new(|from, _| from != 4), secs(10));
-        net.run(secs(10));
-    }
-    // Many members send it the claim of its failure. That counts once.
-    let backing_off = Event::BackingOff { reason: Reason::Silent, wait: secs(30) };
-    assert!(net.events_at(4).any(|event| *event == backing_off));
-    assert_eq!(count(&net, 4, is_backing_off), 1);
-    assert_eq!(net.engine(4).standing(), Standing::BackingOff);
-    assert!((0..12).all(|at| net.status(at, 4) == Some(Status::Failed)));
-    net.run(secs(40));
-    assert_eq!(net.engine(4).standing(), Standing::Member);
-    assert!((0..12).all(|at| net.status(at, 4) == Some(Status::Alive)));
-}
-
-#[test]
-fn no_member_backs_off_if_a_tenth_of_all_is_already_out() {
-    let mut net = Net::warmed_up(12);
-    net.kill(7);
-    net.run(secs(20));
-    for _ in 0..3 {
-        disturb(&mut net, cut_off(4), secs(10));
-        net.run(secs(10));
-        let back = |at| at == 7 || net.status(at, 4) == Some(Status::Alive);
-        assert!((0..12).all(back));
-    }
-    assert_eq!(count(&net, 4, is_backing_off), 0);
-}
-
-#[test]
-fn no_member_backs_off_after_partitions() {
-    let mut net = Net::warmed_up(12);
+    let since = |net: &mut Net| [0, 1].map(|of| net.engine(0).member(id(of)).map(|it| it.since()));
+    let before = since(&mut net);
     for _ in 0..5 {
         net.passes = Box::new(|from, to| (from < 6) == (to < 6));
         net.run(secs(30));
@@ -110,9 +121,9 @@ fn no_member_backs_off_after_partitions() {
         net.passes = Box::new(|_, _| true);
         net.run(secs(20));
         for at in 0..12 {
-            assert_eq!(net.count(at, Status::Alive), 12, "at {at}");
-            assert_eq!(net.engine(at).standing(), Standing::Member);
+            assert!(net.engine(at).members().all(|member| member.is_serving()), "at {at}");
             assert_eq!(count(&net, at, is_backing_off), 0);
         }
     }
+    assert_eq!(since(&mut net), before);
 }

@@ -200,7 +200,7 @@ fn a_member_that_answers_does_not_fail_even_if_it_never_learns_of_its_suspicion(
 /// ack is old. It reaches only one other observer, whose last ack is nearly as old.
 #[test]
 fn a_suspicion_can_be_refuted_for_a_while_however_old_the_last_ack_is() {
-    let mut net = Net::warmed_up(12);
+    let mut net = Net::in_turns(12);
     let ring = Ring::new(net.engine(0).table(), OBSERVERS);
     let observers: Vec<usize> =
         ring.observers(id(1), OBSERVERS, |_| false).iter().map(node_at).collect();

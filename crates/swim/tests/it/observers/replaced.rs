@@ -35,16 +35,25 @@ fn two_members_that_swap_addresses_restart_and_do_not_fail() {
     assert!((0..12).all(|at| net.count(at, Status::Alive) == 12));
 }
 
+/// Another process takes the address of node 3, and only node 0 reaches it. Runs until that process has answered node 0.
+fn replace(net: &mut Net) {
+    net.kill(3);
+    let own = identity("next tenant", address(3), 1, 700);
+    net.engines[3] = Some(Engine::new(config(), own, 9, net.now).expect("an engine"));
+    net.passes = Box::new(|from, to| [from, to] == [0, 3] || [from, to] == [3, 0]);
+    net.log.clear();
+    let is_denied = |net: &Net| {
+        net.log.iter().any(|(_, _, it)| matches!(it.body, Body::Ack { not_me: true, .. }))
+    };
+    assert!(net.run_until(net.now + secs(9), is_denied));
+}
+
 #[test]
 fn repeated_answers_of_another_process_do_not_delay_the_failure() {
-    let mut net = Net::warmed_up(12);
+    let mut net = Net::warmed_up(5);
     let subject = Target::of(id(3), net.engine(3).table().own_life());
-    net.kill(3);
-    let own = identity("usurper", address(3), 1, 700);
-    net.engines[3] = Some(Engine::new(config(), own, 9, net.now).expect("an engine"));
-    // Node 0 reaches only node 3. It keeps receiving queries about it.
-    net.passes = Box::new(|from, to| [from, to] == [0, 3] || [from, to] == [3, 0]);
-    for nonce in 0..6 {
+    replace(&mut net);
+    for nonce in 0..3 {
         let since = Duration::ZERO;
         let body = Body::Query { nonce, subject, since, refused: false, link_test: false };
         receive_from_1(&mut net, &body, &[]);
@@ -56,19 +65,12 @@ fn repeated_answers_of_another_process_do_not_delay_the_failure() {
 #[test]
 fn a_member_that_has_moved_does_not_fail_if_another_process_answers_at_its_old_address() {
     for moves in [true, false] {
-        let mut net = Net::warmed_up(12);
-        let subject = Target::of(id(3), net.engine(3).table().own_life());
+        let mut net = Net::warmed_up(5);
         let now = net.now;
         let change = OwnAttributes::Address(address(20));
         net.engine(3).set_own(now, change).expect("a valid address");
         let moved = net.engine(3).table().get(id(3)).expect("its own record").update(now);
-        net.kill(3);
-        let own = identity("next tenant", address(3), 1, 700);
-        net.engines[3] = Some(Engine::new(config(), own, 9, net.now).expect("an engine"));
-        net.passes = Box::new(|from, to| [from, to] == [0, 3] || [from, to] == [3, 0]);
-        let since = Duration::ZERO;
-        let query = Body::Query { nonce: 1, subject, since, refused: false, link_test: false };
-        receive_from_1(&mut net, &query, &[]);
+        replace(&mut net);
         net.run(config().period / 5);
         if moves {
             receive_from_1(&mut net, &Body::Gossip { table: None }, &[moved]);

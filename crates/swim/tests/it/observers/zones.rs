@@ -150,12 +150,8 @@ fn such_a_verdict_is_verified_if_its_accuser_is_suspected() {
 }
 
 #[test]
-fn a_witnessed_verdict_is_verified_after_many_refutations() {
-    for (refutations, is_accepted) in [(2, true), (3, false)] {
-        let mut bystander = Bystander::new();
-        bystander.receive_refutations(refutations);
-        bystander.receive_accusation(id(DEAD), Status::Failed, 2);
-        let status = bystander.net.status(bystander.node, DEAD);
-        assert_eq!(status == Some(Status::Failed), is_accepted, "after {refutations} refutations");
-    }
+fn a_verdict_of_silence_without_a_known_suspicion_is_verified_whatever_its_witnesses() {
+    let mut bystander = Bystander::new();
+    bystander.receive_accusation(id(DEAD), Status::Failed, 3);
+    assert_eq!(bystander.net.status(bystander.node, DEAD), Some(Status::Suspect));
 }

@@ -1,22 +1,24 @@
-//! The links to the members that this node pings: latency, loss, and whether their ports accept streams.
+//! The link to a member that this node pings: latency, loss, and whether its port accepts streams.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount_health::Trend;
 use headcount_heartbeat::{LinkCondition, LinkMeter, Phi, PhiSettings};
 use headcount_state::{MemberId, Time};
 
-use super::observers::timing::{
-    DATAGRAMS_LOST, FAILED_DATAGRAMS, GREET_DOUBLINGS_MAX, GREET_PERIODS, LOSS_DOUBTFUL, Timing,
-};
-use super::port::{Listener, Port};
+use super::observers::timing::{DATAGRAMS_LOST, LOSS_DOUBTFUL, Timing};
+use super::port::Port;
+use super::record::Records;
 use crate::config::{Config, OBSERVERS};
-use crate::lifecycle::{LifeCycle, MemberChange};
 
-/// At most this many links: those to the subjects, also while many members are in doubt, and some
-/// others.
-pub(crate) const LINKS_MAX: usize = 64;
+/// Unanswered datagrams in a row before a refused port counts.
+const FAILED_DATAGRAMS: u8 = 2;
+
+/// Periods before an unanswered stream is tried again. Doubles with each attempt.
+const GREET_PERIODS: u32 = 8;
+
+/// The wait between attempts doubles at most this many times, so that a node without UDP reconnects within minutes.
+const GREET_DOUBLINGS_MAX: u8 = 4;
 
 /// The number of arrivals from which phi is computed.
 const ARRIVALS: u16 = 100;
@@ -35,7 +37,7 @@ pub(crate) struct LinkRecord {
     /// that cannot receive still sends.
     pub(crate) acked: Option<Time>,
     /// When a datagram of the peer last arrived.
-    datagram: Option<Time>,
+    pub(super) datagram: Option<Time>,
     /// Whether the peer answers over streams alone, as last reported.
     datagrams_lost: bool,
     pub(super) port: Port,
@@ -50,6 +52,68 @@ pub(crate) struct LinkRecord {
 }
 
 impl LinkRecord {
+    /// A link without any measurement.
+    pub(super) fn new(config: &Config) -> LinkRecord {
+        // This node pings one of its subjects in each period, and each subject pings others.
+        let expected = config.period * OBSERVERS as u32 / 2;
+        let deviation_floor = config.period;
+        let pause = Duration::ZERO;
+        let settings = PhiSettings { expected, samples: ARRIVALS, deviation_floor, pause };
+        LinkRecord {
+            meter: LinkMeter::default(),
+            trend: Trend::default(),
+            arrivals: Phi::new(settings),
+            acked: None,
+            datagram: None,
+            datagrams_lost: false,
+            port: Port::default(),
+            failed: 0,
+            lost: 0,
+            greet_at: Time::ZERO,
+            greetings: 0,
+        }
+    }
+
+    /// A frame of the peer arrived. True if that reveals a new firewall.
+    pub(super) fn heard(&mut self, now: Time) -> bool {
+        self.arrivals.record(now);
+        self.port.process_heard()
+    }
+
+    pub(super) fn answered(&mut self, answer: Answer) {
+        self.acked = self.acked.max(Some(answer.sent));
+        self.failed = 0;
+        if answer.by_stream {
+            self.port.answered();
+            (self.greet_at, self.greetings) = (Time::ZERO, 0);
+            return;
+        }
+        self.lost = 0;
+        if answer.took <= answer.timeout {
+            self.trend.in_time(true);
+        }
+        self.trend.answered(answer.took);
+        answer.count(&mut self.meter);
+    }
+
+    pub(super) fn unanswered(&mut self) {
+        self.failed = self.failed.saturating_add(1);
+        self.lost = self.lost.saturating_add(1);
+        self.meter.unanswered();
+        self.trend.in_time(false);
+    }
+
+    /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles the
+    /// wait.
+    pub(super) fn may_greet(&mut self, now: Time, period: Duration) -> bool {
+        if now < self.greet_at {
+            return false;
+        }
+        self.greet_at = now + period * (GREET_PERIODS << self.greetings);
+        self.greetings = (self.greetings + 1).min(GREET_DOUBLINGS_MAX);
+        true
+    }
+
     /// How long an ack may take.
     pub(crate) fn timeout(&self, timing: &Timing) -> Duration {
         self.timeout_from(timing.floor(), timing)
@@ -104,6 +168,10 @@ impl LinkRecord {
         self.failed == 0 && self.acked.is_some()
     }
 
+    pub(super) fn has_missed_ping(&self) -> bool {
+        self.failed > 0
+    }
+
     /// Whether enough pings in a row were lost to rule out chance.
     pub(crate) fn is_silent(&self) -> bool {
         self.failed >= FAILED_DATAGRAMS
@@ -117,7 +185,7 @@ impl LinkRecord {
 
     /// Whether the port refuses streams, and no firewall explains that.
     pub(crate) fn refuses(&self) -> bool {
-        self.port.closed_since().is_some()
+        self.port.refusals().is_some()
     }
 
     /// Whether the peer answers over streams alone, as last reported.
@@ -153,102 +221,37 @@ pub(crate) struct Answer {
     pub(crate) by_stream: bool,
 }
 
-/// The links, by peer.
-#[derive(Clone, Debug)]
-pub(crate) struct Links {
-    links: BTreeMap<MemberId, LinkRecord>,
-    /// A link without any measurement.
-    unknown: LinkRecord,
-    /// All pings to all peers.
-    pooled: LinkMeter,
-    firewalls: u32,
+impl Answer {
+    /// Adds the round trip of a datagram to a meter.
+    pub(super) fn count(self, meter: &mut LinkMeter) {
+        // A peer that stood still answers much later. That is not the latency of its link. But the
+        // timeout must be able to grow, or every ping over a link that became slower counts as lost.
+        let counts = self.took.min(self.timeout * 3 / 2);
+        match self.took > self.timeout {
+            _ if self.by_stream => {}
+            true => meter.late(counts),
+            false => meter.answered(Some(counts)),
+        }
+    }
 }
 
-impl Links {
-    pub(crate) fn new(config: &Config) -> Links {
-        // This node pings one of its subjects in each period, and each subject pings others.
-        let expected = config.period * OBSERVERS as u32 / 2;
-        let deviation_floor = config.period;
-        let pause = Duration::ZERO;
-        let settings = PhiSettings { expected, samples: ARRIVALS, deviation_floor, pause };
-        let unknown = LinkRecord {
-            meter: LinkMeter::default(),
-            trend: Trend::default(),
-            arrivals: Phi::new(settings),
-            acked: None,
-            datagram: None,
-            datagrams_lost: false,
-            port: Port::default(),
-            failed: 0,
-            lost: 0,
-            greet_at: Time::ZERO,
-            greetings: 0,
-        };
-        Links { links: BTreeMap::new(), unknown, pooled: LinkMeter::default(), firewalls: 0 }
-    }
-
-    /// The link to `peer`, or one without any measurement.
-    pub(crate) fn get(&self, peer: MemberId) -> &LinkRecord {
-        self.known(peer).unwrap_or(&self.unknown)
-    }
-
-    /// The link to `peer`, if this node has pinged it.
-    pub(crate) fn known(&self, peer: MemberId) -> Option<&LinkRecord> {
-        self.links.get(&peer)
-    }
-
-    /// All links, in the order of the peers' ids.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (MemberId, &LinkRecord)> {
-        self.links.iter().map(|(peer, link)| (*peer, link))
-    }
-
-    /// All links as if they were one.
-    pub(crate) fn pooled(&self) -> LinkCondition {
-        self.pooled.condition()
-    }
-
-    /// The peer that answered a ping last, among those that `counts`.
-    pub(crate) fn answered_last(&self, counts: impl Fn(MemberId) -> bool) -> Option<MemberId> {
-        let answered = self.iter().filter(|(peer, link)| link.acked.is_some() && counts(*peer));
-        answered.max_by_key(|(_, link)| link.acked).map(|(peer, _)| peer)
-    }
-
-    /// A frame of the peer arrived.
-    pub(crate) fn heard(&mut self, now: Time, peer: MemberId) {
-        let Some(link) = self.links.get_mut(&peer) else { return };
-        link.arrivals.record(now);
-        if link.port.process_heard() {
-            self.links.values_mut().for_each(|link| link.port.doubt());
-            self.firewalls = self.firewalls.wrapping_add(1);
-        }
-    }
-
-    /// Changes whenever a new firewall puts the open ports in doubt.
-    pub(super) fn firewalls(&self) -> u32 {
-        self.firewalls
-    }
-
-    /// A datagram of the peer arrived.
-    pub(crate) fn datagram_heard(&mut self, now: Time, peer: MemberId) {
-        if let Some(link) = self.links.get_mut(&peer) {
-            link.datagram = Some(now);
-        }
-    }
-
+impl Records {
     /// The peers for which it changed whether datagrams pass, as far as this node noticed since `lately`.
     pub(crate) fn changed_datagrams(&mut self, lately: Time) -> Vec<(MemberId, DatagramPath)> {
         let is_usual = |link: &LinkRecord| link.lost < DATAGRAMS_LOST && !link.datagrams_lost;
-        if self.links.values().all(is_usual) {
+        let links = || self.iter().map(|(_, record)| &record.link);
+        if links().all(is_usual) {
             return Vec::new();
         }
         // Where the other links lose pings too, the network is bad, and blocks nothing.
-        let others = self.links.values().filter(|link| link.lost < DATAGRAMS_LOST);
+        let others = links().filter(|link| link.lost < DATAGRAMS_LOST);
         let (count, loss) = others.fold((0_u32, 0.0), |(count, loss), link| {
             (count + 1, loss + f64::from(link.condition().loss))
         });
         let is_bad = loss > LOSS_DOUBTFUL * f64::from(count);
         let mut changed = Vec::new();
-        for (peer, link) in &mut self.links {
+        for (peer, record) in self.iter_mut() {
+            let link = &mut record.link;
             // Only an ack in a datagram ends the report. A host that has died sends none.
             let lost = match link.datagrams_lost {
                 true => link.lost >= DATAGRAMS_LOST,
@@ -261,97 +264,16 @@ impl Links {
                     true if link.datagram >= Some(lately) => DatagramPath::OutgoingLost,
                     true => DatagramPath::IncomingLost,
                 };
-                changed.push((*peer, now));
+                changed.push((peer, now));
             }
         }
         changed
-    }
-
-    pub(crate) fn answered(&mut self, peer: MemberId, answer: Answer) {
-        let Answer { sent, took, timeout, by_stream } = answer;
-        let link = self.entry(peer);
-        link.acked = link.acked.max(Some(sent));
-        link.failed = 0;
-        if by_stream {
-            return;
-        }
-        link.lost = 0;
-        if took <= timeout {
-            link.trend.in_time(true);
-        }
-        link.trend.answered(took);
-        // A peer that stood still answers much later. That is not the latency of its link. But the
-        // timeout must be able to grow, or every ping over a link that became slower counts as lost.
-        let counts = took.min(timeout * 3 / 2);
-        let count = |meter: &mut LinkMeter| match took > timeout {
-            true => meter.late(counts),
-            false => meter.answered(Some(counts)),
-        };
-        count(&mut link.meter);
-        count(&mut self.pooled);
-    }
-
-    pub(crate) fn unanswered(&mut self, peer: MemberId) {
-        let link = self.entry(peer);
-        link.failed = link.failed.saturating_add(1);
-        link.lost = link.lost.saturating_add(1);
-        link.meter.unanswered();
-        link.trend.in_time(false);
-        self.pooled.unanswered();
-    }
-
-    /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles the
-    /// wait.
-    pub(crate) fn may_greet(&mut self, now: Time, peer: MemberId, period: Duration) -> bool {
-        let link = self.entry(peer);
-        if now < link.greet_at {
-            return false;
-        }
-        link.greet_at = now + period * (GREET_PERIODS << link.greetings);
-        link.greetings = (link.greetings + 1).min(GREET_DOUBLINGS_MAX);
-        true
-    }
-
-    /// This process has answered over a stream.
-    pub(super) fn stream_answered(&mut self, peer: MemberId, listener: Listener) {
-        let link = self.entry(peer);
-        link.port.answered(listener);
-        (link.greet_at, link.greetings) = (Time::ZERO, 0);
-    }
-
-    pub(super) fn port_mut(&mut self, peer: MemberId) -> &mut Port {
-        &mut self.entry(peer).port
-    }
-
-    /// The link to `peer`. If there are too many, the one whose peer has not answered for longest makes
-    /// room for a new one.
-    fn entry(&mut self, peer: MemberId) -> &mut LinkRecord {
-        if self.links.len() >= LINKS_MAX && !self.links.contains_key(&peer) {
-            let oldest = self.links.iter().min_by_key(|(_, link)| link.acked);
-            if let Some(oldest) = oldest.map(|(peer, _)| *peer) {
-                self.links.remove(&oldest);
-            }
-        }
-        self.links.entry(peer).or_insert(self.unknown)
-    }
-}
-
-impl LifeCycle for Links {
-    fn forget(&mut self, id: MemberId) {
-        self.links.remove(&id);
-    }
-
-    fn member_changed(&mut self, change: &MemberChange) {
-        if change.is_new_process() {
-            self.forget(change.id);
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headcount_state::Instance;
     use headcount_wire::ClusterId;
 
     fn config() -> Config {
@@ -373,11 +295,11 @@ mod tests {
     #[test]
     fn timeouts_follow_the_link_between_floor_and_ceiling() {
         let peer = MemberId::of("x");
-        let mut links = Links::new(&config());
-        assert_eq!(links.get(peer).timeout(&timing()), ms(600));
-        let after = |links: &mut Links, took| {
+        let mut links = Records::new(&config());
+        assert_eq!(links.link(peer).timeout(&timing()), ms(600));
+        let after = |links: &mut Records, took| {
             (0..50).for_each(|_| links.answered(peer, answer(Time::ZERO, took)));
-            links.get(peer).timeout(&timing())
+            links.link(peer).timeout(&timing())
         };
         assert_eq!(after(&mut links, ms(1)), ms(200));
         assert!(after(&mut links, ms(300)) < ms(350));
@@ -391,39 +313,23 @@ mod tests {
             let config = Config { detection_time: usual.period * periods, ..usual };
             assert_eq!(config.check(), Ok(()));
             let timing = Timing::of(&config);
-            let mut links = Links::new(&config);
+            let mut links = Records::new(&config);
             links.answered(MemberId::of("x"), answer(Time::ZERO, ms(1)));
-            let timeout = links.get(MemberId::of("x")).timeout(&timing);
+            let timeout = links.link(MemberId::of("x")).timeout(&timing);
             assert!(timeout >= timing.floor() && timeout <= timing.ceiling(), "{periods}");
         }
     }
 
     #[test]
     fn a_closed_port_shows_a_dead_process_only_while_datagrams_fail() {
-        let peer = MemberId::of("x");
-        let listener = (Instance::from_u64(1).expect("not zero"), ([127, 0, 0, 1], 7).into());
-        let mut links = Links::new(&config());
-        links.stream_answered(peer, listener);
-        links.port_mut(peer).refused(Time::ZERO, listener, false);
-        assert!(!links.get(peer).is_refused());
-        links.unanswered(peer);
-        links.unanswered(peer);
-        assert!(links.get(peer).is_refused());
-        links.heard(Time::ZERO, peer);
-        assert!(!links.get(peer).is_refused());
-    }
-
-    #[test]
-    fn a_new_firewall_at_one_port_explains_the_refusal_of_another() {
-        let [x, y] = ["x", "y"].map(MemberId::of);
-        let listener = (Instance::from_u64(1).expect("not zero"), ([127, 0, 0, 1], 7).into());
-        let mut links = Links::new(&config());
-        links.stream_answered(x, listener);
-        links.stream_answered(y, listener);
-        links.port_mut(x).refused(Time::ZERO, listener, false);
-        links.heard(Time::ZERO, x);
-        links.port_mut(y).refused(Time::ZERO, listener, false);
-        assert!(!links.get(y).refuses());
+        let mut link = LinkRecord::new(&config());
+        link.answered(Answer { by_stream: true, ..answer(Time::ZERO, ms(1)) });
+        link.port.refused(Time::ZERO, false);
+        assert!(!link.is_refused());
+        link.unanswered();
+        link.unanswered();
+        assert!(link.is_refused());
+        assert!(link.heard(Time::ZERO) && !link.is_refused());
     }
 
     #[test]
@@ -431,9 +337,9 @@ mod tests {
         let peer = MemberId::of("x");
         let config = Config { detection_time: Duration::from_secs(1), period: ms(200), ..config() };
         let timing = Timing::of(&config);
-        let mut links = Links::new(&config);
+        let mut links = Records::new(&config);
         let mut in_time = |took| {
-            let timeout = links.get(peer).timeout(&timing);
+            let timeout = links.link(peer).timeout(&timing);
             links.answered(peer, Answer { timeout, ..answer(Time::ZERO, took) });
             took <= timeout
         };
@@ -445,25 +351,14 @@ mod tests {
     #[test]
     fn a_late_answer_is_a_lost_ping_and_one_by_stream_says_nothing_of_datagrams() {
         let peer = MemberId::of("x");
-        let mut links = Links::new(&config());
+        let mut links = Records::new(&config());
         let late = Answer { timeout: ms(600), ..answer(Time::ZERO, ms(3_500)) };
         links.unanswered(peer);
         links.answered(peer, late);
         links.answered(peer, Answer { by_stream: true, ..answer(Time::ZERO, ms(1)) });
-        let condition = links.get(peer).condition();
+        let condition = links.link(peer).condition();
         assert_eq!((condition.loss, condition.samples), (1.0, 1));
         assert_eq!(condition.latency, Some(ms(900)));
         assert_eq!(links.pooled(), condition);
-    }
-
-    #[test]
-    fn the_link_that_was_silent_longest_makes_room() {
-        let mut links = Links::new(&config());
-        let id = |number: u64| MemberId::of(&number.to_string());
-        for number in 0..=LINKS_MAX as u64 {
-            links.answered(id(number), answer(Time::from_millis(number + 1), ms(1)));
-        }
-        assert_eq!(links.get(id(0)).acked, None);
-        assert!((1..=LINKS_MAX as u64).all(|number| links.get(id(number)).acked.is_some()));
     }
 }

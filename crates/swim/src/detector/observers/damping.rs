@@ -1,0 +1,93 @@
+//! Flap damping: a member that fails repeatedly is alive whenever it can be reached, but takes no work for a while.
+//!
+//! ```text
+//!   declared failed, and no member answered this node then ──> an outage
+//!   the fourth outage within ten minutes ──> publishes `Starting` with its refutation
+//!   three minutes without an outage, or no other member serves ──> publishes the application's state again
+//! ```
+//! The member itself decides, so that equal tables give equal key assignments, also on older releases. A node that stayed
+//! in contact with any member, or lost members itself, was on one side of a partition or was accused wrongly. Neither
+//! counts.
+
+use std::collections::VecDeque;
+
+use headcount_state::{Serving, Time, Update};
+
+use crate::config::{DAMPED_FOR, OUTAGE_WINDOW};
+use crate::detector::{Conclusion, FailureDetector};
+use crate::ground::context::Context;
+
+/// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
+const OUTAGES_ALLOWED: usize = 3;
+
+/// The outages of this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Damping {
+    /// When the latest ones were counted, the latest first.
+    outages: VecDeque<Time>,
+    until: Option<Time>,
+}
+
+impl Damping {
+    /// Until when this node takes no work.
+    pub(crate) fn until(&self) -> Option<Time> {
+        self.until
+    }
+
+    fn count(&mut self, now: Time) {
+        self.outages.truncate(OUTAGES_ALLOWED);
+        self.outages.push_front(now);
+        let is_repeated = |first: &Time| now.since(*first) <= OUTAGE_WINDOW;
+        if self.until.is_some() || self.outages.get(OUTAGES_ALLOWED).is_some_and(is_repeated) {
+            self.until = Some(now + DAMPED_FOR);
+        }
+    }
+}
+
+impl FailureDetector {
+    /// This node hears that it was declared failed. Many members may report one outage.
+    pub(super) fn count_verdict(&mut self, cx: &Context<'_>, verdict: &Update) {
+        let Some((begun, ended)) = self.own.gap(cx.now, &self.timing) else { return };
+        // The member was suspected for at least this long before the verdict.
+        let suspected = cx.now - verdict.age - self.timing.refutable();
+        let is_counted = self.damping.outages.front().is_some_and(|at| *at > begun);
+        if (begun..=ended).contains(&suspected) && !is_counted && !self.own.has_failure_since(begun)
+        {
+            self.count_outage(cx);
+        }
+    }
+
+    pub(super) fn count_outage(&mut self, cx: &Context<'_>) {
+        self.damping.count(cx.now);
+        self.follow_damping(cx);
+    }
+
+    /// Once per period, and after each outage.
+    pub(crate) fn follow_damping(&mut self, cx: &Context<'_>) {
+        let Some(until) = self.damping.until else { return };
+        let mut others = cx.table.live().filter(|record| record.id() != cx.own.id);
+        if until <= cx.now || !others.any(|it| it.attributes.serving == Serving::Serving) {
+            self.damping.until = None;
+        }
+        self.conclude(Conclusion::PublishServing);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damping_begins_at_the_fourth_outage_within_ten_minutes() {
+        let at = |secs: u64| Time::from_millis(secs * 1_000);
+        let damped_until = |outages: &[u64]| {
+            let mut damping = Damping::default();
+            outages.iter().for_each(|secs| damping.count(at(*secs)));
+            damping.until()
+        };
+        assert_eq!(damped_until(&[0, 10, 20]), None);
+        assert_eq!(damped_until(&[0, 10, 20, 601, 611, 621]), None);
+        assert_eq!(damped_until(&[0, 10, 20, 600]), Some(at(780)));
+        assert_eq!(damped_until(&[0, 10, 20, 600, 700]), Some(at(880)));
+    }
+}

@@ -1,0 +1,307 @@
+//! What this node knows about a member: one record for each member that it watches or doubts.
+//!
+//! ```text
+//!   heard ── a ping is missed ──> missed ── others are asked ──> asking ──> suspected ──> failed
+//!     ^                             │                                                       ^
+//!     └── an ack, at any stage      └─ three detection times ──> unreachable                │
+//!   any stage ── the verdict of another member is in doubt ──> verifying ───────────────────┘
+//! ```
+//! All evidence belongs to one process at one address. The record ends when either changes, and when the member is no
+//! longer live.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use headcount_heartbeat::{LinkCondition, LinkMeter};
+use headcount_state::{MemberId, Status, Time};
+
+use super::link::{Answer, LinkRecord};
+use super::observers::investigation::Investigation;
+use super::verification::Verification;
+use crate::config::Config;
+use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::timers::{Timer, Timers};
+
+/// At most this many records of members that are not in doubt: those of the subjects, and some others.
+pub(crate) const HEARD_MAX: usize = 64;
+
+/// What this node is doing about a member.
+#[derive(Clone, Debug)]
+pub(super) enum Inquiry {
+    /// It has missed a ping or knows of a suspicion, and asks other members.
+    Asking(Investigation),
+    /// It checks the verdict of another member.
+    Verifying(Verification),
+}
+
+/// Pings without an ack or a vouch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Silence {
+    /// When the first of them was sent.
+    pub(super) since: Time,
+    pub(super) next_ping: Time,
+    /// Periods in which the member was due for another ping. A process that was paused has not had them.
+    pub(super) periods_overdue: u8,
+}
+
+/// The last query of another member about this one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastQuery {
+    pub(super) at: Time,
+    pub(super) silent_since: Time,
+    /// It came from an observer of the member, which will reach a verdict.
+    pub(super) by_observer: bool,
+    /// When this node confirmed the silence.
+    pub(super) confirmed: Option<Time>,
+}
+
+/// The evidence about one member.
+#[derive(Clone, Debug)]
+pub(super) struct MemberRecord {
+    /// Latency, loss, the last ack and the state of the port.
+    pub(super) link: LinkRecord,
+    pub(super) silence: Option<Silence>,
+    pub(super) last_query: Option<LastQuery>,
+    /// When the last link test of the member began, here or elsewhere.
+    pub(super) tested: Option<Time>,
+    /// When this node last began to measure its own link to the member.
+    pub(super) measured: Option<Time>,
+    /// Since when these measurements have found the link bad.
+    pub(super) bad_link_since: Option<Time>,
+    /// Until then this node would see the process end, because it keeps its will.
+    pub(super) will_until: Time,
+    /// The inquiry, and when its next step is due.
+    inquiry: Option<(Time, Box<Inquiry>)>,
+    /// The silence has lasted so long that only the member's own ack ends it.
+    is_overdue: bool,
+}
+
+impl MemberRecord {
+    /// Whether the member gets no work from this node.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_overdue || self.bad_link_since.is_some()
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.is_overdue
+    }
+
+    /// Whether the member has missed its last ping, and nobody has vouched for it since.
+    pub(super) fn is_missed(&self) -> bool {
+        self.is_overdue || (self.silence.is_some() && self.link.has_missed_ping())
+    }
+
+    pub(super) fn has_inquiry(&self) -> bool {
+        self.inquiry.is_some()
+    }
+
+    pub(super) fn investigation(&self) -> Option<&Investigation> {
+        let Inquiry::Asking(investigation) = &*self.inquiry.as_ref()?.1 else { return None };
+        Some(investigation)
+    }
+
+    pub(super) fn verification(&self) -> Option<&Verification> {
+        let Inquiry::Verifying(verification) = &*self.inquiry.as_ref()?.1 else { return None };
+        Some(verification)
+    }
+
+    fn is_only_heard(&self, now: Time) -> bool {
+        let is_in_doubt = self.silence.is_some() || self.has_inquiry() || self.is_unreachable();
+        !is_in_doubt && self.will_until <= now
+    }
+}
+
+/// The records, by member.
+#[derive(Clone, Debug)]
+pub(super) struct Records {
+    records: BTreeMap<MemberId, MemberRecord>,
+    /// A record without any evidence.
+    blank: MemberRecord,
+    /// The members with an inquiry, by the time of its next step.
+    due: BTreeSet<(Time, MemberId)>,
+    overdue: usize,
+    verifying: usize,
+    /// All pings to all members.
+    pooled: LinkMeter,
+}
+
+impl Records {
+    pub(super) fn new(config: &Config) -> Records {
+        let blank = MemberRecord {
+            link: LinkRecord::new(config),
+            silence: None,
+            last_query: None,
+            tested: None,
+            measured: None,
+            bad_link_since: None,
+            will_until: Time::ZERO,
+            inquiry: None,
+            is_overdue: false,
+        };
+        let (records, due, pooled) = Default::default();
+        Records { records, blank, due, overdue: 0, verifying: 0, pooled }
+    }
+
+    /// The record of a member, or one without any evidence.
+    pub(super) fn get(&self, id: MemberId) -> &MemberRecord {
+        self.known(id).unwrap_or(&self.blank)
+    }
+
+    pub(super) fn link(&self, id: MemberId) -> &LinkRecord {
+        &self.get(id).link
+    }
+
+    pub(super) fn known(&self, id: MemberId) -> Option<&MemberRecord> {
+        self.records.get(&id)
+    }
+
+    pub(super) fn known_mut(&mut self, id: MemberId) -> Option<&mut MemberRecord> {
+        self.records.get_mut(&id)
+    }
+
+    /// The record of a member. Starts one if there is none.
+    pub(super) fn entry(&mut self, id: MemberId) -> &mut MemberRecord {
+        self.records.entry(id).or_insert_with(|| self.blank.clone())
+    }
+
+    /// All records, in id order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
+        self.records.iter().map(|(id, record)| (*id, record))
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (MemberId, &mut MemberRecord)> {
+        self.records.iter_mut().map(|(id, record)| (*id, record))
+    }
+
+    /// The members whose records match, in id order.
+    pub(super) fn select(&self, matches: impl Fn(&MemberRecord) -> bool) -> Vec<MemberId> {
+        self.iter().filter(|(_, record)| matches(record)).map(|(id, _)| id).collect()
+    }
+
+    /// The member that answered a ping last, among those that `counts`.
+    pub(super) fn answered_last(&self, counts: impl Fn(MemberId) -> bool) -> Option<MemberId> {
+        let answered = self.iter().filter(|(id, it)| it.link.acked.is_some() && counts(*id));
+        answered.max_by_key(|(_, record)| record.link.acked).map(|(id, _)| id)
+    }
+
+    /// Once per period: drops the surplus of members that are not in doubt, those with the oldest acks first.
+    pub(super) fn trim(&mut self, now: Time) {
+        if self.records.len() > HEARD_MAX {
+            let mut heard = self.select(|record| record.is_only_heard(now));
+            heard.sort_by_cached_key(|id| self.link(*id).acked);
+            heard.iter().rev().skip(HEARD_MAX).for_each(|id| self.forget(*id));
+        }
+    }
+
+    /// All links as if they were one.
+    pub(super) fn pooled(&self) -> LinkCondition {
+        self.pooled.condition()
+    }
+
+    pub(super) fn answered(&mut self, id: MemberId, answer: Answer) {
+        self.entry(id).link.answered(answer);
+        answer.count(&mut self.pooled);
+    }
+
+    pub(super) fn unanswered(&mut self, id: MemberId) {
+        self.entry(id).link.unanswered();
+        self.pooled.unanswered();
+    }
+
+    /// The number of members whose silence is overdue.
+    pub(super) fn overdue(&self) -> usize {
+        self.overdue
+    }
+
+    pub(super) fn set_overdue(&mut self, id: MemberId, is_overdue: bool) {
+        let was_overdue = std::mem::replace(&mut self.entry(id).is_overdue, is_overdue);
+        self.overdue = self.overdue + usize::from(is_overdue) - usize::from(was_overdue);
+    }
+
+    /// Starts or continues an inquiry, in place of any other about the member.
+    pub(super) fn open(&mut self, id: MemberId, inquiry: Inquiry, due: Time) {
+        self.close(id);
+        self.verifying += usize::from(matches!(inquiry, Inquiry::Verifying(_)));
+        self.entry(id).inquiry = Some((due, Box::new(inquiry)));
+        self.due.insert((due, id));
+    }
+
+    pub(super) fn close(&mut self, id: MemberId) -> Option<Inquiry> {
+        let (due, inquiry) = self.known_mut(id)?.inquiry.take()?;
+        self.due.remove(&(due, id));
+        self.verifying -= usize::from(matches!(*inquiry, Inquiry::Verifying(_)));
+        Some(*inquiry)
+    }
+
+    pub(super) fn inquiry_mut(&mut self, id: MemberId) -> Option<&mut Inquiry> {
+        Some(&mut self.known_mut(id)?.inquiry.as_mut()?.1)
+    }
+
+    /// The members with an inquiry, and their records.
+    pub(super) fn inquiries(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
+        self.due.iter().map(|(_, id)| (*id, self.get(*id)))
+    }
+
+    /// Takes out one inquiry whose next step is due.
+    pub(super) fn pop_due(&mut self, now: Time) -> Option<(MemberId, Inquiry)> {
+        let (_, id) = self.due.first().copied().filter(|(due, _)| *due <= now)?;
+        Some((id, self.close(id)?))
+    }
+}
+
+impl LifeCycle for Records {
+    fn forget(&mut self, id: MemberId) {
+        self.close(id);
+        self.overdue -= usize::from(self.records.remove(&id).is_some_and(|it| it.is_overdue));
+    }
+
+    fn member_changed(&mut self, change: &MemberChange) {
+        let is_investigated = || self.get(change.id).investigation().is_some();
+        if change.is_new_process() {
+            self.forget(change.id);
+        } else if change.claim.status() != Status::Suspect && is_investigated() {
+            self.close(change.id);
+        }
+    }
+
+    fn set_timers(&self, timers: &mut Timers) {
+        timers.set(Timer::Inquiry, self.due.first().map(|(due, _)| *due));
+    }
+
+    fn measure(&self, size: &mut Size) {
+        size.bounded("investigations", self.due.len() - self.verifying, size.members_max);
+        size.bounded("verifications", self.verifying, size.members_max);
+        let silent = || self.records.values().filter(|record| record.silence.is_some());
+        let unanswered = silent().filter(|record| record.link.acked.is_none()).count();
+        size.bounded("silences", silent().count(), size.members_max);
+        size.bounded("unanswered", unanswered, size.members_max);
+        let in_doubt = self.records.len().saturating_sub(HEARD_MAX);
+        size.add_heap(in_doubt * size_of::<MemberRecord>() + self.due.len() * size_of::<Inquiry>());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use headcount_wire::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn the_member_with_the_oldest_ack_makes_room_unless_it_is_in_doubt() {
+        let mut records = Records::new(&Config::new(ClusterId::of("test")));
+        let id = |number: u64| MemberId::of(&number.to_string());
+        for number in 0..HEARD_MAX as u64 + 2 {
+            let (sent, took) = (Time::from_millis(number), Duration::ZERO);
+            records.answered(id(number), Answer { sent, took, timeout: took, by_stream: false });
+        }
+        records.set_overdue(id(0), true);
+        records.trim(Time::ZERO);
+        assert_eq!(
+            [0, 1, 2].map(|number| records.known(id(number)).is_some()),
+            [true, false, true]
+        );
+        records.forget(id(0));
+        assert_eq!(records.overdue(), 0);
+    }
+}

@@ -1,0 +1,54 @@
+//! Late faults that test rejoining: repeated outages of one node, and partitions that heal for one protocol only.
+
+use std::time::Duration;
+
+use super::dice::Dice;
+use crate::checkers::reconnection::BY_STREAMS;
+use crate::scenario::{
+    BlockFault, Direction, Fault, FreezeFault, PartitionFault, Protocol, Scenario, Targets,
+};
+
+/// Only up to this many nodes get a partition that heals for streams alone, because the run then lasts long.
+const TUNNELED_NODES_MAX: usize = 20;
+
+/// After the other faults, one node has two to five outages. The run gets longer by their time.
+pub(super) fn repeat(scenario: &mut Scenario, dice: &mut Dice, after: Duration) {
+    let tenth = scenario.engine.config().detection_time / 10;
+    let node = vec![format!("n{}", dice.below(scenario.nodes))];
+    let (kind, mut at) = (dice.below(4), after + tenth * 40);
+    for _ in 0..2 + dice.below(4) {
+        let end = at + tenth * (8 + dice.below(30) as u32);
+        let (until, one) = (Some(end), Some(node.clone()));
+        scenario.faults.push(match kind {
+            0 => Fault::Cut { at, until, from: one, to: None },
+            1 => Fault::Cut { at, until, from: None, to: one },
+            2 => Fault::Freeze(FreezeFault::new(at, end, Targets::nodes(&[&node[0]]))),
+            _ => Fault::partition(at, end, &[&[&node[0]]]),
+        });
+        at = end + tenth * (21 + dice.below(20) as u32);
+    }
+    scenario.duration += at - after;
+}
+
+/// At the end of the run the cluster is partitioned, and then only one protocol returns.
+pub(super) fn heal_one_protocol(scenario: &mut Scenario, dice: &mut Dice) {
+    let detection_time = scenario.engine.config().detection_time;
+    let at = scenario.duration;
+    let healed = at + detection_time * (2 + dice.below(10) as u32);
+    let sides = vec![(0..=dice.below(scenario.nodes / 2)).map(|it| format!("n{it}")).collect()];
+    let blocks_udp = dice.below(3) > 0 && scenario.nodes <= TUNNELED_NODES_MAX;
+    scenario.faults.extend([
+        Fault::Partition(PartitionFault { at, until: Some(healed), sides, ..Default::default() }),
+        Fault::Block(BlockFault {
+            at: at + detection_time,
+            until: None,
+            nodes: Vec::new(),
+            random: 0,
+            protocol: if blocks_udp { Protocol::Udp } else { Protocol::Tcp },
+            direction: Direction::Both,
+        }),
+    ]);
+    // The checker of reconnection has the bounds.
+    scenario.expect.converge_within = None;
+    scenario.duration = healed + detection_time * if blocks_udp { BY_STREAMS + 1 } else { 14 };
+}

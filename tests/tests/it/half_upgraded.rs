@@ -2,9 +2,8 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::SystemTime;
 
-use headcount_tests::{Agent, Namespace, eventually, in_namespace, program};
+use headcount_tests::{Agent, Namespace, eventually, in_namespace, program, request};
 
 use super::upgrade::older;
 
@@ -28,46 +27,48 @@ fn start(index: usize, program: &Path) -> Agent {
 fn wait_for_alive(agents: &[Agent], count: usize) {
     for agent in agents {
         eventually(&format!("{count} members are alive, and none is suspect"), || {
-            let view = agent.get("/v1/members");
-            let members = view["members"].as_array().expect("a list");
+            let members = agent.get("/v1/members");
+            let members = members.as_array().expect("a list");
             let with = |status| members.iter().filter(|it| it["status"] == status).count();
             with("alive") == count && with("suspect") == 0
         });
     }
 }
 
-/// How often a node declared a running member on its own side failed.
+/// How many failures these agents have reported. Their logs put many events on one line, so the metric is read.
+fn failures(agents: &[Agent]) -> usize {
+    let count = |agent: &Agent| -> usize {
+        let (_, metrics) = request(&agent.http, "GET", "/metrics", "");
+        let name = "headcount_events_total{event=\"failed\"} ";
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.expect("the metric").parse().expect("a count")
+    };
+    agents.iter().map(count).sum()
+}
+
+/// The number of failures beyond those of members that were really cut off or dead.
 fn false_failures(network: &Namespace, programs: [&Path; 2]) -> usize {
     let mut agents: Vec<Agent> = (0..MEMBERS).map(|it| start(it, programs[it % 2])).collect();
     wait_for_alive(&agents, MEMBERS);
     let hosts: Vec<String> = (0..MEMBERS).map(host).collect();
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-    let started = SystemTime::now();
+    let (before, pairs) = (failures(&agents), ZONE * (MEMBERS - ZONE));
 
     network.partition(&hosts[..ZONE], &hosts[ZONE..]);
     wait_for_alive(&agents[..ZONE], ZONE);
     wait_for_alive(&agents[ZONE..], MEMBERS - ZONE);
     network.heal();
     wait_for_alive(&agents, MEMBERS);
-
-    let on_own_side = |index: usize, agent: &Agent| {
-        let is_false = |(at, event, member): &(SystemTime, String, String)| {
-            let is_same_side = |it: usize| (it < ZONE) == (index < ZONE);
-            *at >= started && event == "failed" && member.parse().is_ok_and(is_same_side)
-        };
-        agent.events().into_iter().filter(is_false).count()
-    };
-    let in_zone: usize = (0..ZONE).map(|index| on_own_side(index, &agents[index])).sum();
+    let in_zone = failures(&agents[..ZONE]);
 
     network.partition(&hosts[..ZONE], &hosts[ZONE..]);
     agents.drain(..ZONE).for_each(Agent::kill);
     wait_for_alive(&agents, MEMBERS - ZONE);
     network.heal();
-    for agent in &agents {
-        let is_zone_failure = |it: &(SystemTime, String, String)| it.1 == "failed" && it.2 == "0";
-        eventually("the log has the failures", || agent.events().iter().any(is_zone_failure));
-    }
-    in_zone + agents.iter().map(|agent| on_own_side(ZONE, agent)).sum::<usize>()
+    // Each pair across the partition counts twice, and once more in the outage.
+    let expected = before + 3 * pairs;
+    eventually("all true failures are counted", || in_zone + failures(&agents) >= expected);
+    in_zone + failures(&agents) - expected
 }
 
 fn is_no_worse_than_0_1_2(test: &str, release: &str) {

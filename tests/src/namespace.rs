@@ -1,5 +1,6 @@
 //! Network namespaces, in which a test can drop packets on the loopback interface.
 
+use std::fs::File;
 use std::process::{Command, Stdio};
 
 use crate::skip;
@@ -24,14 +25,23 @@ pub fn in_namespace(test: &str, body: impl FnOnce(&Namespace)) {
     }
     let directory = tempfile::tempdir().expect("a directory");
     let ended = directory.path().join("ended");
-    let status = Command::new("ip")
-        .args(["netns", "exec", &name])
-        .arg(std::env::current_exe().expect("the test binary has a path"))
-        .args([test, "--nocapture", "--include-ignored"])
-        .env(INSIDE, &ended)
-        .status();
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", &name]);
+    command.arg(std::env::current_exe().expect("the test binary has a path"));
+    command.args([test, "--nocapture", "--include-ignored"]).env(INSIDE, &ended);
+    // The test harness does not capture the output of a process, so the cause of a failure would be lost among others.
+    let log = directory.path().join("log");
+    if !std::env::args().any(|it| it == "--nocapture" || it == "--no-capture") {
+        let file = File::create(&log).expect("a file");
+        command.stdout(file.try_clone().expect("a handle")).stderr(file);
+    }
+    let status = command.status();
     let deleted = run("ip", &["netns", "delete", &name]);
-    assert!(status.expect("ip runs").success(), "{test} failed inside its namespace");
+    assert!(
+        status.expect("ip runs").success(),
+        "{test} failed inside its namespace\n{}",
+        String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default())
+    );
     deleted.expect("the namespace is deleted");
     // A name that no test has would pass as well.
     assert!(ended.exists(), "no test has the name {test}");

@@ -12,7 +12,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
@@ -104,6 +104,7 @@ struct Clients {
     polling: Vec<JoinHandle<()>>,
     /// Each returns the number of failures that it read.
     reading: Vec<(TcpStream, JoinHandle<usize>)>,
+    failures_read: Arc<AtomicUsize>,
     _stalled: Vec<TcpStream>,
 }
 
@@ -125,19 +126,24 @@ impl Clients {
             stream.write_all(get.as_bytes()).expect("it reads");
             stream
         };
+        let failures_read = Arc::new(AtomicUsize::new(0));
         let read = |stream: TcpStream| {
             let lines = BufReader::new(stream.try_clone().expect("a handle")).lines();
-            let count =
-                move || lines.map_while(Result::ok).filter(|line| line == "event: failed").count();
-            (stream, std::thread::spawn(count))
+            let failures = lines.map_while(Result::ok).filter(|line| line == "event: failed");
+            let total = Arc::clone(&failures_read);
+            let failures = failures.inspect(move |_| _ = total.fetch_add(1, Ordering::Relaxed));
+            (stream, std::thread::spawn(move || failures.count()))
         };
         let polling = (0..100).map(poll).collect();
         let reading = (0..90).map(ask).map(read).collect();
-        Clients { stop, polling, reading, _stalled: (0..10).map(ask).collect() }
+        Clients { stop, polling, reading, failures_read, _stalled: (0..10).map(ask).collect() }
     }
 
-    /// Ends all clients. Returns how many failures each reader saw.
+    /// Ends all clients, once the readers have seen a failure. Returns how many failures each reader saw.
     fn stop(self) -> Vec<usize> {
+        eventually("the readers see the failure", || {
+            self.failures_read.load(Ordering::Relaxed) >= self.reading.len()
+        });
         self.stop.store(true, Ordering::Relaxed);
         self.polling.into_iter().for_each(|thread| thread.join().expect("all answers were good"));
         let end = |(stream, thread): (TcpStream, JoinHandle<usize>)| {
@@ -157,7 +163,6 @@ fn two_hundred_clients_of_an_agent_do_not_keep_it_from_detecting_failures() {
         restart_last(&mut agents);
         let clients = Clients::of(&agents[0]);
         with_clients.push(kill_last(&mut agents));
-        std::thread::sleep(Duration::from_secs(1));
         assert!(clients.stop().iter().all(|failures| *failures == 1));
         restart_last(&mut agents);
     }

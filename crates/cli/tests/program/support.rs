@@ -174,14 +174,10 @@ impl Agent {
         name: &str,
         more: &[&str],
     ) -> Agent {
-        let http: &[&str] = match more.contains(&"--http") {
-            true => &[],
-            false => &["--http", "127.0.0.1:0"],
-        };
+        let defaults = [["--http", "127.0.0.1:0"], ["--period", "100ms"]];
         let child = program()
             .args(["agent", "--name", name, "--bind", "127.0.0.1:0"])
-            .args(http)
-            .args(["--period", "100ms"])
+            .args(defaults.into_iter().filter(|[flag, _]| !more.contains(flag)).flatten())
             .args(more)
             .envs(variables.iter().copied())
             .stdin(Stdio::null())

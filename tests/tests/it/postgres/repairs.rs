@@ -5,6 +5,17 @@ use super::steps::{START, STOP, await_row, configure};
 
 const MAY_ARCHIVE: &str = "/usr/local/bin/headcount-postgres may-archive";
 
+/// Until the host is killed, this program of PostgreSQL never returns to its caller. So the kill cannot come too late.
+fn hold(group: &Group, host: usize, program: &str) {
+    let script = format!(
+        r#"cp $BIN/{program} /run/real
+        printf '#!/bin/sh\n/run/real "$@"\nsleep infinity\n' >/run/held
+        chmod 755 /run/held
+        mount --bind /run/held $BIN/{program}"#
+    );
+    group.run(host, &script);
+}
+
 fn kill_when_exists(group: &mut Group, host: usize, file: &str) {
     group.run(host, &format!("timeout 90 sh -c 'until [ -e {file} ]; do sleep 0.01; done'"));
     group.kill(host);
@@ -33,10 +44,13 @@ fn an_interrupted_rewind_or_copy_recovers() {
         group.sql(0, "create table large tablespace space as select generate_series(1, 1000000)");
         let old = group.diverge("diverged");
         group.write("after the failover");
-        group.boot(old);
+        group.boot_agent(old);
+        hold(group, old, "pg_rewind");
+        group.run(old, START);
         kill_when_exists(group, old, "$DATA.headcount/rewinding");
 
         group.boot_agent(old);
+        hold(group, old, "pg_basebackup");
         let used = "$(df -k --output=used /var/lib | tail -n 1)";
         group.run(old, &format!("mount -o remount,size=$(({used} + 20000))k /var/lib; {START}"));
         group.await_log(old, "NO ROOM");

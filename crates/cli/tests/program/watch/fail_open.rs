@@ -1,8 +1,6 @@
 //! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
 
 use std::process::Command;
-use std::thread::sleep;
-use std::time::Duration;
 
 use super::Folder;
 use crate::support::{Agent, eventually, headcount};
@@ -75,17 +73,15 @@ fn a_silent_majority_is_held_across_a_restart_of_the_watcher_until_it_is_forgott
 #[test]
 fn a_proven_crash_is_not_held() {
     let folder = Folder::new();
-    let a = folder.agent(&["--detection-time", "3s"]);
-    let _other = Agent::start("b", &["--seed", &a.gossip]);
+    // A watcher that has stalled for 0.6 periods gives no proof, so the periods are long.
+    let a = folder.agent(&["--period", "3s"]);
+    let only = backend(&a, 1);
     let _watcher = folder.watch(&format!("{FLAGS} --fail-open --allow-empty"), "");
-    // A member that has only just started gives no proof, and neither does a busy machine.
-    eventually("a crash is proven", || {
-        let only = backend(&a, 1);
-        lists(&folder, "1");
-        sleep(Duration::from_secs(1));
-        only.kill();
-        eventually("it has failed", || a.members().iter().any(|it| it.1 == "failed"));
-        a.request("GET", "/v1/proven-dead", "").1 == r#"["w1"]"#
+    lists(&folder, "1");
+    eventually("fast crash detection is active", || {
+        a.request("GET", "/metrics", "").1.contains("\nheadcount_wills_taken_total 1\n")
     });
+    only.kill();
     folder.wait_for("servers", " down;");
+    assert_eq!(a.request("GET", "/v1/proven-dead", "").1, r#"["w1"]"#);
 }

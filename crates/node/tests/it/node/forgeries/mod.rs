@@ -11,7 +11,7 @@ use headcount::{Event, Events, Member, Node, Status};
 use headcount_state::MemberId;
 use headcount_wire::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpStream, UdpSocket};
 
 use super::harness::{
     PERIOD, cluster, cluster_name, loopback_builder, start, wait_for_status, wait_until,
@@ -143,18 +143,27 @@ async fn a_stranger_evicts_nobody() {
     }
 }
 
+/// Starts the nodes a, b and c on hosts 1 to 3 of the network, and waits until they see each other.
+async fn cluster_on(network: &Network) -> Vec<Node> {
+    let mut nodes: Vec<Node> = Vec::new();
+    for (name, host) in [("a", 1), ("b", 2), ("c", 3)] {
+        let builder = loopback_builder(name).seeds(nodes.first().map(Node::address));
+        nodes.push(builder.start_on(bind(network, host)).await.expect("it starts"));
+    }
+    wait_until(|| nodes.iter().all(|node| node.members().live_len() == 3)).await;
+    nodes
+}
+
+fn bind(network: &Network, host: u8) -> impl Transport + use<> {
+    network.bind(([127, 0, 0, host], 7_946).into())
+}
+
 /// In virtual time, because on a busy machine the work on 2,000 members takes longer than the periods.
 #[tokio::test(start_paused = true)]
 async fn invented_members_do_not_hide_a_death() {
     let network = Network::new(0);
-    let bind = |host| network.bind(([127, 0, 0, host], 7_946).into());
-    let mut nodes: Vec<Node> = Vec::new();
-    for (name, host) in [("a", 1), ("b", 2), ("c", 3)] {
-        let builder = loopback_builder(name).seeds(nodes.first().map(Node::address));
-        nodes.push(builder.start_on(bind(host)).await.expect("it starts"));
-    }
-    wait_until(|| nodes.iter().all(|node| node.members().live_len() == 3)).await;
-    let mut stranger = bind(4);
+    let mut nodes = cluster_on(&network).await;
+    let mut stranger = bind(&network, 4);
     for group in 0..200 {
         let invented = |number: usize| {
             let name = format!("invented-{number}");
@@ -241,39 +250,34 @@ async fn heartbeats_of_a_stranger_do_not_keep_a_dead_member_alive() {
     }
 }
 
-#[tokio::test]
+/// In virtual time, because a node that has stalled accuses nobody, and pings the planted members for longer.
+#[tokio::test(start_paused = true)]
 async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     const PLANTED: usize = 10;
-    let nodes = cluster(&["a", "b", "c"]).await;
-    let stranger = Stranger::new().await;
-    // A port that is free for one protocol may be taken for the other.
-    let (listener, third_party) = loop {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        if let Ok(socket) = UdpSocket::bind(listener.local_addr().expect("bound")).await {
-            break (listener, Stranger { socket });
-        }
-    };
+    let network = Network::new(0);
+    let nodes = cluster_on(&network).await;
+    let (mut stranger, mut third_party) = (bind(&network, 4), bind(&network, 5));
     let planted = |number: usize| {
         let name = format!("planted-{number}");
-        alive(&name, 1, 1, &attributes(&name, third_party.address(), 0))
+        alive(&name, 1, 1, &attributes(&name, third_party.local(), 0))
     };
     let claims: Vec<Fields> = (0..PLANTED).map(planted).collect();
+    let datagram = gossip((MemberId::of("stranger"), 1), &claims);
     for node in &nodes {
-        stranger.claims(node, &claims).await;
+        stranger.send(node.address(), &datagram).expect("sent");
     }
     let (mut datagrams, mut streams) = (0, 0);
     let counting = async {
-        let mut buffer = [0; 2_000];
         loop {
             tokio::select! {
-                received = third_party.socket.recv(&mut buffer) => {
-                    received.expect("received");
-                    datagrams += 1;
-                }
-                stream = listener.accept() => {
-                    stream.expect("accepted");
+                () = third_party.readable() => {}
+                stream = third_party.accept() => {
+                    assert!(stream.is_ok());
                     streams += 1;
                 }
+            }
+            while third_party.receive(&mut [0; 2_000]).is_ok() {
+                datagrams += 1;
             }
         }
     };

@@ -116,8 +116,8 @@ pub struct Condition {
     pub ready: bool,
     /// This node's standing in its own view: member, left, displaced, evicted or backing off.
     pub standing: Standing,
-    /// Local health score (Lifeguard): 0 is healthy. A node with a higher score is slower to
-    /// suspect others.
+    /// Local health score (Lifeguard): 0 is healthy. With the detector `lifeguard`, a node with a higher score is slower
+    /// to suspect others.
     pub local_health: u8,
     /// Whether this node knows other members but hears none of them.
     pub isolated: bool,

@@ -133,7 +133,7 @@ pub struct Config {
     /// `lifeguard` only: this many confirmations shorten a suspicion to the minimum. 0 to 16,
     /// default 3.
     pub suspicion_confirmations: usize,
-    /// The largest local health score S. It multiplies timeouts by up to S + 1. 0 to 64, default 8.
+    /// The largest local health score S. `lifeguard` multiplies timeouts by up to S + 1. 0 to 64, default 8.
     pub local_health_max: u8,
     /// Time between gossip rounds. 1 ms to one period, default a fifth of a period.
     pub gossip_interval: Duration,

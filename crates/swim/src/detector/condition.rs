@@ -105,11 +105,6 @@ impl OwnHistory {
         self.failures.front().is_some_and(|at| *at > since)
     }
 
-    /// Whether any member has answered since then.
-    pub(super) fn has_ack_since(&self, since: Time) -> bool {
-        self.last_ack >= Some(since)
-    }
-
     /// The share of the latest pings that were lost, without those to `peer`. `None` if they are too few to tell.
     pub(super) fn measured_loss(&self, peer: MemberId) -> Option<f64> {
         let others = || self.outcomes.iter().filter(|(to, _)| *to != peer);

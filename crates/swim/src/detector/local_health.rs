@@ -6,6 +6,7 @@
 //!            self refuted    +1
 //!            nack missing    +1
 //! ```
+//! Only `lifeguard` stretches its times. With `observers` the score is a symptom in the node's own early warning.
 
 use std::time::Duration;
 

@@ -10,7 +10,7 @@
 //!      └─────────────────────┴── the process is heard all the same ──> filtered ──────────────────┘
 //! ```
 //! A host refuses streams for a process that has ended, but so does a firewall. Only *closed* is
-//! evidence. When a closed port turns out to be filtered, all open ones are unknown again.
+//! evidence. When a closed port turns out to be filtered, all open and closed ones are unknown again.
 //!
 //! A broken stream is no evidence: a firewall that reloads its rules resets the streams of the living.
 
@@ -74,7 +74,7 @@ impl Port {
 
     /// A new firewall may cover this port too. It has to answer again before its refusal counts.
     pub(crate) fn doubt(&mut self) {
-        if matches!(self, Port::PresumedOpen | Port::Open) {
+        if matches!(self, Port::PresumedOpen | Port::Open | Port::Closed(..)) {
             *self = Port::Unknown;
         }
     }

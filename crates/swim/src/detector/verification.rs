@@ -12,14 +12,13 @@
 //!
 //! The claim waits outside the table, or gossip would carry it ahead of its refutation. The wait is a
 //! time, because a count of received claims can be reached before the member has had a chance to
-//! answer. Only an ack to the verification's own ping counts: a member that cannot receive may still
-//! send. A node never sends a verification to itself: after a restart at the same address it would go
+//! answer. A datagram counts only if it is the ack to the verification's own ping, because a member that cannot receive
+//! may still send. Any frame on a stream counts, because a stream needs both directions. A node never sends a verification to itself: after a restart at the same address it would go
 //! round forever.
 
 use std::time::Duration;
 
 use headcount_state::{MemberId, Reason, Record, Status, Time, Trust, Update};
-use rand::RngExt;
 
 use super::record::Inquiry;
 use crate::detector::{Conclusion, FailureDetector};
@@ -34,10 +33,6 @@ const BRIEF_PINGS: u32 = 2;
 
 /// Pings if the link is said to be bad: some of them get through.
 const LINK_PINGS: u32 = 10;
-
-/// In a cluster of this size or more, the verifications of one claim are spread over a period; in smaller
-/// ones over less.
-const SPREAD_OVER_PERIOD: usize = 1_000;
 
 /// Relays that are asked after the first ping was lost.
 const RELAYS: usize = 2;
@@ -144,20 +139,16 @@ impl FailureDetector {
             return;
         }
         let length = self.doubt(cx, update).unwrap_or(Length::Full);
-        // The members that doubt a claim do not ping at one instant.
-        let spread = if length == Length::Full { cx.config.period } else { self.timing.floor() };
-        let share = cx.table.live_len().min(SPREAD_OVER_PERIOD) as f64 / SPREAD_OVER_PERIOD as f64;
-        let at = cx.now + spread.mul_f64(share * cx.rng.random::<f64>());
         let open = Verification { claim: update.clone(), pings: 0, acks: 0, length };
-        self.records.open(subject, Inquiry::Verifying(open), at);
+        self.records.open(subject, Inquiry::Verifying(open), cx.now);
         cx.stats.verifications += 1;
         if cx.table.get(subject).is_some_and(|record| record.claim.status() == Status::Alive) {
             self.conclude(Conclusion::Verifying(subject));
         }
     }
 
-    /// The member has answered. An answer over a stream says nothing about lost datagrams.
-    pub(super) fn count_verifying_ack(&mut self, subject: MemberId, via: Via) {
+    /// The member has answered a ping, or has sent any frame over a stream. A stream says nothing about lost datagrams.
+    pub(crate) fn count_verifying_ack(&mut self, subject: MemberId, via: Via) {
         if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(subject) {
             open.acks += u32::from(via != Via::Stream || !open.is_for(Reason::Link));
         }
@@ -198,11 +189,9 @@ impl FailureDetector {
             }
             return Some(cx.now + wait);
         }
-        // If nobody answers this node, the silence proves nothing.
-        let is_unheard = observers && cx.table.live_len() > 2 && !self.own.has_ack_since(lately);
         // A running member refutes the claim, which every frame to it carried. If the claim is true or the refutation
         // is lost, tables differ and the claim comes again.
-        self.conclude(match open.is_alive() || is_unheard {
+        self.conclude(match open.is_alive() {
             true => Conclusion::Dismissed(subject),
             false => Conclusion::Claim(open.claim.clone()),
         });

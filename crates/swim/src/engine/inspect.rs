@@ -134,7 +134,7 @@ impl Engine {
         self.leaving.acknowledged()
     }
 
-    /// The local health score (Lifeguard). 0 is healthy. Timeouts are multiplied by the score + 1.
+    /// The local health score (Lifeguard). 0 is healthy. `lifeguard` multiplies timeouts by the score + 1.
     pub fn local_health(&self) -> u8 {
         self.detector.local_health().score()
     }

@@ -211,7 +211,6 @@ impl Engine {
                 self.detect(now, FailureDetector::begin_period);
             }
             Timer::Look => self.check_standing(now),
-            Timer::Sign => self.detect(now, FailureDetector::ping_for_sign_of_life),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
             Timer::Inquiry => while self.detect(now, FailureDetector::next_inquiry_due) {},
             Timer::LinkTest => {
@@ -222,9 +221,7 @@ impl Engine {
             Timer::Suspicion => while self.detect(now, FailureDetector::next_suspicion_due) {},
             Timer::Gossip => self.spread.gossip_round(&mut self.ground.at(now)),
             Timer::Exchange => {
-                if self.spread.exchange_round(&mut self.ground.at(now)) {
-                    self.detect(now, FailureDetector::ping_any);
-                }
+                self.spread.exchange_round(&mut self.ground.at(now));
                 self.spread.schedule_exchange_round(&mut self.ground.at(now));
             }
             Timer::Reconnect => {
@@ -280,7 +277,6 @@ impl Engine {
         self.view.agreement.set_view(self.ground.table.summary().view_id, now);
         self.ground.set_own_timers();
         self.detector.set_timers(&mut self.ground.timers);
-        self.detector.set_sign_timer(&mut self.ground.at(now));
         self.spread.set_timers(&mut self.ground.timers);
         self.view.set_timers(&mut self.ground.timers);
         self.wills.set_timers(&mut self.ground.timers);

@@ -12,6 +12,7 @@ use headcount_wire::{
 use crate::engine::Engine;
 use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
+use crate::ground::pings::Via;
 use crate::ground::streams::Role;
 use crate::session::end::Ended;
 use crate::session::{Received, Step};
@@ -130,7 +131,13 @@ impl Engine {
         if sender == self.ground.own {
             return;
         }
-        self.hear(now, &frame.heartbeat);
+        if self.hear(now, &frame.heartbeat) {
+            self.detector.count_verifying_ack(sender.id, Via::Stream);
+            // A connection may take so long to open that its ping has been given up.
+            if matches!(frame.frame, Frame::Ack { not_me: false, .. }) {
+                self.detect(now, |detector, cx| detector.member_answered(cx, sender.id));
+            }
+        }
         if let Frame::Hello(hello) = &frame.frame {
             self.compare_clocks(now, sender.id, hello.unix_ms);
             if role == Role::Serve && hello.own.is_none() {
@@ -189,14 +196,8 @@ impl Engine {
                 let answers = self.answer_tunneled(now, address, heartbeat.sender.id, datagrams);
                 self.sessions.add_answers(id, answers);
             }
-            Received::TunnelAck { is_peer } => {
+            Received::TunnelAck => {
                 self.end_session(now, id, None);
-                // On a busy machine, the pings inside the tunnel may have been given up by now.
-                if is_peer {
-                    self.detect(now, |detector, cx| {
-                        detector.member_answered(cx, heartbeat.sender.id)
-                    });
-                }
                 self.receive_tunneled(now, Source::Server(address), heartbeat.sender.id, datagrams);
             }
             Received::Ack(ack) => {

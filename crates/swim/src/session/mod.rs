@@ -96,9 +96,7 @@ pub(crate) enum Received {
         not_me: bool,
     },
     /// The server of a tunnel answered: end the session, and handle the frame's datagrams.
-    TunnelAck {
-        is_peer: bool,
-    },
+    TunnelAck,
     /// The ping of this session was answered: end the session.
     Ack(Ack),
     /// End the session.
@@ -227,9 +225,7 @@ impl Sessions {
             (Role::Probe { nonce, .. }, Frame::Ack { nonce: echo, not_me }) if echo == nonce => {
                 Received::Ack(Ack { nonce, responder: sender, not_me, via: Via::Stream })
             }
-            (Role::Tunnel { peer }, Frame::Ack { not_me, .. }) => {
-                Received::TunnelAck { is_peer: !not_me && sender.id == peer }
-            }
+            (Role::Tunnel { .. }, Frame::Ack { .. }) => Received::TunnelAck,
             (Role::Probe { .. } | Role::Tunnel { .. }, _) => Received::End(None),
             (role, Frame::Hello(hello)) if !had_hello => {
                 session.sent = Sent::UpTo(hello.after);

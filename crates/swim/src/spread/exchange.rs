@@ -32,27 +32,21 @@ const RECORD_BYTES_MIN: usize = 48;
 /// At most this many tombstones for a peer that has others.
 const TOMBSTONES_MAX: usize = 16;
 
-/// One in this many table comparisons is replaced by a ping to any member.
-const COVER_EVERY: u32 = 4;
-
 /// Start only one in this many exchanges with members believed dead.
 const DEAD_EXCHANGE_RATIO: u32 = 8;
 
 impl Spread {
-    /// Compares hashes with a random peer, or exchanges tables with it. Returns true if it leaves that to a
-    /// ping of the detector, which carries the hash, too. That finds members that nobody observes because
-    /// views differ.
-    pub(crate) fn exchange_round(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Compares hashes with a random peer, or exchanges tables with it.
+    pub(crate) fn exchange_round(&mut self, cx: &mut Context<'_>) {
         let partner = cx.peers.exchange_partner(cx.rng);
         let Some((id, address)) = partner.and_then(|id| Some((id, cx.table.address(id)?))) else {
-            return false;
+            return;
         };
         if cx.table.is_member() && cx.has_observers() {
             self.check_size(cx, id);
         }
         match cx.table.standing() {
             Standing::Member if self.is_catching_up(cx) => self.exchange_tables(cx, id, address),
-            Standing::Member if cx.has_observers() && self.is_turn_of_ping() => return true,
             Standing::Member if cx.config.as_memberlist() => cx.open_exchange(id, address),
             // In back-off, the answer also has the claim about this node's failure.
             Standing::Member | Standing::BackingOff => {
@@ -62,12 +56,6 @@ impl Spread {
             Standing::Displaced { .. } | Standing::Evicted => cx.open_exchange(id, address),
             Standing::Left => {}
         }
-        false
-    }
-
-    fn is_turn_of_ping(&mut self) -> bool {
-        self.comparisons = self.comparisons.wrapping_add(1);
-        self.comparisons.is_multiple_of(COVER_EVERY)
     }
 
     pub(crate) fn schedule_exchange_round(&self, cx: &mut Context<'_>) {

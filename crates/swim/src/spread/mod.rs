@@ -52,8 +52,6 @@ pub(crate) struct Spread {
     size_check: SizeCheck,
     /// See [`Spread::set_muted`].
     muted: bool,
-    /// Counts the exchange rounds outside of catch-up.
-    comparisons: u32,
     /// When memberlist's regular gossip clock began.
     #[cfg(feature = "calibration")]
     gossip_clock: Time,
@@ -74,7 +72,6 @@ impl Spread {
             next_urgent_gossip: now,
             size_check: SizeCheck::default(),
             muted: false,
-            comparisons: 0,
             #[cfg(feature = "calibration")]
             gossip_clock: now,
         }
@@ -83,8 +80,7 @@ impl Spread {
     /// Adopts new intervals. The gossip queue stays.
     pub(crate) fn reconfigure(&mut self, config: &Config, now: Time) {
         let Spread { limiter, catch_up, sketch_budget, .. } = Spread::new(config, now);
-        (self.limiter, self.catch_up) = (limiter, catch_up);
-        (self.sketch_budget, self.comparisons) = (sketch_budget, 0);
+        (self.limiter, self.catch_up, self.sketch_budget) = (limiter, catch_up, sketch_budget);
     }
 
     /// Drops the gossip queue and the running reconciliations.

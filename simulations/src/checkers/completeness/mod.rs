@@ -76,6 +76,7 @@ pub(crate) struct Listed {
     /// When the survivor last showed it as failed.
     pub(crate) failed_at: Option<Time>,
     pub(crate) address: SocketAddr,
+    pub(crate) generation: u64,
     /// It is not suspected.
     pub(crate) is_alive: bool,
     /// The state that the member publishes.
@@ -113,8 +114,8 @@ pub(crate) struct Completeness {
     pub(crate) disturbed: Time,
     /// Since when each survivor has been one. A displaced process is none.
     surviving: BTreeMap<usize, Time>,
-    /// The members that each survivor listed last, with [`Listed::failed_at`] and their addresses.
-    listed: BTreeMap<usize, BTreeMap<Process, (Option<Time>, SocketAddr)>>,
+    /// The members that each survivor listed last.
+    listed: BTreeMap<usize, BTreeMap<Process, Listed>>,
     /// Since when the health level of a survivor has been better than its counts allow.
     level_lags: BTreeMap<usize, Time>,
     /// When each process was last seen impaired or in back-off, if ever.
@@ -226,18 +227,18 @@ impl Completeness {
 
     fn check_silent(&mut self, now: Time, truth: &GroundTruth, survivor: &Survivor) {
         // Pings count only since the member was last shown as failed. Failed voters are pinged too, and a member may
-        // fail and return between two samples. Pings to an earlier address do not count either.
-        let listed = survivor
-            .listed
-            .iter()
-            .map(|it| (it.target.process, (it.failed_at, it.address)))
-            .collect();
+        // fail and return between two samples, or be replaced by a namesake and return. Pings to an earlier address do
+        // not count either.
+        let listed = survivor.listed.iter().map(|it| (it.target.process, *it)).collect();
         let before = self.listed.insert(survivor.process, listed).unwrap_or_default();
         let listed = &self.listed[&survivor.process];
         self.probes.forget_pings(survivor.process, |target| {
-            let (failed_at, address) = before.get(&target).copied().unzip();
+            let old = before.get(&target);
             listed.get(&target).is_none_or(|it| {
-                it.0 > failed_at.flatten() || address.is_some_and(|old| old != it.1)
+                it.failed_at > old.and_then(|old| old.failed_at)
+                    || old.is_some_and(|old| {
+                        old.address != it.address || old.generation != it.generation
+                    })
             })
         });
         let mut overdue = Vec::new();

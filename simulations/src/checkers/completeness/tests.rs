@@ -25,6 +25,7 @@ pub(crate) fn survivors(nodes: usize) -> Vec<Survivor> {
         process: Some(node),
         failed_at: None,
         address: ([10, 0, 0, 1], 7_946).into(),
+        generation: 1,
         is_alive: true,
         state: Serving::Serving,
         serving: true,

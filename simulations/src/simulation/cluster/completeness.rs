@@ -42,6 +42,7 @@ impl Simulation {
                     .rfind(|it| !it.status.is_live())
                     .map(|it| it.at),
                 address: member.address(),
+                generation: member.life().generation,
                 is_alive: member.status() == Status::Alive,
                 state: member.serving(),
                 serving: member.is_serving(),

@@ -49,7 +49,7 @@ pub(super) enum Decision {
     AskAgain(Time),
     /// Ask all members a period later, when this node may be sound again.
     Postpone,
-    /// Nobody answered: ask again a period later, also over streams.
+    /// Nobody answered: repeat the questions a period later.
     Insist,
     Drop,
     Suspect,

@@ -38,6 +38,14 @@ pub(super) struct Round {
     pub(super) vouched: usize,
     pub(super) confirmed: Vec<MemberId>,
     pub(super) refused: usize,
+    /// Nobody answered in time, so the round goes on: the questions are repeated, and late answers count.
+    pub(super) is_extended: bool,
+}
+
+impl Round {
+    pub(super) fn has_asked(&self, id: MemberId) -> bool {
+        self.asked.contains(&id) || self.confirmed.contains(&id)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -51,8 +59,6 @@ pub(crate) struct Investigation {
     pub(super) round: Round,
     /// Whether a round ended in which nobody vouched.
     pub(in crate::detector) is_unvouched: bool,
-    /// A round got no answer, so the later ones use streams as well.
-    pub(super) by_tunnel: bool,
     /// A member that keeps the subject's will has objected to a verdict from a refused connection alone.
     pub(super) is_refusal_disputed: bool,
 }
@@ -71,7 +77,6 @@ impl Investigation {
             stage,
             round: Round::default(),
             is_unvouched: false,
-            by_tunnel: false,
             is_refusal_disputed: false,
         }
     }

@@ -39,7 +39,7 @@ impl FailureDetector {
         self.records.unanswered(ping.id);
         match ping.purpose {
             Purpose::Watch | Purpose::Again(_) => self.subject_silent(cx, ping),
-            Purpose::Sign | Purpose::Recheck => self.try_port(cx, ping.id, Purpose::Evidence),
+            Purpose::Recheck => self.try_port(cx, ping.id, Purpose::Evidence),
             // A link that carries streams is not bad. After a stream's ack, the other pings use a tunnel.
             Purpose::LinkTest if self.link_tests.begins_badly(ping.id) => {
                 self.try_port(cx, ping.id, Purpose::Evidence);
@@ -145,12 +145,13 @@ impl FailureDetector {
         let acked = self.records.link(subject).acked.unwrap_or(Time::ZERO);
         open.last_ack = open.last_ack.max(acked.min(open.silent_since));
         let next = match open.stage {
-            Stage::Port | Stage::Private => Stage::First,
-            Stage::Suspected => Stage::Last,
+            // A vouch counts even if it arrived after its round was judged.
             _ if open.round.vouched > 0 => {
                 self.acquit(cx, subject, open);
                 return None;
             }
+            Stage::Port | Stage::Private => Stage::First,
+            Stage::Suspected => Stage::Last,
             Stage::Replaced => {
                 self.accuse(cx, subject, open.life, Status::Failed, None);
                 return None;
@@ -195,11 +196,9 @@ impl FailureDetector {
             Decision::Postpone => (Stage::Suspected, next_period),
             Decision::Insist => {
                 self.local_health.worsen();
-                open.by_tunnel = true;
-                (
-                    if findings.is_last_round { Stage::Suspected } else { Stage::Private },
-                    next_period,
-                )
+                open.round.is_extended = true;
+                let stage = if findings.is_last_round { Stage::Suspected } else { Stage::Private };
+                (stage, next_period)
             }
             Decision::Drop => return None,
             Decision::Suspect => {
@@ -244,7 +243,7 @@ impl FailureDetector {
             }),
             suspect_at: fail_at - self.time_given(cx) / 2,
             fail_at,
-            round_time: self.round_time(cx, subject, open),
+            round_time: self.round_time(cx, subject),
         }
     }
 
@@ -262,9 +261,6 @@ impl FailureDetector {
         }
         self.records.answered(id, Answer { sent, took, timeout, by_stream });
         let lost = self.records.link(id).datagrams_lost_in_a_row();
-        if by_stream {
-            self.count_verifying_ack(id, via);
-        }
         if by_stream && lost > 0 {
             cx.routes.only_stream_answered(cx.now, id, lost);
         }
@@ -278,10 +274,6 @@ impl FailureDetector {
             Purpose::Backoff if is_tunneled && took > timeout && lost < DATAGRAMS_LOST => {}
             Purpose::Backoff => self.backoff.iter_mut().for_each(|it| it.record(cx.now, true)),
             _ => {}
-        }
-        if is_tunneled && ping.purpose == Purpose::Watch && lost < DATAGRAMS_LOST {
-            // Blocked UDP is reported after several lost datagrams. A second ping per turn halves the time until then.
-            self.ping_subject(cx, id, Purpose::Evidence);
         }
         if self.records.get(id).investigation().is_some_and(|open| sent >= open.silent_since) {
             self.records.close(id);

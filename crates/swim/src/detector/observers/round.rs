@@ -12,7 +12,7 @@ use super::investigation::{Investigation, Round, Stage};
 use super::timing::REACH;
 use crate::detector::FailureDetector;
 use crate::ground::context::Context;
-use crate::ground::outbox::{Outgoing, Tunnel};
+use crate::ground::outbox::Outgoing;
 use crate::ground::pings::Purpose;
 
 /// Observers that are asked first. Usually one of them vouches, and the others are spared.
@@ -33,7 +33,9 @@ impl FailureDetector {
         let chosen = self.members_to_ask(cx, subject, open, stage);
         let refuses = self.records.link(subject).refuses();
         if stage != Stage::Rest && stage != Stage::Deputies {
-            open.round = Round { nonce: cx.rng.random(), ..Round::default() };
+            if !std::mem::take(&mut open.round.is_extended) {
+                open.round = Round { nonce: cx.rng.random(), ..Round::default() };
+            }
             self.ping_subject(cx, subject, Purpose::Evidence);
             if refuses && open.is_unvouched {
                 // A refusal without a witness counts only if it lasts.
@@ -50,10 +52,10 @@ impl FailureDetector {
                 refused: refuses,
                 link_test: false,
             };
-            let insists = open.by_tunnel && cx.is_verified(*id);
-            let tunnel = if insists { Tunnel::Always } else { Tunnel::IfNeeded };
-            cx.send(Outgoing::new(*address, Some(*id), query).with_tunnel(tunnel));
-            open.round.asked.push(*id);
+            cx.send(Outgoing::new(*address, Some(*id), query));
+            if !open.round.has_asked(*id) {
+                open.round.asked.push(*id);
+            }
         }
         cx.stats.queries_sent += chosen.len() as u64;
         let timing = self.timing;
@@ -61,11 +63,11 @@ impl FailureDetector {
         let wait = if chosen.is_empty() {
             // Only the port can still say anything.
             timing.refusal()
-        } else if refuses && !open.by_tunnel {
+        } else if refuses {
             // Each observer tries the port, and pings twice.
             answer + hasty * 2 + timing.refusal() + timing.margin()
         } else {
-            self.round_time(cx, subject, open)
+            self.round_time(cx, subject)
         };
         open.stage = stage;
         match stage {
@@ -84,8 +86,6 @@ impl FailureDetector {
         stage: Stage,
     ) -> Vec<(MemberId, SocketAddr)> {
         let own = cx.table.own_id();
-        let round = &open.round;
-        let asked = |id: &MemberId| round.asked.contains(id) || round.confirmed.contains(id);
         let doubted = |id: MemberId| id == own || self.is_doubted(id);
         let mut observers = cx.ring().observers(subject, REACH, doubted);
         // The members heard last, observers left out. They may not hear this node, so the one that answered last is
@@ -105,6 +105,8 @@ impl FailureDetector {
             deputies
         };
         let chosen: Vec<MemberId> = match stage {
+            // The other observers have been asked in this round too, so no later stage would repeat their question.
+            Stage::First if open.round.is_extended => observers,
             Stage::First => {
                 // A random choice spreads the work.
                 for place in (1..observers.len()).rev() {
@@ -117,7 +119,7 @@ impl FailureDetector {
                 observers
             }
             Stage::Rest => {
-                observers.retain(|id| !asked(id));
+                observers.retain(|id| !open.round.has_asked(*id));
                 observers
             }
             Stage::Deputies => deputies(&observers),
@@ -132,17 +134,8 @@ impl FailureDetector {
     }
 
     /// How long an opinion may take: the way to the observer and back, and its own ping.
-    pub(super) fn round_time(
-        &self,
-        cx: &Context<'_>,
-        subject: MemberId,
-        open: &Investigation,
-    ) -> Duration {
-        let answer = match open.by_tunnel {
-            true => self.stretched(self.records.link(subject).longest_timeout(&self.timing)),
-            false => self.answer_time(cx, subject),
-        };
-        answer * 2 + self.timing.margin()
+    pub(super) fn round_time(&self, cx: &Context<'_>, subject: MemberId) -> Duration {
+        self.answer_time(cx, subject) * 2 + self.timing.margin()
     }
 
     /// When the subject may be declared failed: the detection time after its last ack, and not before

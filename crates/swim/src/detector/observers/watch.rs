@@ -5,7 +5,7 @@
 //!        │                                             late ──> lost_ping.rs
 //!        ├─ new subject ── one stream, to learn whether its port answers
 //!        ├─ nobody vouches for a member ── search the ring for further silent ones
-//!        └─ nothing heard ── ping the members that were in contact last, and search the ring
+//!        └─ nothing heard ── search the ring
 //! ```
 //! Each member is pinged once a period, by one of its observers, at a point of the period that its id
 //! fixes. So a crash is noticed after half a period on average.
@@ -45,8 +45,6 @@ pub(crate) struct Watch {
     pub(crate) greeted: Option<u64>,
     /// Pings that the acks of unreachable members have caused in this period.
     pub(super) rechecks: usize,
-    /// The earliest time for the next pings for a sign of life.
-    next_sign: Time,
 }
 
 impl Watch {
@@ -59,7 +57,6 @@ impl Watch {
             alarm_until: Time::ZERO,
             greeted: None,
             rechecks: 0,
-            next_sign: now,
         }
     }
 
@@ -110,8 +107,8 @@ impl FailureDetector {
     /// Pings a member with the timeout of its link.
     pub(crate) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
         let timeout = match purpose {
-            // These measure this node's own links, so local health must not stretch them.
-            Purpose::Backoff | Purpose::Sign => self.link_timeout(cx, id),
+            // It measures this node's own link, whatever the port says.
+            Purpose::Backoff => self.answer_time(cx, id),
             _ if self.records.link(id).refuses() => self.hasty_time(id),
             _ => self.answer_time(cx, id),
         };
@@ -160,10 +157,6 @@ impl FailureDetector {
 
     /// How long an ack of `id` may take.
     pub(crate) fn answer_time(&self, cx: &Context<'_>, id: MemberId) -> Duration {
-        self.stretched(self.link_timeout(cx, id))
-    }
-
-    fn link_timeout(&self, cx: &Context<'_>, id: MemberId) -> Duration {
         match cx.needs_stream(id) {
             true => self.records.link(id).longest_timeout(&self.timing),
             false => self.records.link(id).timeout(&self.timing),
@@ -172,12 +165,7 @@ impl FailureDetector {
 
     /// The same if its port refuses streams.
     pub(crate) fn hasty_time(&self, id: MemberId) -> Duration {
-        self.stretched(self.records.link(id).hasty_timeout(&self.timing))
-    }
-
-    pub(super) fn stretched(&self, timeout: Duration) -> Duration {
-        let longest = self.timing.period.max(timeout);
-        self.local_health.stretch(timeout).min(longest)
+        self.records.link(id).hasty_timeout(&self.timing)
     }
 
     /// Opens streams to subjects that have not answered over one yet. In a small cluster to all other
@@ -247,34 +235,5 @@ impl FailureDetector {
         let record = self.records.get(id);
         let is_unvouched = record.investigation().is_some_and(|open| open.is_unvouched);
         is_unvouched || record.is_overdue() || self.suspicions.contains(id)
-    }
-
-    /// Sets the timer for [`FailureDetector::ping_for_sign_of_life`]. The answer must come before this node takes
-    /// itself for deaf. Otherwise a node that reaches few members would drop its investigations again and again.
-    pub(crate) fn set_sign_timer(&self, cx: &mut Context<'_>) {
-        let watches = cx.has_observers() && cx.table.is_member();
-        let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_sign);
-        cx.timers.set(Timer::Sign, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
-    }
-
-    /// This node has heard nobody for a while: pings the member that it was in contact with last, and another one.
-    pub(crate) fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
-        self.watch.next_sign = cx.now + self.timing.period;
-        let may_answer = |id: MemberId| !self.records.link(id).is_silent();
-        let heard = cx.heartbeats.latest(1).into_iter().find(|id| may_answer(*id));
-        let last = heard.or_else(|| self.records.answered_last(may_answer));
-        let last = last.or_else(|| cx.peers.next_probe(cx.rng));
-        for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
-            if !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::Sign);
-            }
-        }
-    }
-
-    /// Pings the next member of a shuffled round over all of them.
-    pub(crate) fn ping_any(&mut self, cx: &mut Context<'_>) {
-        if let Some(id) = cx.peers.next_probe(cx.rng) {
-            self.ping_subject(cx, id, Purpose::Watch);
-        }
     }
 }

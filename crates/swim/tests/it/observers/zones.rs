@@ -67,11 +67,27 @@ fn no_member_fails_on_its_own_side_whenever_a_partition_heals() {
     }
 }
 
+/// Releases 0.1.0 and 0.1.1 accept a verdict with witnesses at once, also if it comes from across a partition.
+#[test]
+fn the_verdicts_of_a_partitioned_node_name_no_witness() {
+    let mut net = Net::warmed_up(40);
+    net.passes = Box::new(|from, to| (from < 10) == (to < 10));
+    net.run(secs(15));
+    let sent = net.log.iter().filter(|(_, from, _)| *from < 10).flat_map(|(_, _, it)| &it.updates);
+    let verdicts = sent.filter(|update| update.claim.status() == Status::Failed);
+    let witnessed: Vec<bool> = verdicts
+        .filter_map(|update| Some(update.evidence?.witnesses != Witnesses::of(update.accuser)))
+        .collect();
+    assert!(witnessed.len() >= 30 && !witnessed.contains(&true), "{witnessed:?}");
+}
+
 /// A dead member, and a node that knows of it only what the test sends.
 struct Bystander {
     net: Net,
     node: usize,
     observers: Vec<MemberId>,
+    /// A datagram that the member sent before it died.
+    last_datagram: Vec<u8>,
 }
 
 const DEAD: usize = 11;
@@ -83,10 +99,11 @@ impl Bystander {
         let observers = ring.observers(id(DEAD), OBSERVERS, |_| false);
         let is_bystander = |node: &usize| *node != DEAD && !observers.contains(&id(*node));
         let node = (0..40).find(is_bystander).expect("a node");
-        net.kill(DEAD);
+        let body = Body::Gossip { table: None };
+        let last_datagram = net::datagram(&net.kill(DEAD), config().cluster, &body, &[]);
         net.drop_updates = true;
         net.run(secs(3));
-        Bystander { net, node, observers }
+        Bystander { net, node, observers, last_datagram }
     }
 
     fn claim(&mut self, member: MemberId) -> Claim {
@@ -139,6 +156,15 @@ fn a_verdict_is_accepted_if_a_witnessed_suspicion_preceded_the_last_pings() {
 fn such_a_verdict_is_verified_after_any_refutation() {
     let mut bystander = Bystander::new();
     bystander.receive_refutations(1);
+    assert!(!bystander.accepts_verdict(2, 700));
+}
+
+#[test]
+fn such_a_verdict_is_verified_if_the_member_was_heard() {
+    let mut bystander = Bystander::new();
+    let Bystander { net, node, last_datagram, .. } = &mut bystander;
+    let now = net.now;
+    net.engine(*node).receive(now, net::address(DEAD), last_datagram);
     assert!(!bystander.accepts_verdict(2, 700));
 }
 

@@ -124,7 +124,7 @@ impl AddressWatch {
             }
         };
         let message = format!("the advertised address {} has left this host", address.ip());
-        Problem::new("address_lost", message, remedy)
+        Problem::public("address_lost", message, remedy)
     }
 }
 

@@ -63,12 +63,12 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
              interface"
         );
         let remedy = "advertise a global or a unique local address";
-        return Some(Problem::new("local_address", message, remedy));
+        return Some(Problem::public("local_address", message, remedy));
     }
     (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
         let message = format!("other hosts cannot reach this node at {address}");
 let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
-Problem::new("local_address", message, remedy)
+Problem::public("local_address", message, remedy)
     })
 }
 

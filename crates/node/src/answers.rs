@@ -11,7 +11,7 @@ use headcount_state::Name;
 use headcount_wire::{
     CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request,
     RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, decode_request_with,
-    encode_call_failure, encode_refusal, encode_store_message, encode_view_reply,
+    encode_call_failure, encode_refusal, encode_store_message,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -230,10 +230,7 @@ impl Answers {
 
     async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
-            Request::View => {
-                let listing = self.shared.listing();
-                encode_view_reply(&remote_view::reply(&self.name, &self.shared, &listing))
-            }
+            Request::View => remote_view::encoded_reply(&self.name, &self.shared),
             // As with datagrams, only members may write. One that has just joined sends its entries again.
             Request::Store(message) if !message.updates.is_empty() && !self.is_member(header) => {
                 return Reply::Closed;

@@ -353,8 +353,8 @@ impl Builder {
         self
     }
 
-    /// The file that keeps what this node needs to find its cluster again: peers, its generation, and the
-    /// bans. Default: none.
+    /// The file that keeps what this node needs to find its cluster again: the members, its generation, and
+    /// the bans and the parameters of the cluster. Default: none.
     ///
     /// A restarted node then needs no seeds. If none of the peers answers within five periods, it begins a
     /// cluster, and joins them later. Each node needs a file of its own, in a writable folder.

@@ -128,7 +128,7 @@ impl Overload {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
             let message = format!("calls to its service {service} find no room");
             let remedy = "make fewer calls at once, or find out why they take long";
-            Problem::new("overloaded", message, remedy).about(member)
+            Problem::public("overloaded", message, remedy).about(member)
         });
     }
 
@@ -163,7 +163,7 @@ impl Overload {
                     "send fewer or smaller ones",
                 ),
             };
-            Problem::new("overloaded", message, remedy)
+            Problem::public("overloaded", message, remedy)
         });
     }
 }

@@ -1,3 +1,5 @@
+#[cfg(feature = "testing")]
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -85,28 +87,48 @@ impl Total {
     }
 }
 
-/// Notices when the wall clock moves against the engine's clock. It reads the system's clocks and not tokio's, whose
-/// time may be virtual.
-#[derive(Debug)]
+/// The wall clock of a node's host.
+#[derive(Clone, Debug)]
+pub(crate) enum WallClock {
+    System,
+    /// Runs with tokio's clock, and shows this Unix time in milliseconds at this instant.
+    #[cfg(feature = "testing")]
+    Virtual(Arc<AtomicU64>, Instant),
+}
+
+impl WallClock {
+    pub(crate) fn unix_ms(&self) -> u64 {
+        match self {
+            WallClock::System => {
+                // Zero unless a test has paused tokio's clock. Then all nodes share its virtual time, whenever they
+                // started.
+                let skipped =
+                    Instant::now().into_std().saturating_duration_since(std::time::Instant::now());
+                unix_millis().saturating_add(skipped.as_millis() as u64)
+            }
+            #[cfg(feature = "testing")]
+            WallClock::Virtual(origin_ms, origin) => {
+                let elapsed_ms = origin.elapsed().as_millis() as u64;
+                origin_ms.load(Ordering::Relaxed).saturating_add(elapsed_ms)
+            }
+        }
+    }
+}
+
+/// Notices when the wall clock moves against the engine's clock.
+#[derive(Debug, Default)]
 pub(crate) struct WallSteps {
-    origin: std::time::Instant,
-    /// The Unix time of the origin, as of the last step.
+    /// The Unix time at the engine's time zero, as of the last step.
     origin_ms: i64,
 }
 
 impl WallSteps {
     /// Smaller changes add up until they count.
-    const NOISE_MS: u64 = 1_000;
+    pub(crate) const NOISE_MS: u64 = 1_000;
 
-    pub(crate) fn start() -> WallSteps {
-        let mut steps = WallSteps { origin: std::time::Instant::now(), origin_ms: 0 };
-        steps.take();
-        steps
-    }
-
-    /// The Unix time in milliseconds, if the wall clock has stepped since this last returned one.
-    pub(crate) fn take(&mut self) -> Option<u64> {
-        self.take_at(unix_millis(), self.origin.elapsed() + suspended())
+    /// Returns the Unix time in milliseconds, if the wall clock has stepped since this last returned one.
+    pub(crate) fn take(&mut self, wall: &WallClock, clock: Clock) -> Option<u64> {
+        self.take_at(wall.unix_ms(), clock.now().since(Time::ZERO))
     }
 
     fn take_at(&mut self, unix_ms: u64, elapsed: Duration) -> Option<u64> {
@@ -151,7 +173,7 @@ mod tests {
 
     #[test]
     fn steps_and_drift_of_the_wall_clock_are_noticed_once() {
-        let mut steps = WallSteps { origin: std::time::Instant::now(), origin_ms: 5_000_000 };
+        let mut steps = WallSteps { origin_ms: 5_000_000 };
         let readings =
             [(5_001_000, 1), (5_002_600, 2), (5_004_200, 3), (1_405_200, 4), (1_406_200, 5)];
         let taken =

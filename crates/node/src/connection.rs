@@ -10,7 +10,7 @@ use headcount_seal::stream::{
 };
 use headcount_seal::{Keyring, Sealer};
 use headcount_state::{KeyId, KeyIds};
-use headcount_wire::MAGIC;
+use headcount_wire::is_request;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -44,6 +44,8 @@ pub(crate) struct Connection<S> {
 pub(crate) enum ConnectionError {
     Io(io::Error),
     Keys(KeyMismatch),
+    /// The caller is no node.
+    OtherProtocol,
 }
 
 /// The keys of two processes that have none in common.
@@ -165,26 +167,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // A plain frame begins with its length, whose first byte is 0.
         let mut preamble = [0; PREAMBLE_BYTES];
         stream.read_exact(&mut preamble).await?;
-        let sealed = preamble[0] == MAGIC;
-        if !sealed && keys.keyring.accepts_plain() {
+        let is_plain = preamble[0] == 0 || is_request(preamble);
+        if is_plain && keys.keyring.accepts_plain() {
             let opened = preamble.to_vec();
             return Ok(Connection { opened, ..Connection::new(stream, None, own_keys) });
         }
-        let mut theirs = KeyIds::PLAIN;
-        if sealed {
-            let mut message = [0; HANDSHAKE_BYTES];
-            stream.read_exact(&mut message).await?;
-            if let Some(Preamble::Handshake(key)) = Preamble::decode(preamble) {
+        let mismatch = |theirs| ConnectionError::Keys(KeyMismatch { own: own_keys, theirs });
+        let error = match Preamble::decode(preamble) {
+            Some(Preamble::Handshake(key)) => {
+                let mut message = [0; HANDSHAKE_BYTES];
+                stream.read_exact(&mut message).await?;
                 if let Ok((channel, reply)) = answer(&keys.keyring, key, &message) {
                     stream.write_all(&reply).await?;
                     return Ok(Connection::new(stream, Some(channel), own_keys));
                 }
-                theirs = KeyIds::new([key]);
+                mismatch(KeyIds::new([key]))
             }
-        }
+            _ if is_plain => mismatch(KeyIds::PLAIN),
+            _ => return Err(ConnectionError::OtherProtocol),
+        };
         stream.write_all(&refusal(own_keys)).await?;
         linger(stream).await;
-        Err(ConnectionError::Keys(KeyMismatch { own: own_keys, theirs }))
+        Err(error)
     }
 
     pub(crate) async fn write_all(&mut self, bytes: &[u8]) -> Result<(), ConnectionError> {

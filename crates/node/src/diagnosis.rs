@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
 use headcount_swim::{Member, Members, SeedError};
@@ -36,7 +36,7 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
         let message =
             format!("the name of this {what} is {name:?}, with quotes or blanks around it");
         let remedy = format!("if that is an accident, restart {who} with {clean:?}");
-        Problem::new("quoted_name", message, remedy)
+        Problem::public("quoted_name", message, remedy)
     };
     quoted.map(problem).collect()
 }
@@ -69,7 +69,7 @@ pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
         SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
         _ => "seed_silent",
     };
-    Problem::ending_in(kind, &error.to_string(), &SEED_REMEDIES).about(seed)
+    Problem::ending_in(kind, &error.to_string(), &SEED_REMEDIES).without_secrets().about(seed)
 }
 
 pub(crate) fn unresolved_seed(error: &str) -> Problem {
@@ -83,7 +83,7 @@ pub(crate) fn unresolved_seed(error: &str) -> Problem {
 pub(crate) fn seed_is_itself() -> Problem {
     let message = "all seeds are this node itself";
     let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
-    Problem::new("seed_is_itself", message, remedy)
+    Problem::public("seed_is_itself", message, remedy)
 }
 
 /// What a node knows when it is asked for its problems.
@@ -98,7 +98,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) parts: &'a [Part],
     /// `None` until voters have had the time to answer.
     pub(crate) quorum: Option<Quorum>,
-    /// The end and the reason of this node's own ban.
+    /// The milliseconds that are left, and the reason, of this node's own ban.
     pub(crate) ban: Option<(u64, String)>,
     /// Failed members that have not returned, the latest first.
     pub(crate) missing: &'a [Member],
@@ -132,7 +132,11 @@ impl Facts<'_> {
         problems.extend(listed);
         if more > 0 {
             let message = format!("{more} more members have problems");
-            problems.push(Problem::new("more_members", message, "`headcount members` lists them"));
+            problems.push(Problem::public(
+                "more_members",
+                message,
+                "`headcount members` lists them",
+            ));
         }
         problems
     }
@@ -140,12 +144,12 @@ impl Facts<'_> {
     fn of_process(&self) -> Option<Problem> {
         let Condition { running, stalled, last_tick, .. } = self.condition;
         if !running {
-            return Some(Problem::new("stopped", "the node has stopped", "restart its process"));
+            return Some(Problem::public("stopped", "the node has stopped", "restart its process"));
         }
         stalled.then(|| {
             let message = format!("the protocol has not run for {:.1} s", last_tick.as_secs_f64());
             let remedy = "do not block the async runtime, and give the process more CPU time";
-            Problem::new("stalled", message, remedy)
+            Problem::public("stalled", message, remedy)
         })
     }
 
@@ -156,17 +160,16 @@ impl Facts<'_> {
             Standing::Displaced { .. } => {
                 let owner = owner.map_or_else(String::new, |address| format!(" at {address}"));
                 let message = format!("another live process{owner} has the name {name}");
-                Some(Problem::new("displaced", message, "stop one of the two, or rename it"))
+                Some(Problem::public("displaced", message, "stop one of the two, or rename it"))
             }
             Standing::Evicted => {
-                let (until, why) = self.ban.clone().unwrap_or_default();
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                let left = rough_duration(Duration::from_millis(until).saturating_sub(now));
+                let (left_ms, why) = self.ban.clone().unwrap_or_default();
+                let left = rough_duration(Duration::from_millis(left_ms));
                 let why = if why.is_empty() { why } else { format!(" ({why})") };
                 let name = text::shell_word(name.as_ref());
                 let message = format!("an operator evicted this node for another {left}{why}");
                 let remedy = format!("`headcount unban {name}` lets it return");
-                Some(Problem::new("evicted", message, remedy))
+                Some(Problem::public("evicted", message, remedy))
             }
             Standing::BackingOff if !self.condition.not_reached => {
                 let left = rough_duration(self.rejoins_at.unwrap_or(self.now).since(self.now));
@@ -174,7 +177,7 @@ impl Facts<'_> {
                     "this node was declared failed because its link loses packets; if the link stays as it is, it rejoins in {left}"
                 );
                 let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
-                Some(Problem::new("backing_off", message, remedy))
+                Some(Problem::public("backing_off", message, remedy))
             }
             _ => None,
         }
@@ -191,27 +194,27 @@ impl Facts<'_> {
             );
             let protocols = if self.tcp_only { "TCP" } else { "UDP and TCP" };
             let remedy = format!("advertise another address, or open the port for {protocols}");
-            problems.push(Problem::new("not_reached", message, remedy));
+            problems.push(Problem::public("not_reached", message, remedy));
         }
         if isolated {
             let message = "this node has no contact with any other member";
-            problems.push(Problem::new("isolated", message, "check its network"));
+            problems.push(Problem::public("isolated", message, "check its network"));
         }
         if late {
             let remedy = "give it or its machine more CPU time";
-            problems.push(Problem::new("late", "this process wakes up late", remedy));
+            problems.push(Problem::public("late", "this process wakes up late", remedy));
         }
         if self.condition.loses_large_datagrams {
             let message = "large datagrams get lost and small ones arrive";
             let remedy =
                 "correct the MTU of the network, or start the agents with --datagram-budget 1200";
-            problems.push(Problem::new("mtu", message, remedy));
+            problems.push(Problem::public("mtu", message, remedy));
         }
         if clock_difference_ms != 0 {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
             let message = format!("the clock of this node is {by} {side} those of its peers");
-            problems.push(Problem::new("clock", message, "correct the one that is wrong"));
+            problems.push(Problem::public("clock", message, "correct the one that is wrong"));
         }
         problems
     }
@@ -230,7 +233,7 @@ impl Facts<'_> {
             };
             let message = format!("the voter {voter:?} matches no member");
             let remedy = format!("{remedy} in the voters of all members");
-            Problem::new("unknown_voter", message, remedy)
+            Problem::public("unknown_voter", message, remedy)
         })
     }
 
@@ -248,7 +251,7 @@ impl Facts<'_> {
         let message = format!(
             "it has failed repeatedly, so it is damped and takes no work for another {left}"
         );
-        Some(Problem::new("damped", message, "check its network and the load of its machine"))
+        Some(Problem::public("damped", message, "check its network and the load of its machine"))
     }
 
     fn of_member(&self, member: &Member) -> Option<Problem> {
@@ -278,7 +281,7 @@ impl Facts<'_> {
             let message = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
             );
-            return Problem::new(
+            return Problem::public(
                 "failed_but_heard",
                 message,
                 "`headcount doctor` there tells which",
@@ -295,7 +298,11 @@ impl Facts<'_> {
             }
             _ => (format!("nothing answers at {address}"), "check its machine and its network"),
         };
-        Problem::new("failed", format!("failed {ago} ago: {why}"), format!("{remedy}, or {forget}"))
+        Problem::public(
+            "failed",
+            format!("failed {ago} ago: {why}"),
+            format!("{remedy}, or {forget}"),
+        )
     }
 }
 
@@ -309,7 +316,7 @@ fn of_shared_address(member: &Member, at: &BTreeMap<SocketAddr, Vec<&Name>>) -> 
     let message = format!(
         "it has the same address as {other}, {address}, so another process answers there for some members"
     );
-    Some(Problem::new("shared_address", message, "give each host an address of its own"))
+    Some(Problem::public("shared_address", message, "give each host an address of its own"))
 }
 
 /// Whether two names differ only in case, in quotes, or in the domain that one of them lacks.
@@ -333,7 +340,7 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
             "let members leave, or restart all with a larger expected size",
         ),
     };
-    Some(Problem::new("no_quorum", message, remedy))
+    Some(Problem::public("no_quorum", message, remedy))
 }
 
 /// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The other parts are queues,
@@ -342,7 +349,7 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
         let message = format!("the member table holds {len} of at most {bound} records");
         let remedy = "let restarted members keep their names, or shorten --tombstone-ttl";
-        Problem::new("table_full", message, remedy)
+        Problem::public("table_full", message, remedy)
     })
 }
 
@@ -350,19 +357,19 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
 pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
     let message = "it accepts streams, but does not answer the pings of this TCP-only node";
     let remedy = "start all members with --tcp-only, and upgrade those that are behind a proxy";
-    Problem::new("no_datagrams", message, remedy).about(member.name())
+    Problem::public("no_datagrams", message, remedy).about(member.name())
 }
 
 fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
     let port = member.address().port();
     if let Some(host) = member.namesake() {
         let message = format!("a process at {host} has the same name and waits for it");
-        return Some(Problem::new("name_conflict", message, "stop that process, or rename it"));
+        return Some(Problem::public("name_conflict", message, "stop that process, or rename it"));
     }
     if member.is_unreachable() {
         let message = "this node cannot reach it, and the cluster has not declared it failed";
         let remedy = "check its machine, and the network between the two";
-        return Some(Problem::new("unreachable", message, remedy));
+        return Some(Problem::public("unreachable", message, remedy));
     }
     if member.has_lost_datagrams() && tcp_only {
         return Some(no_datagrams_over_tcp(member));
@@ -371,12 +378,12 @@ fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
         let message = "no UDP passes between it and this node, and TCP does";
         let remedy =
             format!("open port {port} for UDP in both directions, and use one family of addresses");
-        return Some(Problem::new("no_datagrams", message, remedy));
+        return Some(Problem::public("no_datagrams", message, remedy));
     }
     let reporters = member.unreachable_from().len();
     (reporters > 0).then(|| {
         let message = format!("{reporters} members do not reach it, though others do");
-        Problem::new("partially_reachable", message, "`headcount explain` names them")
+        Problem::public("partially_reachable", message, "`headcount explain` names them")
     })
 }
 

@@ -268,6 +268,9 @@ impl<T: Transport> Driver<T> {
             StreamInput::Rejected { from, error: ConnectionError::Keys(keys) } => {
                 return self.sealing.refused_stream(from, keys);
             }
+            StreamInput::Rejected { from, error: ConnectionError::OtherProtocol } => {
+                return self.count_foreign_stream(from);
+            }
             StreamInput::Rejected { .. } => return self.endpoint.stats.streams_failed += 1,
             StreamInput::Next { id, reply } => (id, reply),
             StreamInput::Frame { id, frame, reply } => {
@@ -281,6 +284,20 @@ impl<T: Transport> Driver<T> {
         };
         // A stream task that has ended no longer waits for this reply.
         let _ = reply.send(self.engine.stream_next(now, id));
+    }
+
+    /// Not a `Problem`: scanners and monitoring probes do no harm, and only their owners can stop them.
+    fn count_foreign_stream(&mut self, from: SocketAddr) {
+        let stats = &mut self.endpoint.stats;
+        stats.streams_failed += 1;
+        stats.streams_foreign += 1;
+        if stats.streams_foreign.is_power_of_two() {
+            tracing::info!(
+                peer = %from,
+                "{from} speaks another protocol, such as HTTP, to the gossip port; an agent serves HTTP on the ports of \
+                 --http (7947 by default) and --observe"
+            );
+        }
     }
 
     fn handle_will_input(&mut self, input: WillInput, buffer: &mut [u8]) {
@@ -299,7 +316,8 @@ impl<T: Transport> Driver<T> {
         }
         self.join_attempts.set_unresolved(resolved.unresolved);
         if resolved.complete {
-            self.join_attempts.check_seeds(&resolved.all);
+            self.join_attempts.retain_problems(&resolved.all);
+            self.join_attempts.check_seeds(&resolved.configured);
         }
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
         self.address_watch.set_seeds(&resolved.all);
@@ -412,6 +430,9 @@ impl<T: Transport> Driver<T> {
         self.publisher.set_departed_acks(self.engine.departed_acks());
         let instance = self.engine.table().own_attributes().version.life.instance;
         self.engine.set_store_hash(self.answers.store.exchange(instance));
+        if self.answers.shared.set_unix_time(now, self.engine.table().unix_millis(now)) {
+            self.answers.store.wake_task();
+        }
         self.feed_store();
         while let Some(event) = self.engine.poll_event() {
             match event {
@@ -427,7 +448,7 @@ impl<T: Transport> Driver<T> {
         self.event_log.flush_due(instant);
         if instant >= self.next_report {
             self.next_report = instant + report_interval(self.engine.config().period);
-            if let Some(unix_ms) = self.wall_steps.take() {
+            if let Some(unix_ms) = self.wall_steps.take(&self.answers.shared.wall, self.clock) {
                 self.engine.set_wall_clock(now, unix_ms);
             }
             self.join_attempts.expire(instant);
@@ -516,7 +537,8 @@ impl<T: Transport> Driver<T> {
             }
             Event::WillUsed => {
                 let remedy = "if a proxy carries the traffic between members, set --will off";
-                let problem = Problem::ending_in("will_used", &event.to_string(), &[remedy]);
+                let problem = Problem::ending_in("will_used", &event.to_string(), &[remedy])
+                    .without_secrets();
                 self.answers.shared.problems.report_until_restart(problem);
             }
             Event::Departed { .. } => {

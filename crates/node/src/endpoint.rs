@@ -137,7 +137,7 @@ impl ErrorBackoff {
             let message = format!("a socket of this node cannot {direction}{to}: {error}");
             let remedy =
                 "check the routes and the firewall of this host, and its limit of open files";
-            Problem::new("socket", message, remedy)
+            Problem::public("socket", message, remedy)
         });
     }
 

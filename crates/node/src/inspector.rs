@@ -50,6 +50,8 @@ pub struct Inspection {
     pub health: Option<HealthView>,
     /// Empty without `health`.
     pub bans: Vec<Ban>,
+    /// The release that the node runs, such as `0.1.3`. `None`: 0.1.2 or older.
+    pub release: Option<String>,
 }
 
 /// Why a node cannot be inspected.
@@ -149,6 +151,7 @@ impl Inspector {
     fn explain(&self, error: ConnectionError) -> InspectError {
         match error {
             ConnectionError::Keys(keys) => InspectError::Keys(self.wrong_keys(keys)),
+            ConnectionError::OtherProtocol => InspectError::Closed(self.cluster.clone()),
             ConnectionError::Io(error) => match error.kind() {
                 io::ErrorKind::ConnectionRefused => InspectError::Refused,
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
@@ -176,10 +179,10 @@ impl Inspector {
 
     fn decode(&self, reply: &[u8]) -> Result<Inspection, InspectError> {
         let (reply, details) = decode_view_reply_with(reply).map_err(invalid)?;
-        let table = RemoteView::new(reply, NOW);
+        let table = RemoteView::new(reply, details.as_deref(), NOW);
         let RemoteDocument { node, joined, view_id, mut members, contacts } =
             RemoteDocument::at(&table, NOW);
-        let records = table.members;
+        let RemoteView { members: records, release, .. } = table;
         let Some(details) = details else {
             let view = View {
                 node,
@@ -197,11 +200,11 @@ impl Inspector {
                 contacts,
                 problems: Vec::new(),
             };
-            return Ok(Inspection { view, records, health: None, bans: Vec::new() });
+            return Ok(Inspection { view, records, health: None, bans: Vec::new(), release });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans } =
+        let Details { mut view, health, bans, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -221,6 +224,7 @@ impl Inspector {
             records,
             health: Some(HealthView { problems, contacts, ..health }),
             bans,
+            release,
         })
     }
 }

@@ -47,6 +47,10 @@ pub(crate) struct JoinAttempts {
     first_peer: Option<Instant>,
     /// A seed has refused this node.
     refused: bool,
+    /// This node begins a cluster if its seeds all lead to itself.
+    may_found: bool,
+    /// For how long it looks for the peers of its last run before that. `None`: it knows of none.
+    old_peers_time: Option<Duration>,
     /// When this node begins a cluster, unless it finds the peers of its last run before.
     alone_at: Option<Instant>,
     /// Reports that it found none of them.
@@ -79,14 +83,31 @@ impl JoinAttempts {
             let_in: false,
             first_peer: None,
             refused: false,
+            may_found: false,
+            old_peers_time: None,
             alone_at: None,
             alone: None,
         }
     }
 
-    /// This node has no seeds and looks for the peers of its last run. At `at` it begins a cluster.
-    pub(crate) fn look_for_old_peers(&mut self, at: Instant, reporter: ProblemReporter) {
-        (self.alone_at, self.alone) = (Some(at), Some(reporter));
+    pub(crate) fn set_may_found(&mut self, may_found: bool) {
+        self.may_found = may_found;
+    }
+
+    /// This node looks for the peers of its last run for this time, before it begins a cluster.
+    pub(crate) fn look_for_old_peers(&mut self, time: Duration, reporter: ProblemReporter) {
+        (self.old_peers_time, self.alone) = (Some(time), Some(reporter));
+    }
+
+    /// No seed leads to another node, so this node begins a cluster.
+    pub(crate) fn has_no_other_seeds(&mut self) {
+        match self.old_peers_time {
+            Some(time) => _ = self.alone_at.get_or_insert(Instant::now() + time),
+            None => {
+                tracing::info!("this node has no other seeds, so it starts a cluster of one");
+                self.set_founder();
+            }
+        }
     }
 
     /// Begins a cluster if no peer of the last run was found in time.
@@ -94,12 +115,12 @@ impl JoinAttempts {
         if self.alone_at.is_some_and(|at| at <= now) {
             self.alone_at = None;
             if !self.joined {
-                let message = "no peer of the last run answers, and there are no seeds, so this node is a cluster of \
+                let message = "no peer of the last run answers, and there are no other seeds, so this node is a cluster of \
                                one until they do";
                 let remedy =
                     "start them, or stop this node and delete its state file if they are gone";
                 if let Some(alone) = &self.alone {
-                    alone.set(Some(Problem::new("old_peers_silent", message, remedy)));
+                    alone.set(Some(Problem::public("old_peers_silent", message, remedy)));
                 }
                 self.set_founder();
             }
@@ -117,7 +138,7 @@ impl JoinAttempts {
     }
 
     /// This node begins a cluster.
-    pub(crate) fn set_founder(&mut self) {
+    fn set_founder(&mut self) {
         (self.joined, self.let_in) = (true, true);
     }
 
@@ -156,21 +177,23 @@ impl JoinAttempts {
         self.own.contains(&seed) || is_loopback && seed.port() == bound.port()
     }
 
-    /// Takes the addresses of all seeds after a full round of DNS lookups. Forgets the problems of others.
-    /// Logs one warning if they all lead to this node.
+    /// Forgets the problems of all addresses but these.
+    pub(crate) fn retain_problems(&mut self, addresses: &[SocketAddr]) {
+        self.problems.failing.retain(|seed, _| addresses.contains(seed));
+    }
+
+    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the last run. Logs one
+    /// warning if they all lead to this node.
     pub(crate) fn check_seeds(&mut self, seeds: &[SocketAddr]) {
-        self.problems.failing.retain(|seed, _| seeds.contains(seed));
         let is_self = |seed: &SocketAddr| {
             self.is_self(*seed) || self.reached_self.get(seed) == Some(&SELF_ANSWERS)
         };
         let resolved = self.problems.unresolved.is_empty();
         let alone = !self.joined && resolved && !seeds.is_empty() && seeds.iter().all(is_self);
-        if alone && self.expected == 1 {
-            tracing::info!(
-                "all seeds are this node itself, so it starts a cluster of one, as configured"
-            );
-            return self.set_founder();
+        if alone && self.may_found {
+            return self.has_no_other_seeds();
         }
+        let alone = alone && self.old_peers_time.is_none();
         if alone && !self.problems.only_self {
             seed_is_itself().log(LogFields::default());
         }

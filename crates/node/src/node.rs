@@ -1,11 +1,12 @@
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
-use headcount_wire::{Request, decode_view_reply};
+use headcount_wire::{Request, decode_view_reply_with};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
@@ -86,7 +87,7 @@ pub struct Leave {
     /// deadline passed first or the node has stopped.
     pub complete: bool,
     /// Whether the peers have confirmed all [messages](Store::publish) and writes to [shared maps](Store::map) of this
-    /// node, or no peer is live. If not, some may be lost: the time was too short, the node was no member any more, or
+    /// node and one peer has all other entries, or no peer is live. If not, some may be lost: the time was too short, the node was no member any more, or
     /// it wrote during the leave.
     pub writes_delivered: bool,
 }
@@ -267,7 +268,7 @@ impl Node {
             reported: &shared.problems.list(),
             parts: &shared.parts.load(),
             quorum: shared.settled_quorum(),
-            ban: ban.map(|ban| (ban.until_ms, ban.reason)),
+            ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason)),
             missing: &shared.missing.load(),
             rejoins_at: shared.report.load().rejoins_at,
             now: self.now(),
@@ -301,6 +302,30 @@ impl Node {
     /// [`NodeError::Stopped`] if the node stops first.
     pub async fn ready(&self) -> Result<(), NodeError> {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
+    }
+
+    /// What this node still waits for after its start, as a sentence. `None`: it has caught up, so a rolling restart may
+    /// stop the next member. It then has joined, knows the missing members, holds the shared maps of its peers, and hears
+    /// every live voter. A node that is alone has nothing to catch up with, so call [`Node::wait_for`] first.
+    ///
+    /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
+    pub async fn catching_up(&self) -> Option<String> {
+        if !self.is_ready() {
+            return Some("it has not joined its cluster".to_owned());
+        }
+        if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
+            return Some("it has not learned yet which members are missing".to_owned());
+        }
+        let quorum = self.quorum();
+        let is_live = |name: &&String| self.member(name).is_some_and(|member| member.is_live());
+        if let Some(voter) = quorum.silent().iter().find(is_live) {
+            return Some(format!("the voter {voter} does not vote yet"));
+        }
+        if !quorum.silent().is_empty() && quorum.heard() <= quorum.need() {
+            let silent = quorum.silent().join(", ");
+            return Some(format!("the quorum cannot spare a voter while these are down: {silent}"));
+        }
+        self.inner.store.lacks_entries().await
     }
 
     /// Tries once to join through `seeds` (`host` or `host:port`), all at the same time. Returns when one
@@ -418,7 +443,7 @@ impl Node {
     ///
     /// The change applies here at once and elsewhere within a few periods. Members that join later
     /// adopt it. Running suspicions start over. A cluster that is restarted as a whole begins with
-    /// its configuration again. Returns the new settings.
+    /// its configuration again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
     ///
     /// # Errors
     /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
@@ -435,7 +460,7 @@ impl Node {
 
     /// Removes a member from the cluster, and keeps its name out for this time: all its processes, through
     /// their restarts and through partitions. All members know the ban within a few periods, and members that
-    /// join later learn it. It is lost only if all processes of the cluster stop.
+    /// join later learn it. It is lost only if all processes of the cluster stop, and none has a state file.
     ///
     /// The member's own process goes on and shows [`Standing::Evicted`](crate::health::Standing::Evicted).
     /// It is a member again when the time is over, or after [`Node::unban`]. A member that failed no longer
@@ -491,18 +516,19 @@ impl Node {
         }
         let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
         let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
-        let reply = decode_view_reply(&reply).map_err(|error| no_answer(error.to_string()))?;
+        let (reply, details) =
+            decode_view_reply_with(&reply).map_err(|error| no_answer(error.to_string()))?;
         if reply.name.as_str() != name {
             return Err(no_answer(format!("another member, {}, is at its address", reply.name)));
         }
-        Ok(RemoteView::new(reply, self.now()))
+        Ok(RemoteView::new(reply, details.as_deref(), self.now()))
     }
 
     /// Leaves the cluster, so that peers see this member as left, not failed. Returns at the latest at the deadline. The
     /// node keeps answering until it is shut down.
     ///
     /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
-    /// 2. It delivers the [messages](Store::publish) and the writes to [shared maps](Store::map) that peers lack, for
+    /// 2. It delivers the [messages](Store::publish) and the entries of [shared maps](Store::map) that peers lack, for
     ///    half the deadline at most.
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
     /// 4. If it has ever been called, it waits until no handler runs and no call has come for 250 ms.
@@ -527,8 +553,8 @@ impl Node {
             // Not a `Problem`: the node is about to stop.
             tracing::event!(
                 tracing::Level::WARN,
-                "not all peers have confirmed this node's last messages and map writes, so some may be lost; stop \
-                 writing before the leave, and allow more time for it"
+                "not all peers have confirmed this node's last messages and map entries, so some may be lost; stop \
+                 writing before the leave, wait until restarted members have caught up, and allow more time for the leave"
             );
         }
         Leave { acknowledged, complete, writes_delivered }

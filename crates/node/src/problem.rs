@@ -17,7 +17,7 @@ const BURST: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_secs(30);
 
 /// A problem, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(from = "ProblemDocument")]
 #[non_exhaustive]
@@ -32,6 +32,18 @@ pub struct Problem {
     pub message: String,
     /// What to do, if that is known apart from the message.
     pub remedy: Option<String>,
+    /// See [`Problem::without_secrets`].
+    #[serde(skip)]
+    pub(crate) has_no_secrets: bool,
+}
+
+/// A problem equals its copy from JSON, which lacks the private mark.
+impl PartialEq for Problem {
+    fn eq(&self, other: &Problem) -> bool {
+        let Problem { kind, about, text, message, remedy, has_no_secrets: _ } = self;
+        (kind, about, text, message, remedy)
+            == (&other.kind, &other.about, &other.text, &other.message, &other.remedy)
+    }
 }
 
 /// A problem in the JSON of any release. The first two have only the text.
@@ -46,7 +58,8 @@ struct ProblemDocument {
 
 impl From<ProblemDocument> for Problem {
     fn from(ProblemDocument { kind, about, text, message, remedy }: ProblemDocument) -> Problem {
-        Problem { kind, about, message: message.unwrap_or_else(|| text.clone()), text, remedy }
+        let message = message.unwrap_or_else(|| text.clone());
+        Problem { kind, about, message, text, remedy, has_no_secrets: false }
     }
 }
 
@@ -116,14 +129,38 @@ impl Problem {
     /// wrong, and [`Problem::with_remedy`] adds what to do. A [`ProblemReporter`] reports it.
     pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
         let text = text.into();
-        Problem { kind: kind.to_owned(), about: None, message: text.clone(), text, remedy: None }
+        Problem {
+            kind: kind.to_owned(),
+            about: None,
+            message: text.clone(),
+            text,
+            remedy: None,
+            has_no_secrets: false,
+        }
     }
 
     /// Sets what to do about this problem.
     #[must_use]
     pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
         let remedy = remedy.into();
-        Problem { text: format!("{}; {remedy}", self.message), remedy: Some(remedy), ..self }
+        let text = format!("{}; {remedy}", self.message);
+        Problem { text, remedy: Some(remedy), has_no_secrets: false, ..self }
+    }
+
+    /// Marks the texts as holding nothing but names, addresses and numbers. Inspectors get no other texts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_secrets(self) -> Problem {
+        Problem { has_no_secrets: true, ..self }
+    }
+
+    /// As [`Problem::new`], for texts [without secrets](Problem::without_secrets).
+    pub(crate) fn public(
+        kind: &str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Problem {
+        Problem::new(kind, message, remedy).without_secrets()
     }
 
     pub(crate) fn new(

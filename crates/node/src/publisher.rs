@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use headcount_state::{Summary, Time};
@@ -100,10 +101,7 @@ impl Publisher {
 
     /// Publishes a snapshot and the pending events, unless it is too early for another snapshot.
     pub(crate) fn publish_changes(&mut self, engine: &Engine, now: Instant, time: Time) {
-        if self.shared.bans.load().list != engine.bans() {
-            let bans = Bans { epoch: engine.epoch(), list: engine.bans().to_vec() };
-            self.shared.bans.store(Arc::new(bans));
-        }
+        self.publish_settings(engine);
         let missing = engine.cluster_health().missing;
         let summary = (engine.table().summary(), engine.stranger_changes(), missing);
         self.dirty |= summary != self.last_summary;
@@ -114,14 +112,27 @@ impl Publisher {
             self.publish_snapshot(engine, now, time);
         }
         if !self.dirty {
+            self.shared.knows_missing.store(engine.knows_missing_members(), Ordering::Release);
             self.send_events(engine, time);
         }
     }
 
     /// Publishes everything now, because the node becomes ready or is stopping.
     pub(crate) fn flush(&mut self, engine: &Engine, now: Instant, time: Time) {
+        self.publish_settings(engine);
         self.publish_snapshot(engine, now, time);
         self.send_events(engine, time);
+    }
+
+    fn publish_settings(&self, engine: &Engine) {
+        let (shown, (epoch, parameters)) = (self.shared.bans.load(), engine.settings_to_store());
+        if (shown.epoch, shown.parameters) != (epoch, parameters) || shown.list != engine.bans() {
+            self.shared.bans.store(Arc::new(Bans {
+                epoch,
+                parameters,
+                list: engine.bans().to_vec(),
+            }));
+        }
     }
 
     fn send_events(&mut self, engine: &Engine, time: Time) {
@@ -196,6 +207,7 @@ impl Publisher {
         self.publish_health(engine, time, **self.shared.report.load());
         self.shared.missing.store(Arc::new(missing));
         self.shared.snapshot.store(Arc::new(members));
+        self.shared.awaits_restored.store(engine.awaits_restored_members(), Ordering::Release);
     }
 }
 
@@ -206,7 +218,7 @@ pub(crate) mod tests {
     use headcount_swim::{Config, Identity};
     use headcount_wire::ClusterId;
 
-    use crate::clock::Clock;
+    use crate::clock::{Clock, WallClock};
     use crate::events::Events;
     use crate::stats::{NodeStats, Parameters};
 
@@ -256,7 +268,7 @@ pub(crate) mod tests {
             initial,
             &sender,
             ready,
-            Clock::start(),
+            (Clock::start(), WallClock::System),
             period,
             Default::default(),
         ));

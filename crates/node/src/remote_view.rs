@@ -6,11 +6,13 @@ use std::time::Duration;
 use headcount_heartbeat::LinkCondition;
 use headcount_state::{MemberId, Name, Time};
 use headcount_swim::Member;
-use headcount_wire::{LinkReport, ViewReply};
+use headcount_wire::{LinkReport, ViewReply, encode_view_reply_with};
+use serde::{Deserialize, Serialize};
 
 use crate::contact::Contact;
 use crate::listing::Listing;
 use crate::shared::Shared;
+use crate::text::escape_controls;
 
 /// What another member sees.
 #[derive(Clone, Debug)]
@@ -27,6 +29,17 @@ pub struct RemoteView {
     pub members: Vec<Member>,
     /// Its links to the members that it heard lately.
     pub links: Vec<RemoteLink>,
+    /// The release that the member runs, such as `0.1.3`. `None`: 0.1.2 or older.
+    pub release: Option<String>,
+}
+
+/// The release of this library.
+pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// The part of the details in a reply that members get, too.
+#[derive(Deserialize, Serialize)]
+struct Release {
+    release: String,
 }
 
 /// The link of another member to a third one.
@@ -64,9 +77,15 @@ pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewRepl
     }
 }
 
+/// The encoded reply to another member.
+pub(crate) fn encoded_reply(name: &Name, shared: &Shared) -> Vec<u8> {
+    let details = serde_json::to_string(&Release { release: RELEASE.to_owned() }).ok();
+    encode_view_reply_with(&reply(name, shared, &shared.listing()), details)
+}
+
 impl RemoteView {
     /// Converts a reply that arrived at `now`.
-    pub(crate) fn new(reply: ViewReply, now: Time) -> RemoteView {
+    pub(crate) fn new(reply: ViewReply, details: Option<&str>, now: Time) -> RemoteView {
         let ViewReply { name, view_id, joined, links, updates } = reply;
         let mut members: Vec<Member> =
             updates.iter().filter_map(|update| Member::reported(update, now)).collect();
@@ -81,11 +100,15 @@ impl RemoteView {
                 samples: link.pings,
             }),
         };
-        RemoteView { name, view_id, joined, members, links: links.into_iter().map(link).collect() }
+        let release = details.and_then(|details| serde_json::from_str::<Release>(details).ok());
+        let release = release.map(|it| escape_controls(&it.release).to_string());
+        let links = links.into_iter().map(link).collect();
+        RemoteView { name, view_id, joined, members, links, release }
     }
 
     /// The view of this node itself.
     pub(crate) fn own(name: &Name, shared: &Arc<Shared>) -> RemoteView {
-        RemoteView::new(reply(name, shared, &shared.listing()), shared.now())
+        let view = RemoteView::new(reply(name, shared, &shared.listing()), None, shared.now());
+        RemoteView { release: Some(RELEASE.to_owned()), ..view }
     }
 }

@@ -147,6 +147,7 @@ pub(crate) fn end_of_error(error: ConnectionError) -> StreamEnd {
             StreamEnd::Refused
         }
         ConnectionError::Io(error) => StreamEnd::Failed(error.to_string()),
+        ConnectionError::OtherProtocol => StreamEnd::OtherProtocol,
         ConnectionError::Keys(keys) => StreamEnd::NoCommonKey(keys.to_string()),
     }
 }

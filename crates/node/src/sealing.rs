@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use headcount_seal::{KeyList, Keyring, Refused, Sealer};
 use headcount_state::{Instance, MemberId, Table, Time};
-use headcount_wire::ClusterId;
+use headcount_wire::{ClusterId, MAGIC};
 
 use crate::connection::KeyMismatch;
 use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
@@ -69,6 +69,8 @@ impl Sealing {
                 } += 1;
                 let reason: &dyn fmt::Display = match &refused {
                     Refused::Replayed => return None,
+                    // No key would help a sender that is no node.
+                    Refused::Plain if datagram.first() != Some(&MAGIC) => return None,
                     Refused::Plain => &"it is not encrypted",
                     other => other,
                 };
@@ -118,6 +120,6 @@ fn report(
 ) {
     let from = canonical(from);
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
-        Problem::new("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
+        Problem::public("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
     });
 }

@@ -36,6 +36,8 @@ const JOINED_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct ResolvedSeeds {
     /// The latest addresses of all seeds.
     pub(crate) all: Vec<SocketAddr>,
+    /// The same without the peers of the last run, unless a seed leads to them.
+    pub(crate) configured: Vec<SocketAddr>,
     /// The addresses resolved since the last result. The driver tries them now.
     pub(crate) fresh: Vec<SocketAddr>,
     /// Why names do not resolve.
@@ -60,8 +62,10 @@ pub(crate) struct Seeds {
 pub(crate) struct SeedSettings {
     /// The seeds that an application may replace.
     pub(crate) chosen: Vec<String>,
-    /// The seeds of a ticket, and the peers of the last run.
+    /// The seeds of a ticket.
     pub(crate) fixed: Vec<String>,
+    /// The peers of the last run.
+    pub(crate) old_peers: Vec<SocketAddr>,
     pub(crate) sources: Vec<Source>,
 }
 
@@ -82,12 +86,18 @@ impl Seeds {
         has_peers: impl Fn() -> bool + Send + 'static,
         problems: &ReportedProblems,
     ) -> Seeds {
-        let SeedSettings { chosen, fixed, sources } = settings;
+        let SeedSettings { chosen, fixed, old_peers, sources } = settings;
         let (sender, found) = mpsc::channel(RESULT_QUEUE_CAPACITY);
         let (chosen, current) = watch::channel(chosen);
         let sources = sources.into_iter().map(|source| (source, problems.reporter())).collect();
-        let task =
-            Resolver { chosen: current, fixed, sources, known: BTreeMap::new(), found: sender };
+        let task = Resolver {
+            chosen: current,
+            fixed,
+            old_peers,
+            sources,
+            known: BTreeMap::new(),
+            found: sender,
+        };
         let mut resolver = JoinSet::new();
         resolver.spawn(task.run(interval, has_peers).in_current_span());
         Seeds { chosen, found, resolver, stopped: problems.reporter() }
@@ -131,6 +141,7 @@ pub(crate) async fn resolve(seed: &str) -> Result<Vec<SocketAddr>, String> {
 struct Resolver {
     chosen: watch::Receiver<Vec<String>>,
     fixed: Vec<String>,
+    old_peers: Vec<SocketAddr>,
     sources: Vec<(Source, ProblemReporter)>,
     known: BTreeMap<String, Lookup>,
     found: mpsc::Sender<ResolvedSeeds>,
@@ -146,7 +157,7 @@ impl Resolver {
                 seeds.extend(source.seeds.iter().cloned());
                 reporter.set(source.problem.clone());
             }
-            let is_idle = seeds.is_empty() && self.sources.is_empty();
+            let is_idle = seeds.is_empty() && self.sources.is_empty() && self.old_peers.is_empty();
             let is_urgent = !has_peers() || !self.known.keys().eq(&seeds);
             if is_urgent || due <= Instant::now() {
                 pause = if is_urgent { interval } else { (pause * 2).min(JOINED_INTERVAL) };
@@ -166,8 +177,8 @@ impl Resolver {
     /// Resolves the seeds in parallel. A seed that fails to resolve keeps its previous addresses.
     async fn resolve_all(&mut self, seeds: BTreeSet<String>) {
         self.known.retain(|seed, _| seeds.contains(seed));
-        if seeds.is_empty() {
-            return self.send(Vec::new(), true).await;
+        if seeds.is_empty() || !self.old_peers.is_empty() {
+            self.send(self.old_peers.clone(), seeds.is_empty()).await;
         }
         let permits = Arc::new(Semaphore::new(LOOKUPS_MAX));
         let mut lookups = JoinSet::new();
@@ -198,11 +209,14 @@ impl Resolver {
 
     async fn send(&self, mut fresh: Vec<SocketAddr>, complete: bool) {
         let all: BTreeSet<_> = self.known.values().flat_map(|lookup| &lookup.addresses).collect();
+        let configured = all.iter().map(|address| **address).take(ADDRESSES_MAX).collect();
+        let all: BTreeSet<_> = all.into_iter().chain(&self.old_peers).collect();
         let all = all.into_iter().copied().take(ADDRESSES_MAX).collect();
         fresh.truncate(ADDRESSES_MAX);
         let unresolved = self.known.values().filter_map(|lookup| lookup.error.clone()).collect();
         // This task ends with its receiver.
-        let _ = self.found.send(ResolvedSeeds { all, fresh, unresolved, complete }).await;
+        let _ =
+            self.found.send(ResolvedSeeds { all, configured, fresh, unresolved, complete }).await;
     }
 }
 
@@ -236,7 +250,7 @@ mod tests {
     use super::*;
 
     fn start(chosen: Vec<String>, fixed: Vec<String>, interval: Duration) -> Seeds {
-        let settings = SeedSettings { chosen, fixed, sources: Vec::new() };
+        let settings = SeedSettings { chosen, fixed, ..Default::default() };
         Seeds::start(settings, interval, || false, &ReportedProblems::default())
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -13,7 +13,7 @@ use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::{Notify, watch};
 
 use crate::capacity::Overload;
-use crate::clock::Clock;
+use crate::clock::{Clock, WallClock, WallSteps};
 use crate::contact::Contact;
 use crate::diagnosis::SeedProblems;
 use crate::listing::Listing;
@@ -38,6 +38,11 @@ pub(crate) struct Shared {
     pub(crate) seed_problems: ArcSwap<SeedProblems>,
     /// Failed members that have not returned, the latest first.
     pub(crate) missing: ArcSwap<Vec<Member>>,
+    /// Whether this node has learned which members were missing before it started.
+    pub(crate) knows_missing: AtomicBool,
+    /// Whether the members of the state file still have time to appear, and so are neither live nor missing.
+    pub(crate) awaits_restored: AtomicBool,
+    pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
     pub(crate) overload: Overload,
     pub(crate) running_calls: RunningCalls,
@@ -52,15 +57,18 @@ pub(crate) struct Shared {
     /// Whether the node is ready. The channel closes once the driver and its sockets are gone.
     ready: watch::Receiver<bool>,
     clock: Clock,
+    /// The engine's Unix time at its time zero, in milliseconds. It may wrap around.
+    unix_origin_ms: AtomicU64,
     period: Duration,
     last_tick_us: AtomicU64,
     departed_acks: AtomicUsize,
 }
 
-/// The members that operators keep out, and the epoch of the list.
+/// The members that operators keep out, the epoch of the list, and the parameters to store with that epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bans {
     pub(crate) epoch: u32,
+    pub(crate) parameters: Option<headcount_swim::Parameters>,
     pub(crate) list: Vec<Ban>,
 }
 
@@ -87,7 +95,7 @@ impl Shared {
         (members, report, quorum): (Members, DriverReport, QuorumSnapshot),
         events: &broadcast::Sender<SharedEvent>,
         ready: watch::Receiver<bool>,
-        clock: Clock,
+        (clock, wall): (Clock, WallClock),
         period: Duration,
         problems: ReportedProblems,
     ) -> Shared {
@@ -106,6 +114,10 @@ impl Shared {
             frozen: watch::Sender::new(()),
             problems,
             missing: ArcSwap::default(),
+            knows_missing: AtomicBool::new(false),
+            awaits_restored: AtomicBool::new(true),
+            wall,
+            unix_origin_ms: AtomicU64::new(0),
             parts: ArcSwap::default(),
             events: events.downgrade(),
             ready,
@@ -118,6 +130,22 @@ impl Shared {
 
     pub(crate) fn now(&self) -> Time {
         self.clock.now()
+    }
+
+    /// The Unix time in milliseconds that this node goes by: its host's, unless the engine has found that wrong or is
+    /// still checking a step.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        let origin_ms = self.unix_origin_ms.load(Ordering::Relaxed);
+        let (of_engine, of_host) =
+            (origin_ms.wrapping_add(self.now().as_millis()), self.wall.unix_ms());
+        // The host's clock is more exact, and the order of writes on different hosts depends on that.
+        if of_host.abs_diff(of_engine) < 2 * WallSteps::NOISE_MS { of_host } else { of_engine }
+    }
+
+    /// Takes the engine's Unix time. Returns whether it has stepped.
+    pub(crate) fn set_unix_time(&self, now: Time, unix_ms: u64) -> bool {
+        let origin_ms = unix_ms.wrapping_sub(now.as_millis());
+        self.unix_origin_ms.swap(origin_ms, Ordering::Relaxed) != origin_ms
     }
 
     pub(crate) fn members(&self) -> Members {

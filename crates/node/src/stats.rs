@@ -80,6 +80,8 @@ pub struct SocketStats {
     pub streams_refused: u64,
     /// Streams that ended early: refused, broken, malformed or too slow.
     pub streams_failed: u64,
+    /// Streams on which the caller spoke another protocol, such as HTTP. Included in `streams_failed`.
+    pub streams_foreign: u64,
 }
 
 /// The detector settings of the cluster, the same at all members. [`crate::Node::set_parameters`] changes them.

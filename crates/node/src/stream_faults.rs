@@ -131,7 +131,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
         _ => format!(", and streams to {others} other members fail too"),
     };
     match &fault.latest {
-        Outcome::NotOpened(reason) => Problem::new(
+        Outcome::NotOpened(reason) => Problem::public(
             "no_streams",
             format!(
                 "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}"
@@ -141,7 +141,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
                 address.port()
             ),
         ),
-        _ => Problem::new(
+        _ => Problem::public(
             "mtu",
             format!(
                 "it answers pings and accepts connections, but transfers have stalled for {span}{others}: the \

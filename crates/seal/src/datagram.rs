@@ -193,8 +193,10 @@ impl Sealer {
             Refused::Altered(datagram.get(2).map_or(KeyId::PLAIN, |id| KeyId::from_u8(*id)))
         })?;
         let Header { key, sender, number } = header;
-        let derived = match self.senders.get(sender).and_then(|state| state.derived) {
-            Some((known, derived)) if known == key => derived,
+        let derived = match self.senders.get(sender).map(|state| state.derived) {
+            Some(Some((known, derived))) if known == key => derived,
+            // Otherwise a new process could join with a removed key.
+            None if !self.keyring.ids().contains(key) => return Err(Refused::Key(key)),
             _ => derive(&self.keyring, key, sender).ok_or(Refused::Key(key))?,
         };
         let (compact, tag) = sealed.split_at(sealed.len() - TAG_BYTES);

@@ -9,8 +9,8 @@ use sha2::Sha256;
 
 use crate::key::{Key, KeyError};
 
-/// A key that was removed from the list still opens frames for this time. So members that have not
-/// noticed are still heard.
+/// A key that was removed from the list still opens the datagrams of known processes for this time. So members that
+/// have not noticed are still heard.
 pub const RETIRED_FOR: Duration = Duration::from_secs(600);
 
 /// The most keys in a list.
@@ -143,7 +143,7 @@ impl Keyring {
         Keyring { cluster, keys: keys.collect(), listed: list.ids() }
     }
 
-    /// Takes a new list. Keys that it lacks still open frames for [`RETIRED_FOR`], unless it revokes
+    /// Takes a new list. Keys that it lacks still open datagrams for [`RETIRED_FOR`], unless it revokes
     /// them.
     pub fn replace(&mut self, now: Time, list: &KeyList) {
         let old = std::mem::replace(self, Keyring::new(self.cluster, list));

@@ -161,7 +161,9 @@ impl Channel {
 }
 
 fn secret(keyring: &Keyring, key: KeyId) -> Result<[u8; Key::BYTES], NotOpened> {
-    keyring.derive(key, &[b"headcount stream 2"]).ok_or(NotOpened)
+    // A removed key still opens datagrams that are on their way, but no new stream.
+    let secret = keyring.derive(key, &[b"headcount stream 2"]);
+    secret.filter(|_| keyring.ids().contains(key)).ok_or(NotOpened)
 }
 
 fn builder<'a>(
@@ -235,6 +237,14 @@ mod tests {
         let (preamble, ids) = refused.split_first_chunk().unwrap();
         assert_eq!(Preamble::decode(*preamble), Some(Preamble::Refusal(1)));
         assert_eq!(ids, [key(2).id().as_u8()]);
+    }
+
+    #[test]
+    fn a_removed_key_opens_no_new_stream() {
+        let (_, hello) = call(&ring("c", &[1]), key(1).id()).unwrap();
+        let ((id, first), mut server) = (message(&hello), ring("c", &[2, 1]));
+        server.replace(headcount_state::Time::ZERO, &list(&[2]));
+        assert!(answer(&server, id, &first).is_err());
     }
 
     #[test]

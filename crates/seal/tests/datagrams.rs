@@ -62,6 +62,13 @@ fn a_datagram_arrives_as_it_was_sent_and_only_once() {
 }
 
 #[test]
+fn a_removed_key_opens_no_datagram_of_a_new_process() {
+    let (mut a, mut b) = (sealer("a", &list(&[1])), sealer("b", &list(&[2, 1])));
+    b.replace_keys(Time::ZERO, &list(&[2]));
+    assert_eq!(b.open(&sealed(&mut a, 1)), Err(Refused::Key(key(1).id())));
+}
+
+#[test]
 fn a_sealed_ping_is_at_most_12_bytes_longer() {
     let mut a = sealer("a", &list(&[1]));
     // The sequence number of a process that has run for a while.

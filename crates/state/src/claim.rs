@@ -20,6 +20,9 @@ pub const MAX_GENERATION_LEAD: u64 = 1 << 38;
 /// 1 December 2026, in Unix milliseconds. A clock that shows an earlier time is wrong.
 pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 
+/// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
+pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
+
 /// One life of a member: from its start, or its return after a failure, to the next.
 ///
 /// Only the owner raises the generation: when it restarts, and to refute its own failure.

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::attributes::{Attributes, AttributesError, AttributesVersion, Serving, Tags};
-use crate::claim::{Claim, Life, Status, Version};
+use crate::claim::{Claim, EARLIEST_CLOCK, Life, MAX_GENERATION_LEAD, Status, Version};
 use crate::id::{Instance, MemberId};
 use crate::keys::KeyIds;
 use crate::merge::{Change, ChangeKind, Outcome, is_published_by};
@@ -182,6 +182,19 @@ impl Table {
         self.own.life.instance = self.next_instance(self.own.life);
         self.take_new_generation(now, None, mine.over);
         Some(OwnChange::NewGeneration)
+    }
+
+    /// Takes the generation with which a process would start at this Unix time, if the owner's is too far ahead of it to
+    /// be admitted. A peer that has admitted the old generation answers with it, and the owner supersedes that.
+    #[doc(hidden)]
+    pub fn lower_generation(&mut self, now: Time, unix_ms: u64) -> Option<OwnChange> {
+        let generation = unix_ms.max(EARLIEST_CLOCK);
+        let is_ahead = self.own.life.generation > generation.saturating_add(MAX_GENERATION_LEAD);
+        (is_ahead && self.is_member()).then(|| {
+            self.own.life.generation = generation;
+            self.take_new_generation(now, None, None);
+            OwnChange::NewGeneration
+        })
     }
 
     /// Merges a claim about the owner, unless the owner is displaced.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::attributes::Attributes;
-use crate::claim::{Claim, EARLIEST_CLOCK, Life, MAX_GENERATION_LEAD, Status, Version};
+use crate::claim::{
+    Claim, EARLIEST_CLOCK, LATEST_CLOCK, Life, MAX_GENERATION_LEAD, Status, Version,
+};
 use crate::delay_map::DelayMap;
 use crate::id::MemberId;
 use crate::own::{Own, OwnChange};
@@ -94,8 +96,10 @@ pub struct Table {
     pub(crate) sketch: Sketch,
     pub(crate) recent: RecentChanges,
     live: usize,
-    /// The Unix time in milliseconds at [`Time::ZERO`], by the owner's clock.
+    /// The Unix time in milliseconds at [`Time::ZERO`]. It wraps around if that is before 1970.
     unix_origin: u64,
+    /// The same for the bound of generations. It never falls, so the bound excludes nothing that was admitted.
+    bound_origin: u64,
     pub(crate) limits: Limits,
     pub(crate) rules: Rules,
 }
@@ -121,6 +125,7 @@ impl Table {
             recent: RecentChanges::default(),
             live: 0,
             unix_origin: unix_now.saturating_sub(now.as_millis()),
+            bound_origin: unix_now.saturating_sub(now.as_millis()),
             limits,
             rules: Rules::default(),
         };
@@ -135,20 +140,30 @@ impl Table {
         self.rules = rules;
     }
 
-    /// The largest generation that this table accepts now: 8.7 years ahead of the owner's clock. The
-    /// clock is taken from the owner's first generation.
+    /// The largest generation that this table accepts now: 8.7 years ahead of the latest time that the owner's clock
+    /// has shown. The clock starts at the owner's first generation.
     pub fn max_generation(&self, now: Time) -> u64 {
-        self.unix_millis(now).saturating_add(MAX_GENERATION_LEAD)
+        self.bound_origin.saturating_add(now.as_millis()).saturating_add(MAX_GENERATION_LEAD)
+    }
+
+    /// Raises [`Table::max_generation`] as if the owner's clock had shown this Unix time. Times after the year 10,000
+    /// are ignored, so that every admitted generation can be superseded.
+    #[doc(hidden)]
+    pub fn admit_time(&mut self, now: Time, unix_ms: u64) {
+        if unix_ms < LATEST_CLOCK {
+            self.bound_origin = self.bound_origin.max(unix_ms.saturating_sub(now.as_millis()));
+        }
     }
 
     /// Sets the time of [`Table::unix_millis`], because the owner's clock was corrected.
     pub fn set_unix_millis(&mut self, now: Time, unix_ms: u64) {
-        self.unix_origin = unix_ms.max(EARLIEST_CLOCK).saturating_sub(now.as_millis());
+        self.unix_origin = unix_ms.wrapping_sub(now.as_millis());
+        self.admit_time(now, unix_ms);
     }
 
     /// The Unix time in milliseconds, by the owner's clock at its start or its last correction.
     pub fn unix_millis(&self, now: Time) -> u64 {
-        self.unix_origin.saturating_add(now.as_millis())
+        self.unix_origin.wrapping_add(now.as_millis())
     }
 
     /// The record of a member.

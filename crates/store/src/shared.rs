@@ -88,7 +88,7 @@ pub(crate) struct Shared {
     /// The marks of deleted entries, oldest first, and what they take.
     marks: BTreeSet<(u64, u64)>,
     marks_bytes: usize,
-    /// The Unix time at a moment. It never goes back.
+    /// The Unix time at a moment.
     clock: (Time, u64),
 }
 
@@ -103,7 +103,7 @@ struct Record {
 
 impl Shared {
     pub(crate) fn set_unix_time(&mut self, now: Time, unix_ms: u64) {
-        self.clock = (now, unix_ms.max(self.unix_ms(now)));
+        self.clock = (now, unix_ms);
     }
 
     pub(crate) fn unix_ms(&self, now: Time) -> u64 {
@@ -148,10 +148,13 @@ impl Shared {
         self.entries.entry(id).and_modify(|record| record.is_own = true);
     }
 
-    /// The ids of the entries whose latest write is of this process, oldest first.
-    pub(crate) fn own_ids(&self) -> Vec<u64> {
-        let ids = self.changes.values().copied();
-        ids.filter(|id| self.entries.get(id).is_some_and(|record| record.is_own)).collect()
+    pub(crate) fn is_own(&self, id: u64) -> bool {
+        self.entries.get(&id).is_some_and(|record| record.is_own)
+    }
+
+    /// The ids of the entries whose latest write is of this process, or those of all other entries. Oldest first.
+    pub(crate) fn ids_written(&self, here: bool) -> Vec<u64> {
+        self.changes.values().copied().filter(|id| self.is_own(*id) == here).collect()
     }
 
     pub(crate) fn get(&self, id: u64) -> Option<&SharedEntry> {

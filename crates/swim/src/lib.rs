@@ -12,6 +12,7 @@ mod detector;
 mod engine;
 mod event;
 mod ground;
+mod inheritance;
 mod leave;
 mod lifecycle;
 mod member;

@@ -268,14 +268,25 @@ impl VoterLeases {
     /// one counts as a voter: it may be alive on the other side of a partition.
     pub(crate) fn stranger_buried(&mut self, cx: &mut Context<'_>, update: &Update) {
         let Claim { id, .. } = update.claim;
-        if !matches!(cx.config.electorate, Electorate::ExpectedSize(_)) {
-            return;
-        }
-        let is_new = !self.voters.contains(id) && self.voters.len() < VOTERS_KEPT_MAX;
         match update.claim.status() {
-            Status::Left | Status::Evicted => drop(self.voters.remove(id)),
-            Status::Failed if is_new => self.add_voter(cx, id),
+            Status::Left | Status::Evicted => self.forget_member(cx.config, id),
+            Status::Failed => self.count_missing(cx, id),
             _ => {}
+        }
+    }
+
+    /// With an expected size, a missing member counts as a voter.
+    pub(crate) fn count_missing(&mut self, cx: &mut Context<'_>, id: MemberId) {
+        let is_new = !self.voters.contains(id) && self.voters.len() < VOTERS_KEPT_MAX;
+        if is_new && matches!(cx.config.electorate, Electorate::ExpectedSize(_)) {
+            self.add_voter(cx, id);
+        }
+    }
+
+    /// With an expected size, a member that is neither live nor missing is no voter.
+    pub(crate) fn forget_member(&mut self, config: &Config, id: MemberId) {
+        if matches!(config.electorate, Electorate::ExpectedSize(_)) {
+            self.voters.remove(id);
         }
     }
 }

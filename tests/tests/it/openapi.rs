@@ -6,13 +6,14 @@ use std::process::Command;
 use headcount_tests::{Agent, skip};
 
 /// Paths that end the agent, never end themselves, or ask a member that another request may just have ended.
-const LEFT_OUT: [&str; 6] = [
+const LEFT_OUT: [&str; 7] = [
     "/v1/leave",
     "/v1/events",
     "/v1/state-changes",
     "/v1/map-changes",
     "/v1/members/{name}/view",
     "/v1/members/{name}/checks",
+    "/v1/members/{name}/release",
 ];
 
 #[test]

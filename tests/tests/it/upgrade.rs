@@ -141,6 +141,13 @@ impl Cluster {
     }
 }
 
+/// Runs a command of the present release against an agent.
+fn run(agent: &Agent, arguments: &str) -> Output {
+    let mut command = Command::new(program());
+    command.args(arguments.split(' ')).args(["--agent", &agent.api()]);
+    command.output().expect("the program runs")
+}
+
 /// A member that stops and starts again has left, and never failed.
 fn no_false_failure(agent: &Agent) {
     let failed: Vec<_> =
@@ -176,8 +183,21 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
     for program in [present, older] {
         for index in 0..NAMES.len() {
             cluster.replace(index, program);
+            let agent = &cluster.agents[index];
+            let waited = run(agent, "wait --caught-up --timeout 4m");
+            // An older agent cannot tell.
+            assert_eq!(
+                waited.status.code(),
+                Some(if program == present { 0 } else { 2 }),
+                "{waited:?}"
+            );
             cluster.check();
             if program == present && index == 0 {
+                eventually("doctor mentions both releases", || {
+                    let doctor = run(&cluster.agents[0], "doctor");
+                    let text = String::from_utf8_lossy(&doctor.stdout).replace("\n  ", " ");
+                    text.contains("different releases: 0.1.2 or older on n2")
+                });
                 mixed(&cluster);
             }
         }

@@ -43,5 +43,6 @@ fn problem(
     let remedy = format!(
         "change the cluster with `headcount set {own}`, or correct the configuration of this agent"
     );
-    (!own.is_empty()).then(|| Problem::custom("setting_ignored", message).with_remedy(remedy))
+    (!own.is_empty())
+        .then(|| Problem::custom("setting_ignored", message).with_remedy(remedy).without_secrets())
 }

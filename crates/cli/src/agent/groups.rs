@@ -107,11 +107,11 @@ fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             let (leader, word) = (leader.unwrap_or("nobody"), shell_word(group));
             let message = format!("{group} is PAUSED: {leader} leads, and nothing fails over");
             let remedy = format!("end that with `headcount resume {word}`");
-            Some(Problem::custom(PAUSED, message).with_remedy(remedy))
+            Some(Problem::custom(PAUSED, message).with_remedy(remedy).without_secrets())
         }
         Some(leader) => why_no_failover(leader, status).map(|(why, remedy)| {
             let message = format!("{group} cannot fail over if {leader} fails: {why}");
-            Problem::custom("no_failover", message).with_remedy(remedy)
+            Problem::custom("no_failover", message).with_remedy(remedy).without_secrets()
         }),
         None => no_leader(group, status, is_stuck),
     }
@@ -170,5 +170,9 @@ fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
         remedy +=
             &format!(", or risk lost writes with `headcount lead --group {word} --accept-loss`");
     }
-    Some(Problem::custom(NO_LEADER, nobody_leads(group) + &why).with_remedy(remedy))
+    Some(
+        Problem::custom(NO_LEADER, nobody_leads(group) + &why)
+            .with_remedy(remedy)
+            .without_secrets(),
+    )
 }

@@ -187,7 +187,8 @@ impl ServingControl {
     fn note_drain(&self, is_drained: bool) -> bool {
         let problem =
             Problem::custom("persistent_drain", "this member is drained, also after a restart")
-                .with_remedy("run `headcount undrain` when it may get work again");
+                .with_remedy("run `headcount undrain` when it may get work again")
+                .without_secrets();
         self.0.drain_reporter.set(is_drained.then_some(problem));
         self.change(|inputs| inputs.is_drained = is_drained)
     }

@@ -46,11 +46,14 @@ impl LeaderView {
     pub(crate) fn problem(&self) -> Option<Problem> {
         let LeaderView { group, member, .. } = self;
         let word = shell_word(group);
-        self.followers.as_ref().filter(|followers| followers.is_empty()).map(|_| {
-            let message = format!("{member} leads {group}, and nobody takes over if it fails: no other host is a candidate");
-let remedy = format!("start `headcount lead --group {word}` on another host, or see there why its check fails");
-Problem::custom("no_follower", message).with_remedy(remedy)
-        })
+        self.followers.as_ref().filter(|followers| followers.is_empty())?;
+        let message = format!(
+            "{member} leads {group}, and nobody takes over if it fails: no other host is a candidate"
+        );
+        let remedy = format!(
+            "start `headcount lead --group {word}` on another host, or see there why its check fails"
+        );
+        Some(Problem::custom("no_follower", message).with_remedy(remedy).without_secrets())
     }
 }
 

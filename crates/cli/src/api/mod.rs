@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod leaders;
+pub(crate) mod restarts;
 pub(crate) mod state;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};

@@ -130,6 +130,22 @@ impl NodeClient {
         if name == view.node {
             return Ok(document(view.clone()));
         }
+        Ok(document(self.inspect_member(view, name).await?.view))
+    }
+
+    /// The release that a member of `view` runs. Fails as [`NodeClient::view_of`].
+    pub(super) async fn release_of(
+        &self,
+        view: &View,
+        name: &str,
+    ) -> Result<Option<String>, Failure> {
+        Ok(match name == view.node {
+            true => self.inspect().await?.release,
+            false => self.inspect_member(view, name).await?.release,
+        })
+    }
+
+    async fn inspect_member(&self, view: &View, name: &str) -> Result<Inspection, Failure> {
         let Some(member) = view.members.iter().find(|member| member.name == name) else {
             let remedy = format!("`headcount members --all{}` lists all", self.flags);
             return Err(Failure::Input(format!("no member is called {name}; {remedy}")));
@@ -140,7 +156,7 @@ impl NodeClient {
         }
         let address = member.address.to_string();
         let problem = match self.inspector.inspect(&address, MEMBER_DEADLINE).await {
-            Ok(found) if found.view.node == name => return Ok(document(found.view)),
+            Ok(found) if found.view.node == name => return Ok(found),
             Ok(found) => format!("another member, {}, is there", found.view.node),
             Err(error) => error.to_string(),
         };

@@ -6,9 +6,10 @@ use headcount::view::{RemoteDocument, View};
 use crate::api::AGENT_VARIABLE;
 use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
-use crate::client::Agent;
+use crate::api::restarts::ReleaseView;
 use crate::client::connect::AgentAddress;
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
+use crate::client::{Agent, member_path};
 use crate::failure::Failure;
 
 /// The flags that choose the source.
@@ -77,6 +78,23 @@ impl Source {
         match self {
             Source::Agent(agent) => agent.view_of(name).await,
             Source::Node(node) => node.view_of(view, name).await,
+        }
+    }
+
+    /// The release that a live member runs. `None`: 0.1.2 or older.
+    pub(crate) async fn release_of(
+        &self,
+        view: &View,
+        name: &str,
+    ) -> Result<Option<String>, Failure> {
+        let agent = match self {
+            Source::Agent(agent) => agent,
+            Source::Node(node) => return node.release_of(view, name).await,
+        };
+        match agent.get_if_known(&format!("{}/release", member_path(name))).await? {
+            Some(ReleaseView { release }) => Ok(release),
+            None if name == view.node => Ok(None),
+            None => Err(Failure::Unmet("the agent runs a release that cannot ask".to_owned())),
         }
     }
 

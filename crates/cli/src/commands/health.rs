@@ -1,12 +1,14 @@
 //! `headcount health` and `headcount doctor`: what is wrong, since when, why, and what to do.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use headcount::Problem;
 use headcount::view::{ContactView, HealthView, MemberView, View};
 
 use crate::api::UNKNOWN_LEVEL;
 use crate::client::source::SourceArgs;
+use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
@@ -24,6 +26,10 @@ const SUSPECTS_MAX: usize = 10;
 
 /// An early warning of this many percent is worth a line. The agent calls such members degrading.
 const WARNING: u8 = 50;
+
+/// `headcount doctor` asks at most this many members for their releases, for this time.
+const RELEASES_ASKED: usize = 32;
+const RELEASES_TIME: Duration = Duration::from_secs(1);
 
 /// The flags of `headcount health` and `headcount doctor`.
 #[derive(clap::Args)]
@@ -65,7 +71,8 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 /// # Errors
 /// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
-    let view = args.source.open().await?.view().await?;
+    let source = args.source.open().await?;
+    let view = source.view().await?;
     let terminal = Terminal::now();
     if args.json {
         output::json(&view.problems)?;
@@ -77,6 +84,10 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
             None if view.problems.is_empty() => "no problems found".to_owned(),
             None => all.collect::<Vec<_>>().join("\n"),
         })?;
+        let asked = view.members.iter().step_by(view.members.len().div_ceil(RELEASES_ASKED).max(1));
+        if let Some(mixture) = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture() {
+            output::line(&terminal.wrap(&format!("note: {mixture}"), 2))?;
+        }
     }
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }

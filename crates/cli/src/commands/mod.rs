@@ -14,6 +14,7 @@ pub(crate) mod operate;
 pub(crate) mod orders;
 pub(crate) mod package;
 pub(crate) mod quorum;
+mod releases;
 pub(crate) mod rtt;
 pub(crate) mod state;
 pub(crate) mod view;

@@ -1,4 +1,4 @@
-//! `headcount wait`: blocks until a cluster has its members, or has converged.
+//! `headcount wait`: blocks until a cluster has its members or has converged, or until an agent has caught up.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::api::restarts::CaughtUp;
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::view::collect;
 use crate::failure::Failure;
@@ -32,7 +33,7 @@ const NAMES_WIDTH: usize = 60;
 /// The flags of `headcount wait`.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Without --members and --converged, it waits until the agent or node answers and has joined."
+    after_help = "Without --members, --converged and --caught-up, it waits until the agent or node answers and has joined."
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -45,6 +46,11 @@ pub(crate) struct Args {
     /// Waits until every live member answers, and all see the same statuses, tags and serving states
     #[arg(long)]
     converged: bool,
+
+    /// Waits until a rolling restart may stop the next member: this agent has the shared maps and the missing members
+    /// of its peers, and hears all live voters. Implies --members 2
+    #[arg(long, conflicts_with = "node")]
+    caught_up: bool,
 
     /// Exits with 1 after this time, and says what is missing
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = input::duration)]
@@ -87,8 +93,10 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
     if let Some(doubt) = doubt(&view, &Terminal::PLAIN) {
         return Err(Failure::Unmet(doubt));
     }
-    let live = plural(view.live as u64, "live member");
-    if let Some(wanted) = args.members.filter(|wanted| view.live < *wanted) {
+    let mut live = plural(view.live as u64, "live member");
+    // A restarted agent without seeds is alone until its cluster finds it.
+    let wanted = args.members.or(args.caught_up.then_some(2));
+    if let Some(wanted) = wanted.filter(|wanted| view.live < *wanted) {
         let names = |is_listed: fn(State) -> bool| {
             let listed = view.members.iter().filter(|member| is_listed(State::of(member)));
             ranges(listed.map(|member| member.name.as_str()), NAMES_WIDTH)
@@ -98,6 +106,15 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
         let missing = format!("{node} sees {live}, not {wanted}: {}{down}", names(State::is_live));
         return Err(Failure::Unmet(missing));
     }
+    if args.caught_up {
+        timeout_at(deadline, check_caught_up(source, &view.node)).await.map_err(|_| {
+            Failure::Unmet(format!(
+                "{} has not finished comparing itself with its peers",
+                view.node
+            ))
+        })??;
+        live += ", caught up";
+    }
     if !args.converged {
         return Ok(live);
     }
@@ -105,5 +122,22 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
     match views.is_converged() {
         true => Ok(format!("{live}, converged")),
         false => Err(Failure::Unmet(format!("not converged: {}", views.text(&Terminal::PLAIN)))),
+    }
+}
+
+async fn check_caught_up(source: &Source, name: &str) -> Result<(), Failure> {
+    let answer = match source {
+        Source::Agent(agent) => agent.get_if_known("/v1/caught-up").await?,
+        Source::Node(_) => None,
+    };
+    match answer {
+        Some(CaughtUp { caught_up: true, .. }) => Ok(()),
+        Some(CaughtUp { reason, .. }) => {
+            Err(Failure::Unmet(format!("{name} has not caught up: {}", reason.unwrap_or_default())))
+        }
+        None => Err(Failure::Input(format!(
+            "{name} runs release 0.1.2 or older, which cannot tell whether it has caught up; check that \
+             `headcount quorum` hears all voters, and that GET /v1/maps counts as many entries as at the other members"
+        ))),
     }
 }

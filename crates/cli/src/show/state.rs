@@ -130,10 +130,15 @@ pub(crate) fn happened(
     match claim.status.as_str() {
         "suspect" => format!("suspected{}", accused(member, claim.accusation.as_ref())),
         "failed" => format!("declared down{}", accused(member, claim.accusation.as_ref())),
-        _ => match before.map(|before| before.status.as_str()) {
-            Some("failed") => "returned".to_owned(),
-            _ => "refuted the suspicion".to_owned(),
+        "alive" => match before {
+            Some(before) if before.status == "suspect" && before.generation == claim.generation => {
+                "refuted the suspicion".to_owned()
+            }
+            Some(before) if before.status == "alive" => "restarted".to_owned(),
+            Some(_) => "returned".to_owned(),
+            None => "was up".to_owned(),
         },
+        _ => "left the cluster".to_owned(),
     }
 }
 

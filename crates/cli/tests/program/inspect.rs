@@ -222,9 +222,12 @@ fn no_path_and_no_text_of_the_application_is_sent() {
     let cluster = Embedded::start(&["a"], |node| node.state_file(&state));
     let reporter = cluster.nodes[0].problem_reporter();
     reporter.set(Some(Problem::custom("database", "private-password is refused")));
+    // Other problems of this kind have texts that are sent.
+    let of_known_kind = cluster.nodes[0].problem_reporter();
+    of_known_kind.set(Some(Problem::custom("no_leader", "the hook prints private-password")));
     let names_it = |problem: &&Problem| problem.text.contains("private-");
-    eventually("both are known", || {
-        cluster.nodes[0].problems().iter().filter(names_it).count() == 2
+    eventually("all are known", || {
+        cluster.nodes[0].problems().iter().filter(names_it).count() == 3
     });
     for command in ["doctor", "health", "members"] {
         let shown = cluster.run(&[command, "--json"]).stdout;

@@ -27,6 +27,7 @@ mod mistakes;
 mod operations;
 mod orders;
 mod plot;
+mod restarts;
 mod screen;
 mod sessions;
 mod sim;

@@ -70,3 +70,19 @@ fn a_wrong_key_ends_the_wait_at_once() {
     let ended = headcount_with(&[("HEADCOUNT_KEYS", &key)], &args);
     assert!(ended.code == Some(2) && ended.stderr.contains("not encrypted"), "{}", ended.stderr);
 }
+
+#[test]
+fn an_agent_has_caught_up_once_it_has_the_maps_of_a_peer() {
+    let a = Agent::start("a", &[]);
+    let wait = |agent: &Agent, more: &[&str]| {
+        headcount(&[&["wait", "--caught-up", "--agent", &agent.http], more].concat())
+    };
+    let alone = wait(&a, &["--timeout", "0s"]);
+    assert!(alone.code == Some(1) && alone.stderr.contains("not 2"), "{}", alone.stderr);
+    assert_eq!(wait(&a, &["--members", "1", "--timeout", "4m"]).code, Some(0));
+    assert!(a.send("PUT", "/v1/maps/m/k", "value").0 < 300);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    assert_eq!(wait(&b, &["--timeout", "4m"]).stdout, "2 live members, caught up\n");
+    assert_eq!(b.send("GET", "/v1/maps/m/k", "").0, 200);
+    assert_eq!(headcount(&["wait", "--caught-up", "--node", &a.gossip]).code, Some(2));
+}

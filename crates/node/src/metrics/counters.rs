@@ -66,7 +66,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 40] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 41] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -152,6 +152,7 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 40] {
         ("streams_opened", "Streams opened to peers", s.streams_opened),
         ("streams_accepted", "Streams accepted from peers", s.streams_accepted),
         ("streams_failed", "Streams that ended before they were complete", s.streams_failed),
+        ("streams_foreign", "Streams of another protocol, such as HTTP", s.streams_foreign),
         ("calls_waited", "Calls of this node that had to wait for room", stats.calls.waited),
         (
             "calls_overloaded",

@@ -1,5 +1,6 @@
 //! Connects the parts of a node, and spawns its tasks.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use headcount_swim::{Electorate, StoreInput};
@@ -103,7 +104,7 @@ impl Prepared {
             _services: services_owner,
             engine: self.engine,
             clock,
-            wall_steps: WallSteps::start(),
+            wall_steps: WallSteps::default(),
             join_attempts,
             departure: Departure::default(),
             census_replies: Vec::new(),
@@ -152,18 +153,17 @@ impl Prepared {
         // A source may list others later.
         let has_no_seeds = self.seeds.sources.is_empty() && self.seeds.all().iter().all(is_self);
         let old_peers = self.saved.peers.iter().filter(|peer| !attempts.is_self(**peer));
-        let old_peers: Vec<String> = old_peers.map(ToString::to_string).collect();
+        let old_peers: Vec<SocketAddr> = old_peers.copied().collect();
+        attempts.set_may_found(self.settings.bootstrap_expect == 1);
         if old_peers.is_empty() {
             attempts.expect_members(self.settings.bootstrap_expect);
-            if has_no_seeds {
-                tracing::info!("this node has no other seeds, so it starts a cluster of one");
-                attempts.set_founder();
-            }
-        } else if has_no_seeds {
-            let until = Instant::now() + period * OLD_PEERS_PERIODS;
-            attempts.look_for_old_peers(until, problems.reporter());
+        } else {
+            attempts.look_for_old_peers(period * OLD_PEERS_PERIODS, problems.reporter());
         }
-        self.seeds.fixed.extend(old_peers);
+        if has_no_seeds {
+            attempts.has_no_other_seeds();
+        }
+        self.seeds.old_peers = old_peers;
         attempts
     }
 
@@ -183,7 +183,9 @@ impl Prepared {
             QuorumSnapshot::of(engine, now),
         );
         let period = engine.config().period;
-        let shared = Arc::new(Shared::new(initial, &events, ready, self.clock, period, problems));
+        let clocks = (self.clock, self.wall.clone());
+        let shared = Arc::new(Shared::new(initial, &events, ready, clocks, period, problems));
+        shared.set_unix_time(now, engine.table().unix_millis(now));
         shared.parts.store(Arc::new(engine.occupancy()));
         (Arc::clone(&shared), Publisher::new(shared, events, readiness))
     }
@@ -206,9 +208,9 @@ impl Prepared {
             tokio::spawn(keys::watch(path, keys, commands.downgrade(), reporter).in_current_span());
         }
         let (writing, written) = watch::channel(());
-        if let Some(path) = self.settings.state_file.take() {
+        if let Some(file) = self.state_file.take() {
             let (saved, ttl) = (self.saved.clone(), self.engine.config().missing_ttl);
-            let keep = saved::keep(path, saved, Arc::clone(shared), commands.downgrade(), ttl);
+            let keep = saved::keep(file, saved, Arc::clone(shared), commands.downgrade(), ttl);
             tokio::spawn(while_open(writing.clone(), keep).in_current_span());
         }
         let recorder = Recorder::new(&mut self.history, self.name.id(), shared.problems.reporter());

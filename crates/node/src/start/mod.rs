@@ -12,7 +12,7 @@ use tokio::net::lookup_host;
 use tracing::Instrument;
 
 use crate::builder::Builder;
-use crate::clock::unix_millis;
+use crate::clock::{WallClock, unix_millis};
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::random::random;
@@ -69,6 +69,7 @@ fn host_name() -> String {
 /// What distinguishes a new process from all others.
 pub(crate) struct NewProcess {
     pub(crate) generation: u64,
+    pub(crate) wall: WallClock,
     /// Determines its will, and so its instance.
     pub(crate) secret: [u8; Will::SECRET_BYTES],
     /// Determines all random choices of the protocol.
@@ -79,6 +80,7 @@ impl NewProcess {
     pub(crate) fn now() -> Result<NewProcess, NodeError> {
         Ok(NewProcess {
             generation: unix_millis(),
+            wall: WallClock::System,
             secret: random()?,
             seed: u64::from_ne_bytes(random()?),
         })

@@ -10,11 +10,11 @@ use headcount_wire::{MIN_BUDGET, Will, store_room};
 use super::NewProcess;
 use crate::advertise::{self, Origin};
 use crate::builder::Builder;
-use crate::clock::Clock;
+use crate::clock::{Clock, WallClock};
 use crate::discovery::with_ports;
 use crate::error::NodeError;
 use crate::history::OpenedHistory;
-use crate::saved::Saved;
+use crate::saved::{Saved, StateFile};
 use crate::seeds::SeedSettings;
 use crate::store::Limits;
 use crate::transport::Transport;
@@ -53,7 +53,9 @@ pub(super) struct Prepared {
     pub(super) history: OpenedHistory,
     /// Empty without a state file.
     pub(super) saved: Saved,
+    pub(super) state_file: Option<StateFile>,
     pub(super) clock: Clock,
+    pub(super) wall: WallClock,
     /// Boxed, because each move of this struct or of the driver would copy the engine to the stack, and the pages of
     /// a stack stay resident.
     pub(super) engine: Box<Engine>,
@@ -90,8 +92,9 @@ impl Builder {
         };
         self.fit_to(transport, &keys)?;
 
-        let saved = match &self.state_file {
-            Some(path) => Saved::read(path, &self.cluster, &name).await?,
+        let mut state_file = self.state_file.take().map(StateFile::new);
+        let saved = match &mut state_file {
+            Some(file) => file.read(&self.cluster, &name, self.name.is_none()).await?,
             None => Saved::default(),
         };
         let will = Will::new(name.id(), process.secret);
@@ -99,7 +102,12 @@ impl Builder {
 
         let clock = Clock::start();
         let identity = self.identity(&name, address, life, &keys);
-        let engine = self.engine(identity, will, process.seed, &saved, clock.now())?;
+        let mut engine = self.engine(identity, will, process.seed, clock.now())?;
+        // The engine takes the generation for the time, but a state file may have raised that.
+        engine.set_wall_clock(clock.now(), process.wall.unix_ms());
+        if state_file.is_some() {
+            saved.restore(&mut engine, clock.now());
+        }
         let store = self.store(&name, life, process.seed, clock.now())?;
         Ok(Prepared {
             settings: self,
@@ -112,7 +120,9 @@ impl Builder {
             keys,
             history,
             saved,
+            state_file,
             clock,
+            wall: process.wall,
             engine,
             store,
         })
@@ -124,7 +134,7 @@ impl Builder {
         for source in &mut sources {
             source.refresh().await;
         }
-        Ok(SeedSettings { chosen, fixed, sources })
+        Ok(SeedSettings { chosen, fixed, sources, old_peers: Vec::new() })
     }
 
     /// Leaves room for encryption in each datagram, unless the transport encrypts.
@@ -156,17 +166,12 @@ impl Builder {
         identity: Identity,
         will: Will,
         seed: u64,
-        saved: &Saved,
         now: Time,
     ) -> Result<Box<Engine>, NodeError> {
         let mut engine = Box::new(Engine::new(self.config.clone(), identity, seed, now)?);
         engine.set_load(self.load);
         if self.will {
             engine.enable_wills(will);
-        }
-        if self.state_file.is_some() {
-            engine.restore_bans(now, saved.bans(), saved.epoch);
-            engine.restore_ended_lives(now, saved.ended());
         }
         Ok(engine)
     }

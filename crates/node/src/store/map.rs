@@ -109,9 +109,8 @@ impl SharedMap {
             let since = written.duration_since(UNIX_EPOCH).unwrap_or_default();
             u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
         });
-        let (now, unix_ms) = (self.store.inner.clock.now(), self.store.unix_ms());
         self.store.change_and_send(|store| {
-            store.set_unix_time(now, unix_ms);
+            let now = self.store.set_time(store);
             let value = change(store.entry(&self.name, &key))?;
             let is_latest = store.put(now, &self.name, key, value, written_ms)?;
             self.store.inner.map_writes.fetch_add(is_latest.into(), Ordering::Relaxed);

@@ -18,6 +18,7 @@
 //!
 //! Keys are not locks. Two members may both claim one thing, and each may read that no other does.
 
+mod compare;
 mod flush;
 mod initial;
 mod link;
@@ -35,16 +36,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use headcount_state::{Instance, MemberId, Name};
+use headcount_state::{Instance, MemberId, Name, Time};
 pub use headcount_store::{
     Batch, Change, EntryChange, Error, Key, KeyRevision, Keys, Limits, Published,
 };
 use headcount_store::{Message, Owner, Watch};
 use headcount_swim::Member;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use crate::clock::{Clock, unix_millis};
+use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::shared::Shared;
 pub(crate) use initial::InitialKeys;
@@ -204,16 +205,6 @@ impl Store {
         Changes { store: self.clone(), next: Box::new(next), changed }
     }
 
-    /// The Unix time in milliseconds, by the clocks of most members if this host's is wrong.
-    fn unix_ms(&self) -> u64 {
-        let report = self.inner.shared.report.load();
-        // Zero unless a test has paused tokio's clock. Then all nodes share its virtual time, whenever they started.
-        let skipped =
-            Instant::now().into_std().saturating_duration_since(std::time::Instant::now());
-        let unix_ms = unix_millis().saturating_add(skipped.as_millis() as u64);
-        unix_ms.saturating_add_signed(report.clock_difference_ms)
-    }
-
     /// Waits until this node has received all keys and shared maps of its peers. After a join that usually takes a few
     /// round trips, and it takes as long as the transfer does. If all members are new, it takes ten seconds from the
     /// join. Cancel safe.
@@ -285,8 +276,10 @@ impl Store {
 
     /// What a member lacks that holds this.
     pub(crate) fn answer(&self, request: &Message) -> Message {
-        let now = self.inner.clock.now();
-        self.change_and_send(|store| store.answer_at(now, request))
+        self.change_and_send(|store| {
+            let now = self.set_time(store);
+            store.answer_at(now, request)
+        })
     }
 
     /// For the driver: takes the instance of this process, and returns the hash of all keys.
@@ -318,6 +311,18 @@ impl Store {
         let result = self.change(change);
         self.inner.work.notify_one();
         result
+    }
+
+    /// Tells the locked store the Unix time, so that it never gets an older reading after a newer one. Returns the time.
+    fn set_time(&self, store: &mut headcount_store::Store) -> Time {
+        let now = self.inner.clock.now();
+        store.set_unix_time(now, self.inner.shared.unix_ms());
+        now
+    }
+
+    /// Lets the task look at the time again.
+    pub(crate) fn wake_task(&self) {
+        self.inner.work.notify_one();
     }
 
     fn wake_readers(&self) {

@@ -68,10 +68,10 @@ impl StoreTask {
                 () = sleep_until(due) => {}
             }
             self.follow_instance();
-            let (now, unix_ms) = (self.store.inner.clock.now(), self.store.unix_ms());
-            self.store.change(|store| {
-                store.set_unix_time(now, unix_ms);
+            let now = self.store.change(|store| {
+                let now = self.store.set_time(store);
                 store.tick(now);
+                now
             });
             self.send();
             maps.set(self.full_maps());
@@ -104,7 +104,7 @@ impl StoreTask {
                 room / 1024
             );
             let remedy = "delete entries, or use maps with a lifetime";
-            Problem::new("maps_full", message, remedy)
+            Problem::public("maps_full", message, remedy)
         })
     }
 
@@ -141,7 +141,7 @@ fn keys_differ(Lag { member, owner, duration, .. }: Lag) -> Problem {
     );
     let remedy = "check that the network carries full-size packets (MTU) and TCP, and that all members have the same \
                   limit for their keys";
-    Problem::new("keys_differ", message, remedy).about(member)
+    Problem::public("keys_differ", message, remedy).about(member)
 }
 
 impl Drop for StoreTask {

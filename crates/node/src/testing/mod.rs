@@ -24,6 +24,8 @@ mod network;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
@@ -32,13 +34,15 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::builder::Builder;
+use crate::clock::WallClock;
 use crate::command::Command;
 use crate::node::Node;
 use crate::start::NewProcess;
 use network::Link;
 pub use network::{Memory, Network};
 
-/// The wall clock when a cluster starts, in Unix milliseconds: 1 January 2030.
+/// The generation of a node that starts with its cluster: 1 January 2030, in Unix milliseconds. It is fixed, so that runs
+/// repeat.
 const START_MS: u64 = 1_893_456_000_000;
 
 /// How often a condition is checked.
@@ -58,7 +62,11 @@ pub struct Cluster {
     network: Network,
     rng: Xoshiro256PlusPlus,
     started: Instant,
+    /// The right Unix time at `started`, in milliseconds.
+    started_ms: u64,
     hosts: BTreeMap<String, Host>,
+    /// What the wall clock of each host would have shown at `started`.
+    clocks: BTreeMap<String, Arc<AtomicU64>>,
 }
 
 #[derive(Debug)]
@@ -92,7 +100,9 @@ impl Cluster {
             network: Network::new(seed),
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             started: Instant::now(),
+            started_ms: WallClock::System.unix_ms(),
             hosts: BTreeMap::new(),
+            clocks: BTreeMap::new(),
         }
     }
 
@@ -121,8 +131,14 @@ impl Cluster {
         let running = self.hosts.values().filter(|host| host.runs());
         let seeds: Vec<SocketAddr> = running.map(|host| host.address).take(SEEDS_MAX).collect();
         let elapsed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let generation = START_MS.saturating_add(elapsed);
-        let process = NewProcess { generation, secret: self.rng.random(), seed: self.rng.random() };
+        let clock = self.clock(name);
+        let ahead_ms = clock.load(Ordering::Relaxed).wrapping_sub(self.started_ms).cast_signed();
+        let process = NewProcess {
+            generation: START_MS.saturating_add(elapsed).saturating_add_signed(ahead_ms),
+            wall: WallClock::Virtual(clock, self.started),
+            secret: self.rng.random(),
+            seed: self.rng.random(),
+        };
         let builder = configure(Node::builder("testing").name(name).seeds(seeds));
         let started = builder.start_as(self.network.bind(address), process).await;
         let node = started.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
@@ -161,6 +177,17 @@ impl Cluster {
     /// Lets a frozen node go on.
     pub fn thaw(&mut self, name: &str) {
         self.host_mut(name).frozen = None;
+    }
+
+    /// Sets the wall clock of a host this many milliseconds ahead of the right time, or behind it if negative. 0 corrects
+    /// it. The clock keeps its error through restarts, and can be set before the node is added.
+    pub fn set_clock(&mut self, name: &str, ahead_ms: i64) {
+        self.clock(name).store(self.started_ms.saturating_add_signed(ahead_ms), Ordering::Relaxed);
+    }
+
+    fn clock(&mut self, name: &str) -> Arc<AtomicU64> {
+        let right = || Arc::new(AtomicU64::new(self.started_ms));
+        Arc::clone(self.clocks.entry(name.to_owned()).or_insert_with(right))
     }
 
     /// Cuts the network between two groups, in both directions. Open streams stall until [`Cluster::heal`], as with TCP.

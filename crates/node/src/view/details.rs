@@ -13,57 +13,6 @@ use crate::node::Node;
 use crate::problem::Problem;
 use crate::remote_view;
 
-/// The kinds of problems whose texts are sent: they hold nothing but names, addresses and numbers. Any other text may
-/// quote a path, the contents of a file, a URL or the output of a command.
-const KINDS_WITH_TEXT: &[&str] = &[
-    "address_lost",
-    "backing_off",
-    "clock",
-    "damped",
-    "displaced",
-    "evicted",
-    "failed",
-    "failed_but_heard",
-    "group_paused",
-    "isolated",
-    "keys_differ",
-    "late",
-    "local_address",
-    "maps_full",
-    "missing",
-    "more_members",
-    "mtu",
-    "name_conflict",
-    "no_datagrams",
-    "no_failover",
-    "no_follower",
-    "no_leader",
-    "no_quorum",
-    "no_streams",
-    "not_reached",
-    "old_peers_silent",
-    "overloaded",
-    "partially_reachable",
-    "persistent_drain",
-    "quoted_name",
-    "refused_peer",
-    "seed_foreign",
-    "seed_is_itself",
-    "seed_refused",
-    "seed_rejects",
-    "seed_silent",
-    "seed_without_common_key",
-    "setting_ignored",
-    "shared_address",
-    "socket",
-    "stalled",
-    "stopped",
-    "table_full",
-    "unknown_voter",
-    "unreachable",
-    "will_used",
-];
-
 /// The JSON document in a reply to an inspector. It may only gain fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Details {
@@ -72,6 +21,8 @@ pub(crate) struct Details {
     /// Without the problems and the contacts, which `view` has.
     pub(crate) health: HealthView,
     pub(crate) bans: Vec<BanDocument>,
+    #[serde(default)]
+    release: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,11 +36,12 @@ pub(crate) struct BanDocument {
 pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
     let listing = node.listing();
     let mut view = View::listing(node, &listing, has_observations);
-    view.problems = view.problems.into_iter().map(without_secrets).collect();
+    view.problems = view.problems.into_iter().map(for_inspector).collect();
     let health = HealthView { problems: Vec::new(), contacts: Vec::new(), ..HealthView::of(node) };
     let ban =
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
-    let details = Details { view, health, bans: node.bans().into_iter().map(ban).collect() };
+    let bans = node.bans().into_iter().map(ban).collect();
+    let details = Details { view, health, bans, release: remote_view::RELEASE.to_owned() };
     let table = remote_view::reply(name, node.shared(), &listing);
     // Fails only for a map whose keys are no strings, and there is none.
     encode_view_reply_with(&table, serde_json::to_string(&details).ok())
@@ -104,15 +56,18 @@ fn has_observations(member: &Member) -> bool {
         || !member.accusations().is_empty()
 }
 
-fn without_secrets(problem: Problem) -> Problem {
+/// A text is sent only if it was marked where it was made. Any other may quote a path, the contents of a file, a URL or
+/// the output of a command.
+fn for_inspector(problem: Problem) -> Problem {
     let kind = problem.kind.as_str();
     let message = match kind {
-        _ if KINDS_WITH_TEXT.contains(&kind) => return problem,
+        _ if problem.has_no_secrets => return problem,
         "check_failing" => "a health check of this node fails".to_owned(),
         "configuration" => "the configuration file of this node is invalid".to_owned(),
         "history_file" => "this node cannot write its history file".to_owned(),
         "hook_warning" => "a hook of `headcount lead` reports a problem".to_owned(),
         "key_file" => "the key file of this node is unreadable or invalid".to_owned(),
+        "no_leader" => "a group has no leader, because the hooks of its candidates fail".to_owned(),
         "seed_source" => "the seed file or source of this node is unreadable or invalid".to_owned(),
         "seed_unresolved" => "the host name of a seed of this node does not resolve".to_owned(),
         "state_file" => "this node cannot write its state file".to_owned(),

@@ -14,6 +14,7 @@ mod own_writes;
 mod ownership;
 mod problems;
 mod restarts;
+mod survival;
 mod transports;
 mod whole_node;
 mod wills;

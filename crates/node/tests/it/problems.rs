@@ -83,7 +83,7 @@ async fn a_node_that_returns_alone_says_so_until_a_peer_is_back() {
     cluster.kill("a").await;
     cluster.kill("n0").await;
     let node = cluster.add("a", |builder| builder.state_file(&state)).await;
-    assert_eq!(kinds(&node).await, ["old_peers_silent"]);
+    assert_eq!(kinds(&node).await, ["missing", "old_peers_silent"]);
     cluster.add("n0", |builder| builder).await;
     assert_eq!(kinds(&node).await, NONE);
 }

@@ -1,12 +1,15 @@
-//! Before a member leaves, it gives its writes to shared maps to peers that stay.
+//! Before a member leaves, it gives the entries of shared maps to peers that stay. After it has returned, it checks that
+//! it has them again.
+
+use std::collections::BTreeSet;
 
 use crate::item::{Held, Item};
 use crate::message::{Message, Update};
 use crate::news::Builder;
 use crate::store::Store;
-use crate::store::pull::{LONGEST_LIST, REPLY_BYTES};
+use crate::store::pull::{LONGEST_LIST, REPLY_BYTES, SYMBOLS_MAX};
 
-/// The requests that give one peer the entries of shared maps that this process wrote, the latest first. A request lists
+/// The requests that give one peer entries of shared maps, the latest first. A request lists
 /// entries, the reply names those that the peer lacks, and the following requests carry them. The peer passes each
 /// request to [`Store::answer_at`].
 #[derive(Clone, Debug)]
@@ -20,8 +23,29 @@ pub struct HandOver {
 impl HandOver {
     /// Hands over what this process has written so far. `None` if there is nothing.
     pub fn new(store: &Store) -> Option<HandOver> {
-        let unlisted = store.shared.own_ids();
+        HandOver::of(store.shared.ids_written(true))
+    }
+
+    /// Hands over the entries that other processes have written. `None` if there are none.
+    #[doc(hidden)]
+    pub fn of_others(store: &Store) -> Option<HandOver> {
+        HandOver::of(store.shared.ids_written(false))
+    }
+
+    fn of(unlisted: Vec<u64>) -> Option<HandOver> {
         (!unlisted.is_empty()).then_some(HandOver { unlisted, lacked: Vec::new() })
+    }
+
+    /// Leaves out the entries that the peer has, by its reply to [`Store::comparison`]. So the size of the requests
+    /// depends on the difference, and not on the size of the maps. Older releases do not reply with a sketch.
+    #[doc(hidden)]
+    pub fn skip_equal(&mut self, store: &mut Store, reply: &Message) {
+        if (1..=SYMBOLS_MAX).contains(&reply.symbols.len())
+            && let Some(differing) = store.differing(&reply.symbols)
+        {
+            let differing: BTreeSet<u64> = differing.iter().map(|held| held.item.id()).collect();
+            self.unlisted.retain(|id| differing.contains(id));
+        }
     }
 
     /// The next request, given the reply to the previous one. `None` once the peer has been given everything.
@@ -46,6 +70,18 @@ impl HandOver {
 }
 
 impl Store {
+    /// A request that compares all that this member holds with a peer. It finds about 700 differences.
+    #[doc(hidden)]
+    pub fn comparison(&mut self) -> Message {
+        Message { symbols: self.symbols(SYMBOLS_MAX), confirm: true, ..Message::default() }
+    }
+
+    /// Whether this member now holds every entry that a peer had when it replied to [`Store::comparison`].
+    #[doc(hidden)]
+    pub fn has_entries_of(&self, reply: &Message) -> bool {
+        !reply.more && self.lacked_entries(&reply.held).next().is_none()
+    }
+
     /// What this member holds of the entries of which a peer has a later write.
     pub(super) fn lacked_entries(&self, theirs: &[Held]) -> impl Iterator<Item = Held> {
         let entries = theirs.iter().filter(|theirs| matches!(theirs.item, Item::Entry(_)));

@@ -14,13 +14,32 @@ use crate::store::{Received, Store};
 /// Entries that were written later than this after the present time are refused: the clock of their writer is wrong.
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
 
+/// If the time goes back by less than this, that is noise, and not worth a look at every entry.
+const CORRECTION_MIN_MS: u64 = 1_000;
+
 /// The marks of deleted entries may take one in this many bytes of what living entries may, besides these.
 const MARKS_SHARE: usize = 4;
 
 impl Store {
-    /// Sets the Unix time in milliseconds. If it went back, the time goes on as before.
+    /// Sets the Unix time in milliseconds. If it goes back, entries that are then more than an hour ahead were written by
+    /// the wrong time, and go back by as much. Otherwise no peer would accept them, and no write could replace them.
     pub fn set_unix_time(&mut self, now: Time, unix_ms: u64) {
+        let back_ms = self.shared.unix_ms(now).saturating_sub(unix_ms);
         self.shared.set_unix_time(now, unix_ms);
+        if back_ms < CORRECTION_MIN_MS {
+            return;
+        }
+        let entries = self.shared.range(..).map(|(_, entry)| entry);
+        let ahead: Vec<_> = entries.filter(|it| is_too_far_ahead(it, unix_ms)).cloned().collect();
+        for entry in ahead {
+            let (id, written_ms) = (entry.id(), entry.written_ms.saturating_sub(back_ms).max(1));
+            let is_own = self.shared.is_own(id);
+            self.drop_entry(id);
+            self.merge(now, &SharedEntry { written_ms: written_ms.min(unix_ms.max(1)), ..entry });
+            if is_own {
+                self.shared.mark_as_own(id);
+            }
+        }
     }
 
     /// Writes an entry of a shared map, or deletes it. `written_ms` is the time of the write, by default the present
@@ -70,7 +89,7 @@ impl Store {
     /// Takes in an entry, unless a later write is known.
     pub(super) fn merge(&mut self, now: Time, entry: &SharedEntry) -> Received {
         let (id, unix_ms) = (entry.id(), self.shared.unix_ms(now));
-        if entry.written_ms > unix_ms + AHEAD_MAX.as_millis() as u64 {
+        if is_too_far_ahead(entry, unix_ms) {
             return Received::Refused;
         }
         let is_over = entry.expires_ms().is_some_and(|at| at <= unix_ms);
@@ -121,4 +140,8 @@ impl Store {
     pub fn entries<'a>(&'a self, map: &'a MapName) -> impl Iterator<Item = &'a SharedEntry> {
         self.shared.of_map(map).filter(|entry| entry.value.is_some())
     }
+}
+
+fn is_too_far_ahead(entry: &SharedEntry, unix_ms: u64) -> bool {
+    entry.written_ms > unix_ms.saturating_add(AHEAD_MAX.as_millis() as u64)
 }

@@ -32,7 +32,7 @@ pub(super) const LONGEST_LIST: usize = 16_384;
 
 /// The symbols of a request. They find about 170 differences. If there are more, the next one has four times as many.
 const SYMBOLS: usize = 256;
-const SYMBOLS_MAX: usize = 1_024;
+pub(super) const SYMBOLS_MAX: usize = 1_024;
 
 /// The requests without a reply, by peer.
 #[derive(Clone, Debug, Default)]
@@ -174,6 +174,9 @@ impl Store {
         }
         request.held.iter().for_each(|theirs| self.hear_of_own(None, theirs));
         if request.confirm {
+            if !request.symbols.is_empty() {
+                reply.message.symbols = self.symbols(request.symbols.len().min(SYMBOLS_MAX));
+            }
             reply.push_held(self.own().held(self.own));
             reply.message.held.extend(self.lacked_entries(&request.held));
         }

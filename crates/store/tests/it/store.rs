@@ -178,6 +178,7 @@ fn the_later_of_two_writes_wins_whatever_the_clocks_say() {
     assert_eq!(put("far ahead", Some(102 * hour)), Err(Error::Ahead));
     // The clock of this host is set back.
     a.set_unix_time(Time::ZERO, hour);
+    assert_eq!(a.held_entry(&map(0), "x").map(|held| held.revision), Some(hour));
     assert_eq!(a.put(Time::ZERO, &map(0), "x", None, None), Ok(true));
     assert_eq!(a.entries(&map(0)).count(), 0);
 }

@@ -170,10 +170,11 @@ impl Engine {
         lost.latest().filter_map(|(id, _)| lost.kept(id).cloned().or_else(|| self.member(id)))
     }
 
-    /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports.
+    /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
+    /// lists of missing members that this node has taken over.
     /// A driver that keeps a snapshot takes another one when this number changes.
     pub fn stranger_changes(&self) -> u64 {
-        self.view.strangers.changes()
+        self.view.strangers.changes() + self.inheritance.changes()
     }
 
     /// Whether this node knows other members but hears none of them.

@@ -21,6 +21,7 @@ mod bootstrap;
 #[cfg(feature = "calibration")]
 mod calibration;
 mod inspect;
+mod missing;
 mod newcomer;
 mod operate;
 pub(crate) mod own;
@@ -49,6 +50,7 @@ use crate::event::Event;
 use crate::ground::Ground;
 use crate::ground::context::Context;
 use crate::ground::pings::Purpose;
+use crate::inheritance::Inheritance;
 use crate::leave::Leaving;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
 use crate::quorum::VoterLeases;
@@ -82,6 +84,7 @@ pub struct Engine {
     sessions: Sessions,
     leases: Box<VoterLeases>,
     settings: Settings,
+    inheritance: Inheritance,
     reconnect: Reconnect,
     leaving: Leaving,
     store_news: StoreNews,
@@ -102,7 +105,7 @@ pub struct Engine {
     calibration: Calibration,
 }
 
-life_cycle_of!(Engine: ground, detector, spread, view, wills);
+life_cycle_of!(Engine: ground, detector, spread, inheritance, view, wills);
 
 impl Engine {
     /// An engine that knows no other member. `seed` determines all its random choices. Several
@@ -143,6 +146,7 @@ impl Engine {
             serving: own.serving,
             load: None,
             settings: Settings::default(),
+            inheritance: Inheritance::new(now),
             reconnect: Reconnect::default(),
             met_others: false,
             leaving: Leaving::default(),

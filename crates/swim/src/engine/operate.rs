@@ -60,6 +60,27 @@ impl Engine {
         }
     }
 
+    /// Starts with the bans and with [`Engine::settings_to_store`] of an earlier run. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_settings(
+        &mut self,
+        now: Time,
+        bans: Vec<Ban>,
+        (epoch, parameters): (u32, Option<Parameters>),
+    ) {
+        if let Some(config) = self.settings.restore(&self.ground.config, epoch, bans, parameters) {
+            self.adopt(now, config);
+        }
+        self.enforce_bans(now);
+        self.update_timers(now);
+    }
+
+    /// The epoch of the bans, and the parameters if they are to be stored with it.
+    #[doc(hidden)]
+    pub fn settings_to_store(&self) -> (u32, Option<Parameters>) {
+        self.settings.to_store(&self.ground.config)
+    }
+
     /// Removes a member from the cluster and keeps its name out for a while: at this node now, and at
     /// the others within a few periods. Replaces an earlier ban of the name.
     ///
@@ -100,13 +121,12 @@ impl Engine {
         hello: &Hello,
         newcomer: bool,
     ) -> Result<(), String> {
-        if let Some(config) =
-            self.settings.learn(&self.ground.at(now), hello.parameters, newcomer)?
-        {
+        let bans = self.bans().to_vec();
+        if let Some(config) = self.settings.learn_from(&self.ground.at(now), hello, newcomer)? {
             self.adopt(now, config);
-            if self.settings.learn_bans(&hello.bans) {
-                self.enforce_bans(now);
-            }
+        }
+        if self.bans() != bans {
+            self.enforce_bans(now);
         }
         Ok(())
     }
@@ -159,6 +179,7 @@ impl Engine {
         let banned: Vec<MemberId> = self.bans().iter().map(|ban| ban.name.id()).collect();
         for id in banned {
             self.ground.lost.forget_lost(id);
+            self.leases.forget_member(&self.ground.config, id);
             self.ground.table.drop_address(id);
             let record = self.ground.table.get(id).map(|record| record.claim);
             if let Some(claim) = record.filter(|claim| claim.status() < Status::Left) {

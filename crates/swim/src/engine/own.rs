@@ -145,9 +145,17 @@ impl Engine {
     }
 
     /// The wall clock shows this Unix time at `now`. Call this when that clock has stepped or drifted.
-    /// [`Engine::clock_difference_ms`] follows at once. The ends of bans follow if the peers have the new time too.
+    /// [`Engine::clock_difference_ms`] follows at once. The time of the table, by which bans end, follows within a few
+    /// periods, unless most peers agree on another time.
     pub fn set_wall_clock(&mut self, now: Time, unix_ms: u64) {
-        self.view.wall_clock.set(&self.ground.at(now), unix_ms);
+        let (wall_clock, cx) = (&mut self.view.wall_clock, &self.ground.at(now));
+        wall_clock.set(cx, unix_ms);
+        if !self.met_others
+            && cx.peers.is_empty()
+            && let Some(unix_ms) = wall_clock.trust_own(cx)
+        {
+            self.ground.table.set_unix_millis(now, unix_ms);
+        }
     }
 
     /// Replaces the seeds. This node contacts a seed whenever it, or a part of the cluster, may be

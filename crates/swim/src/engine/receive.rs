@@ -301,6 +301,7 @@ impl Engine {
         if !ack.not_me && ack.via != Via::Relay {
             self.leases.renew_lease(&self.ground.at(now), heartbeat, ping.sent);
             self.settings.follow_epoch(&mut self.ground.at(now), heartbeat);
+            self.inheritance.follow_uptime(&mut self.ground.at(now), heartbeat);
             self.ground.routes.verify(now, ping.id, ping.address);
             self.detect(now, |detector, cx| detector.member_answered(cx, ping.id));
         }

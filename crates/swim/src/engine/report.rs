@@ -113,6 +113,7 @@ impl Engine {
     }
 
     fn report_clock(&mut self) {
+        self.settings.set_clock_lead(self.view.wall_clock.lead_over_peers_ms());
         if let Some(ahead) = self.view.wall_clock.take_new_difference() {
             let by = Duration::from_millis(ahead.unsigned_abs());
             self.events.push_back(Event::ClockDiffers { by, behind: ahead > 0 });

@@ -1,6 +1,7 @@
 //! Streams: the driver's calls, and what follows from the frames that a session receives.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::{Time, Update};
@@ -111,7 +112,13 @@ impl Engine {
             Step::Hello(hello) => {
                 let (parameters, bans) = (Some(self.parameters()), self.bans().to_vec());
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
-                Frame::Hello(Hello { parameters, bans, unix_ms, ..hello })
+                let purpose = match self.ground.streams.get(id) {
+                    Some((Role::Exchange { peer, .. }, _)) if self.inheritance.asks(peer, id) => {
+                        Purpose::Join
+                    }
+                    _ => hello.purpose,
+                };
+                Frame::Hello(Hello { purpose, parameters, bans, unix_ms, ..hello })
             }
             Step::Tunnel(frame, datagrams) => {
                 let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
@@ -161,10 +168,16 @@ impl Engine {
                 self.apply_from_stream(now, id, &hello.own);
                 if hello.purpose == Purpose::Join {
                     self.detector.joined_with(&self.ground.at(now), &hello);
+                    self.miss_recalled(now, Duration::ZERO);
                 }
                 self.sessions.admit(&mut self.ground.at(now), id, &hello);
             }
             Received::Welcome { hello, newcomer } => {
+                if self.is_joining(id) {
+                    let epoch_ms = hello.parameters.map(|it| u64::from(it.epoch) * 1_000);
+                    self.admit_times(now, generations(&hello.own).chain(epoch_ms));
+                    self.inheritance.offered(now, id, &heartbeat);
+                }
                 match self.learn_settings(now, &hello, newcomer) {
                     Err(reason) if newcomer => {
                         return self.end_session(now, id, Some(SeedError::Parameters(reason)));
@@ -186,9 +199,19 @@ impl Engine {
                         self.own_changed(now, change);
                     }
                 }
+                if code == RefuseCode::Other {
+                    self.lower_generation(now);
+                }
                 self.end_session(now, id, Some(SeedError::Rejected { code, detail }));
             }
-            Received::Updates(updates) => self.apply_from_stream(now, id, &updates),
+            Received::Updates(mut updates) => {
+                if self.is_joining(id) {
+                    self.admit_times(now, generations(&updates));
+                    self.inheritance.receive(now, id, &updates);
+                    updates.retain(|update| !self.only_lists_missing(update));
+                }
+                self.apply_from_stream(now, id, &updates);
+            }
             Received::Ping { not_me } => {
                 if !not_me {
                     self.detector.pinged(now);
@@ -205,6 +228,31 @@ impl Engine {
                 self.receive_ack(now, &heartbeat, &ack);
             }
             Received::End(error) => self.end_session(now, id, error),
+        }
+    }
+
+    /// Whether this node has asked for all that a newcomer needs on this stream.
+    fn is_joining(&self, id: StreamId) -> bool {
+        matches!(self.ground.streams.get(id), Some((Role::Join { .. }, _)))
+            || self.inheritance.has_asked(id)
+    }
+
+    /// A cluster keeps the generations and the epoch that it admitted while its clocks were far ahead. A newcomer admits
+    /// them too, if the clocks are right by now.
+    fn admit_times(&mut self, now: Time, times_ms: impl Iterator<Item = u64>) {
+        let table = &mut self.ground.table;
+        if let Some(latest) = times_ms.max().filter(|latest| *latest > table.max_generation(now))
+            && self.view.wall_clock.difference_ms() == 0
+        {
+            table.admit_time(now, latest);
+        }
+    }
+
+    /// A peer may have refused this node for a generation from a clock that has been corrected since.
+    fn lower_generation(&mut self, now: Time) {
+        let unix_ms = self.view.wall_clock.own_time_ms(self.ground.table.unix_millis(now));
+        if let Some(change) = self.ground.table.lower_generation(now, unix_ms) {
+            self.own_changed(now, change);
         }
     }
 
@@ -227,6 +275,10 @@ impl Engine {
 
     /// Ends a session. `error` is `None` if it did its job.
     fn end_session(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
+        if let Some(missing) = self.inheritance.stream_ended(id, self.sessions.has_received_all(id))
+        {
+            self.inherit(now, missing);
+        }
         match self.sessions.end(&mut self.ground.at(now), id, error) {
             Some(Ended::Joined { seed }) => {
                 self.spread.catch_up_after_join(&mut self.ground.at(now));
@@ -252,6 +304,7 @@ impl Engine {
     /// Ends all sessions. The driver notices at the next step of each stream.
     pub(super) fn abandon_sessions(&mut self) {
         self.sessions.clear();
+        self.inheritance.abandon();
         for role in self.ground.streams.take_all() {
             if let Role::Join { seed, .. } = role {
                 let reason = "this node was isolated for too long, and starts over".to_owned();
@@ -260,4 +313,8 @@ impl Engine {
             }
         }
     }
+}
+
+fn generations<'a>(updates: impl IntoIterator<Item = &'a Update>) -> impl Iterator<Item = u64> {
+    updates.into_iter().map(|update| update.claim.life().generation)
 }

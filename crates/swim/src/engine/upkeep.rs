@@ -85,6 +85,7 @@ impl Engine {
         if !isolated {
             self.detect(now, FailureDetector::end_isolation);
         }
+        self.miss_recalled(now, self.ground.config.detection_time);
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);

@@ -27,7 +27,6 @@ pub(crate) struct Context<'a> {
     pub(crate) config: &'a Config,
     pub(crate) table: &'a Table,
     pub(crate) heartbeats: &'a PeerHeartbeats,
-    #[cfg(feature = "calibration")]
     pub(crate) lost: &'a super::lost::LostMembers,
     pub(crate) last_heard: Time,
     pub(crate) isolated: bool,

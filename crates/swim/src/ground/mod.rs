@@ -99,7 +99,6 @@ impl Ground {
             config: &self.config,
             table: &self.table,
             heartbeats: &self.heartbeats,
-            #[cfg(feature = "calibration")]
             lost: &self.lost,
             last_heard: self.last_heard,
             isolated: self.isolated,

@@ -11,6 +11,8 @@
 //!   probe            caller   ping
 //!                    server         ack close
 //! ```
+//! A caller that joins also gets the [missing members](crate::inheritance), after the table.
+//!
 //! A probe can also carry datagrams ([`tunnel`]).
 //!
 //! A server refuses a caller while its transfer budget is spent, and names other members. The
@@ -164,8 +166,8 @@ impl Sessions {
         }
     }
 
-    /// The next part of the table, and after its end the claims of which the peer has older ones. These
-    /// come last, so that the records before them stay in id order.
+    /// The next part of the table. After its end come the missing members, and the claims of which the peer has older
+    /// ones. These come last, so that the records before them stay in id order.
     pub(crate) fn next_chunk(
         &mut self,
         cx: &mut Context<'_>,
@@ -181,6 +183,17 @@ impl Sessions {
                 }
                 *cursor = Some(record.id());
             }
+        }
+        if let Sent::UpTo(cursor) = &mut session.missing_sent {
+            for id in cx.lost.after(*cursor).filter(|id| Some(*id) != session.peer) {
+                let kept = cx.lost.kept(id).map(|member| member.update(cx.now));
+                let update = kept.or_else(|| Some(cx.table.get(id)?.update(cx.now)));
+                if update.is_some_and(|update| !chunk.push(&update)) {
+                    return Some(chunk.finish(false));
+                }
+                *cursor = Some(id);
+            }
+            session.missing_sent = Sent::All;
         }
         while let Some(id) = session.outdated_at_peer.first().copied() {
             if cx.table.answer(id, cx.now).is_some_and(|update| !chunk.push(&update)) {
@@ -259,6 +272,11 @@ impl Sessions {
             return None;
         }
         Some(SeedError::Foreign(foreign_refusal(frame).unwrap_or_else(|| error.to_string())))
+    }
+
+    /// Whether the peer's whole table has arrived.
+    pub(crate) fn has_received_all(&self, id: StreamId) -> bool {
+        self.open.get(&id).is_some_and(|session| session.received_all)
     }
 
     /// The peer has an older claim about `member`. It gets the newer one before the stream ends.

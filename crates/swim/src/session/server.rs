@@ -21,12 +21,15 @@ impl Sessions {
     pub(crate) fn admit(&mut self, cx: &mut Context<'_>, id: StreamId, hello: &Hello) {
         let Some(session) = self.open.get_mut(&id) else { return };
         session.sent = Sent::UpTo(hello.after);
+        let mut records = cx.table.len();
         if hello.purpose == Purpose::Join {
+            session.missing_sent = Sent::UpTo(None);
+            records += cx.lost.len();
             // Otherwise a cluster whose nodes restart one by one forgets which members died lately, and
             // takes a claim that was cut off meanwhile for a new member.
             session.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
         }
-        if cx.table_budget.take_table(cx.now, cx.table.len()) {
+        if cx.table_budget.take_table(cx.now, records) {
             session.admitted_len = Some(cx.table.len());
         } else {
             session.finish_with(redirect(cx, hello.own.as_ref().map(|own| own.claim.id)));
@@ -49,7 +52,7 @@ pub(super) fn refusal_of(cx: &Context<'_>, hello: &Hello) -> Option<Frame> {
     if let Some(days) = clock_lead(cx, hello) {
         let detail = format!(
             "the caller's clock is {days} days ahead of this node's; correct the clock that is \
-             wrong and restart that node"
+             wrong"
         );
         return Some(refusal(RefuseCode::Other, detail));
     }

@@ -77,9 +77,14 @@ impl Settings {
         lifted
     }
 
-    /// Takes the bans of a peer whose epoch was learned. Returns whether they differ.
-    pub(crate) fn learn_bans(&mut self, bans: &[Ban]) -> bool {
-        std::mem::replace(&mut self.bans, bans.to_vec()) != bans
+    /// Adds the bans of a peer with the same epoch. The two lists differ only in what a clock has ended, and that clock
+    /// may have been wrong.
+    pub(super) fn complete_bans(&mut self, theirs: &[Ban]) {
+        for ban in theirs {
+            if self.bans.len() < MAX_BANS && !self.is_banned(ban.name.id()) {
+                self.bans.push(ban.clone());
+            }
+        }
     }
 
     pub(crate) fn expire_bans(&mut self, cx: &Context<'_>) {

@@ -2,7 +2,8 @@
 //! the [`bans`].
 //!
 //! ```text
-//!   join     the newcomer adopts the parameters of the cluster, or reports why it cannot
+//!   join     the newcomer adopts the settings of the cluster, or reports why it cannot. If it has stored a larger
+//!            epoch, the cluster adopts the newcomer's
 //!   change   one node sets new parameters, with a larger epoch
 //!              acks carry the epoch ── a larger one ──> open a stream to that member, which answers
 //!                                                       with the parameters
@@ -17,7 +18,7 @@ pub(crate) mod bans;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
-use headcount_wire::{Ban, Heartbeat, Parameters};
+use headcount_wire::{Ban, Heartbeat, Hello, Parameters};
 use rand::RngExt;
 
 use crate::config::{Config, ConfigError, Detector};
@@ -26,6 +27,9 @@ use crate::ground::context::Context;
 /// A change adds a random step to the epoch, at most this large. So two simultaneous changes get
 /// different epochs, and the larger one wins.
 const EPOCH_STEP_MAX: u32 = 1 << 12;
+
+/// No clock raises the epoch above this, which leaves room for 65,536 more changes.
+const EPOCH_OF_TIME_MAX: u32 = u32::MAX - (EPOCH_STEP_MAX << 16);
 
 /// The detection time must have room for this many round trips in a row, even on slow links.
 const ROUND_TRIPS: u32 = 5;
@@ -67,6 +71,11 @@ pub(crate) struct Settings {
     changed_by: Option<MemberId>,
     /// A later epoch, whose parameters this node cannot use.
     epoch_refused: u32,
+    /// The epoch of bans that were stored without parameters. It counts once a peer has told the parameters, so that
+    /// this node's configuration does not replace them.
+    epoch_held_back: Option<u32>,
+    /// By how many milliseconds this node's time is ahead of most peers'. They would refuse an epoch from far ahead.
+    clock_lead_ms: u64,
     bans: Vec<Ban>,
     /// See [`Settings::expect_own_ban`].
     own_ban_expected_since: Option<Time>,
@@ -99,9 +108,61 @@ impl Settings {
         Ok(config)
     }
 
-    /// Takes a peer's parameters if their epoch is larger, or in any case as a newcomer. Returns the
-    /// configuration to adopt, or why this node cannot use them.
-    pub(crate) fn learn(
+    /// Starts with the settings of an earlier run. Returns the configuration to adopt.
+    pub(crate) fn restore(
+        &mut self,
+        own: &Config,
+        epoch: u32,
+        bans: Vec<Ban>,
+        parameters: Option<Parameters>,
+    ) -> Option<Config> {
+        self.bans = bans;
+        let config = parameters.and_then(|parameters| config_with(own, parameters).ok());
+        match config {
+            Some(_) => (self.epoch, self.changed_by) = (epoch, parameters?.changed_by),
+            None => self.epoch_held_back = Some(epoch).filter(|epoch| *epoch > 0),
+        }
+        config
+    }
+
+    /// The epoch to store, and the parameters that belong to it. Those of epoch 0 are only this node's configuration.
+    pub(crate) fn to_store(&self, config: &Config) -> (u32, Option<Parameters>) {
+        match self.epoch_held_back {
+            Some(epoch) => (epoch, None),
+            None => (self.epoch, (self.epoch > 0).then(|| self.parameters(config))),
+        }
+    }
+
+    pub(crate) fn set_clock_lead(&mut self, lead_ms: u64) {
+        self.clock_lead_ms = lead_ms;
+    }
+
+    /// Takes what is newer of the settings in a peer's hello. Returns the configuration to adopt, or why this node
+    /// cannot use them.
+    pub(crate) fn learn_from(
+        &mut self,
+        cx: &Context<'_>,
+        hello: &Hello,
+        is_joining: bool,
+    ) -> Result<Option<Config>, String> {
+        let Some(theirs) = hello.parameters else { return Ok(None) };
+        // Nobody fetches the settings of a banned node, so its own would keep it out unnoticed.
+        let is_outside = is_joining && self.is_banned(cx.table.own_id());
+        let lacks_parameters = self.epoch == 0 && (is_joining || self.epoch_held_back.is_some());
+        let config = self.learn(cx, Some(theirs), is_outside || lacks_parameters)?;
+        match self.epoch_held_back.take() {
+            Some(epoch) if epoch > self.epoch && !is_outside => self.epoch = epoch,
+            _ if config.is_some() || is_outside => self.bans.clone_from(&hello.bans),
+            _ if (theirs.epoch, theirs.changed_by) == (self.epoch, self.changed_by) => {
+                self.complete_bans(&hello.bans);
+            }
+            _ => {}
+        }
+        Ok(config)
+    }
+
+    /// Takes a peer's parameters if their epoch is larger, or in any case as a newcomer.
+    fn learn(
         &mut self,
         cx: &Context<'_>,
         received: Option<Parameters>,
@@ -124,7 +185,8 @@ impl Settings {
     pub(crate) fn follow_epoch(&self, cx: &mut Context<'_>, heartbeat: &Heartbeat) {
         let sender: MemberId = heartbeat.sender.id;
         // Parameters that this node could not use are not requested again.
-        if heartbeat.epoch > self.epoch.max(self.epoch_refused)
+        let is_newer = heartbeat.epoch > self.epoch.max(self.epoch_refused);
+        if (is_newer || self.epoch_held_back.is_some() && self.epoch_refused == 0)
             && let Some(address) = cx.table.peer_address(sender)
         {
             cx.open_exchange(sender, address);
@@ -134,7 +196,9 @@ impl Settings {
     /// This node changes the parameters or the bans of the cluster.
     fn raise_epoch(&mut self, cx: &mut Context<'_>) {
         let step = cx.rng.random_range(1..=EPOCH_STEP_MAX);
-        self.epoch = self.epoch.max(epoch_of(cx.table.unix_millis(cx.now))).saturating_add(step);
+        let unix_ms = cx.table.unix_millis(cx.now).saturating_sub(self.clock_lead_ms);
+        let known = self.epoch.max(self.epoch_held_back.take().unwrap_or_default());
+        self.epoch = known.max(epoch_of(unix_ms).min(EPOCH_OF_TIME_MAX)).saturating_add(step);
         self.changed_by = Some(cx.table.own_id());
     }
 }

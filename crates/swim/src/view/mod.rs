@@ -1,4 +1,4 @@
-//! The trackers behind what a node shows its users. None of them changes what the protocol does.
+//! The trackers behind what a node shows its users. Only [`wall_clock`] changes what the protocol does.
 
 mod accusations;
 pub(crate) mod agreement;

@@ -578,8 +578,8 @@ pub struct Ban {
 /// The detector settings of a cluster. All members use the same ones.
 ///
 /// Parameters with a larger epoch replace those with a smaller one. Of two with the same epoch, the
-/// larger ones win, compared field by field. A new member always takes those of the cluster that it
-/// joins.
+/// larger ones win, compared field by field. A new member with epoch 0 takes those of the cluster
+/// that it joins.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Parameters {
     /// 0 when the cluster starts. Every change in the running cluster raises it, at least to the Unix
@@ -664,6 +664,7 @@ pub enum Purpose {
     /// Missing. The receiver refuses the stream.
     Unspecified = 0,
     /// The caller wants to join the cluster. It needs the whole table, and its own record gossiped.
+    /// After the table it gets the missing members, as failed updates with attributes and ages.
     Join = 1,
     /// A member wants a push-pull exchange: both tables become equal.
     Exchange = 2,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use headcount::RemoteView;
 use headcount::view::{
     CensusView, HealthView, KeysView, MemberView, QuorumView, RemoteDocument, ReportView, View,
 };
@@ -19,6 +20,7 @@ use crate::api::error::Code;
 use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
+use crate::api::restarts::{CaughtUp, ReleaseView};
 use crate::filter::Filter;
 use crate::show::state;
 use crate::show::verdict::is_sure;
@@ -114,20 +116,45 @@ pub(super) async fn view_of(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Json<RemoteDocument>, Refusal> {
+    Ok(Json(RemoteDocument::new(&ask(&app, &name).await?, &app.node)))
+}
+
+/// The release that a member runs. This agent asks it
+#[utoipa::path(
+    get,
+    path = "/v1/members/{name}/release",
+    params(("name" = String, Path, description = "Name of the member")),
+    responses((status = 200, body = ReleaseView))
+)]
+pub(super) async fn release_of(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+) -> Result<Json<ReleaseView>, Refusal> {
+    Ok(Json(ReleaseView { release: ask(&app, &name).await?.release }))
+}
+
+/// Whether this agent has caught up since its start, so that a rolling restart may stop the next member
+#[utoipa::path(get, path = "/v1/caught-up", responses((status = 200, body = CaughtUp)))]
+pub(super) async fn caught_up(State(app): State<Arc<App>>) -> Json<CaughtUp> {
+    let reason = app.node.catching_up().await;
+    Json(CaughtUp { caught_up: reason.is_none(), reason })
+}
+
+async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
     if let Some(member) =
-        MemberView::of(&app.node, &name).filter(|it| !state::State::of(it).is_live())
+        MemberView::of(&app.node, name).filter(|it| !state::State::of(it).is_live())
     {
         let (message, remedy) =
             (format!("{name} is {}", member.status), "only live members answer");
         return Err(Refusal::explained(StatusCode::CONFLICT, Code::NotLive, message, remedy));
     }
-    let view = timeout(VIEW_DEADLINE, app.node.view_of(&name)).await;
+    let view = timeout(VIEW_DEADLINE, app.node.view_of(name)).await;
     let view = view.map_err(|_| {
         let message = format!("{name} does not answer");
         let remedy = format!("GET /v1/members/{name} tells its status");
         Refusal::explained(StatusCode::GATEWAY_TIMEOUT, Code::NoAnswer, message, &remedy)
     })??;
-    Ok(Json(RemoteDocument::new(&view, &app.node)))
+    Ok(view)
 }
 
 /// Cluster health, and the quality of the links of this agent

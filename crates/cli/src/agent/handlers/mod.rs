@@ -122,6 +122,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(look::member))
         .routes(|| routes!(look::proven_dead))
         .routes(|| routes!(look::view_of))
+        .routes(|| routes!(look::release_of))
+        .routes(|| routes!(look::caught_up))
         .routes(|| routes!(checks::checks_of))
         .routes(|| routes!(links::links))
         .routes(|| routes!(events::events))

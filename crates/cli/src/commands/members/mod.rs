@@ -9,6 +9,7 @@ use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
 use crate::client::source::{Source, SourceArgs};
+use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
@@ -19,6 +20,9 @@ use table::Selection;
 
 /// Time between two pictures of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// Members that have not told their release after this time count as unknown.
+const RELEASES_TIME: Duration = Duration::from_secs(30);
 
 /// Begins a second screen without a cursor; ends it, so that the terminal is as it was.
 const BEGIN: &str = "\x1b[?1049h\x1b[?25l";
@@ -41,6 +45,10 @@ pub(crate) struct Args {
     #[arg(long)]
     wide: bool,
 
+    /// Asks each live member which release it runs, and lists that
+    #[arg(long, conflicts_with_all = ["watch", "wide"])]
+    releases: bool,
+
     /// Repeats this every second until Ctrl-C
     #[arg(long, conflicts_with = "json")]
     watch: bool,
@@ -60,7 +68,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         return watch(&args, &source).await;
     }
     let mut view = source.view().await?;
-    if args.json {
+    if args.releases {
+        let members = view.members.iter().filter(|member| args.filter.matches(member));
+        let releases = Releases::ask(&source, &view, members, RELEASES_TIME).await;
+        match args.json {
+            true => output::json(&releases)?,
+            false => output::line(&releases.table(&Terminal::now()))?,
+        }
+    } else if args.json {
         view.members.retain(|member| args.filter.matches(member));
         output::json(&view)?;
     } else {

@@ -1,0 +1,87 @@
+//! Which release each live member runs. Gossip does not carry that, so the members are asked.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use headcount::view::{MemberView, View};
+use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::source::Source;
+use crate::show::names::ranges;
+use crate::show::state::State;
+use crate::show::table;
+use crate::show::terminal::Terminal;
+
+/// This many members are asked at a time.
+const ASKED_AT_ONCE: usize = 16;
+
+/// Stands for the releases that do not tell their number.
+const OLDER: &str = "0.1.2 or older";
+
+/// Lists of names in a sentence are at most this wide.
+const NAMES_WIDTH: usize = 40;
+
+/// The release of each member that was asked. `None`: it has not answered.
+#[derive(Debug, Serialize)]
+pub(super) struct Releases(BTreeMap<String, Option<String>>);
+
+impl Releases {
+    /// Asks the live ones of these members, for this time in all.
+    pub(super) async fn ask<'a>(
+        source: &Source,
+        view: &View,
+        members: impl Iterator<Item = &'a MemberView>,
+        time: Duration,
+    ) -> Releases {
+        let deadline = Instant::now() + time;
+        let asked = members.filter(|it| State::of(it).is_live()).map(|member| async move {
+            let answer = timeout_at(deadline, source.release_of(view, &member.name)).await;
+            let release = answer.ok().and_then(Result::ok);
+            (member.name.clone(), release.map(|it| it.unwrap_or_else(|| OLDER.to_owned())))
+        });
+        Releases(stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await)
+    }
+
+    pub(super) fn table(&self, terminal: &Terminal) -> String {
+        let row = |(name, release): (&String, &Option<String>)| {
+            vec![name.clone(), release.clone().unwrap_or_else(|| "unknown".to_owned())]
+        };
+        table::fit(["name", "release"], self.0.iter().map(row), terminal)
+    }
+
+    /// A sentence, if the members run different releases.
+    pub(super) fn mixture(&self) -> Option<String> {
+        let mut members: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (name, release) in &self.0 {
+            if let Some(release) = release {
+                members.entry(release).or_default().push(name);
+            }
+        }
+        let part = |(release, names): (&&str, &Vec<&str>)| {
+            format!("{release} on {}", ranges(names.iter().copied(), NAMES_WIDTH))
+        };
+        let parts: Vec<String> = members.iter().map(part).collect();
+        (parts.len() > 1)
+            .then(|| format!("the members run different releases: {}", parts.join("; ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_members_that_answer_with_different_releases_are_a_mixture() {
+        let mixture = |releases: [Option<&str>; 3]| {
+            let names = ["a", "b", "c"].map(String::from).into_iter();
+            Releases(names.zip(releases.map(|it| it.map(String::from))).collect()).mixture()
+        };
+        assert_eq!(mixture([Some("0.1.3"), None, Some("0.1.3")]), None);
+        assert_eq!(
+            mixture([Some("0.1.3"), None, Some(OLDER)]).as_deref(),
+            Some("the members run different releases: 0.1.2 or older on c; 0.1.3 on a")
+        );
+    }
+}

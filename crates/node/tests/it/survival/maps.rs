@@ -1,0 +1,102 @@
+//! Shared maps in a rolling restart.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use headcount::Node;
+use headcount::testing::{Cluster, Network};
+use tokio::time::{Instant, sleep};
+
+use super::{LEAVE, SECOND, SETTLE, address, caught_up};
+
+fn fill(node: &Node, count: usize, bytes: usize) {
+    let (map, value) = (node.store().map("m", None), Bytes::from(vec![7; bytes]));
+    (0..count).for_each(|key| map.put(key.to_string(), value.clone()).expect("it fits"));
+}
+
+fn entries(node: &Node) -> usize {
+    node.store().map("m", None).entries().len()
+}
+
+/// A stream carries 64 KiB in 3 ms then, which is 175 Mbit/s.
+fn limit_rate(cluster: &Cluster, hosts: &[&str]) {
+    cluster.delay(Duration::from_millis(2), hosts, hosts);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_keeps_64_mib_on_a_link_of_less_than_200_mbit() {
+    const COUNT: usize = 1_023;
+    let mut cluster = Cluster::start(2).await;
+    limit_rate(&cluster, &["n0", "n1"]);
+    fill(cluster.node("n0"), COUNT, 64 << 10);
+    cluster.until(|| entries(cluster.node("n1")) == COUNT).await;
+    for name in ["n0", "n1"] {
+        assert!(cluster.node(name).leave(LEAVE).await.writes_delivered);
+        cluster.kill(name).await;
+        let (node, start) = (cluster.add(name, |it| it).await, Instant::now());
+        node.ready().await.expect("it runs");
+        assert!(start.elapsed() < SECOND / 10, "readiness does not wait for the maps");
+        caught_up(&node).await;
+        assert_eq!(entries(&node), COUNT);
+        assert!(start.elapsed().as_secs_f64() > 64.0 * 8.0 / 200.0, "the link is that slow");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaver_hands_over_what_others_wrote_or_says_that_it_could_not() {
+    for (deadline, is_enough) in [(LEAVE, true), (SECOND / 20, false)] {
+        let mut cluster = Cluster::start(2).await;
+        limit_rate(&cluster, &["n0", "n1"]);
+        fill(cluster.node("n0"), 100, 64 << 10);
+        cluster.until(|| entries(cluster.node("n1")) == 100).await;
+        cluster.kill("n0").await;
+        let node = cluster.add("n0", |it| it).await;
+        cluster.agreement().await;
+        assert!(entries(&node) < 100);
+        assert_eq!(cluster.node("n1").leave(deadline).await.writes_delivered, is_enough);
+        assert_eq!(entries(&node) == 100, is_enough);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaver_does_not_list_the_entries_that_its_peer_has() {
+    let cluster = Cluster::start(2).await;
+    fill(cluster.node("n0"), 20_000, 1);
+    cluster.until(|| cluster.node("n1").store().map("m", None).get("19999").is_some()).await;
+    caught_up(cluster.node("n1")).await;
+    // A list of all entries would take ten windows of a stream, and so more than two seconds.
+    cluster.delay(SECOND / 5, ["n0", "n1"], ["n0", "n1"]);
+    assert!(cluster.node("n1").leave(LEAVE).await.writes_delivered);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seed_that_returns_without_seeds_catches_up_once_its_cluster_finds_it() {
+    let network = Network::new(0);
+    let start = async |host: u8| {
+        let builder = Node::builder("c").name(format!("n{host}")).seeds([address(1)]);
+        builder.start_on(network.bind(address(host))).await.expect("it starts")
+    };
+    let (seed, other) = (start(1).await, start(2).await);
+    fill(&other, 200, 64 << 10);
+    sleep(SETTLE).await;
+    assert!(seed.leave(LEAVE).await.complete);
+    seed.shutdown().await;
+    let seed = start(1).await;
+    caught_up(&seed).await;
+    assert_eq!(entries(&seed), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_voter_catches_up_when_it_votes_and_the_quorum_can_spare_one() {
+    const VOTERS: [&str; 3] = ["a", "b", "c"];
+    let mut cluster = Cluster::new(0);
+    for name in VOTERS {
+        cluster.add(name, |it| it.voters(VOTERS)).await;
+    }
+    let (c, start) = (cluster.node("c").clone(), Instant::now());
+    caught_up(&c).await;
+    assert!(start.elapsed() >= c.parameters().detection_time);
+    cluster.kill("a").await;
+    sleep(SETTLE).await;
+    assert!(c.catching_up().await.is_some_and(|reason| reason.ends_with("down: a")));
+}

@@ -1,0 +1,57 @@
+//! What a cluster knows after restarts, outages and wrong clocks.
+
+mod clocks;
+mod maps;
+mod missing;
+mod model;
+mod settings;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount::Node;
+use headcount::view::View;
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_hours(24);
+const DAY_MS: i64 = 86_400_000;
+
+/// Enough for a failure to be detected, and for the state files to follow.
+const SETTLE: Duration = Duration::from_secs(25);
+
+/// The deadline of an agent's graceful leave.
+const LEAVE: Duration = Duration::from_secs(3);
+
+type Names = BTreeSet<String>;
+
+fn names<const N: usize>(names: [&str; N]) -> Names {
+    names.map(String::from).into()
+}
+
+fn address(host: u8) -> SocketAddr {
+    ([127, 0, 0, host], 7_946).into()
+}
+
+fn bans(node: &Node) -> Names {
+    node.bans().iter().map(|ban| ban.name.to_string()).collect()
+}
+
+/// The missing members, as `headcount members` lists them.
+fn missing(node: &Node) -> Names {
+    let failed = View::of(node).members.into_iter().filter(|member| member.status == "failed");
+    failed.map(|member| member.name).collect()
+}
+
+/// What `headcount wait --caught-up` does.
+async fn caught_up(node: &Node) {
+    let wait = async {
+        while node.members().live_len() < 2 || node.catching_up().await.is_some() {
+            sleep(SECOND / 10).await;
+        }
+    };
+    if timeout(SECOND * 120, wait).await.is_err() {
+        panic!("{} still waits for {:?}", node.name(), node.catching_up().await);
+    }
+}

@@ -12,6 +12,7 @@ use crate::engine::Engine;
 use crate::event::Event;
 use crate::lifecycle::Part;
 use crate::member::Member;
+use crate::settings::ClockLeads;
 use crate::view::partition::IsolationEnd;
 
 impl Engine {
@@ -113,7 +114,10 @@ impl Engine {
     }
 
     fn report_clock(&mut self) {
-        self.settings.set_clock_lead(self.view.wall_clock.lead_over_peers_ms());
+        self.settings.set_clock_leads(ClockLeads {
+            over_most_ms: self.view.wall_clock.lead_over_most_ms(),
+            over_any_ms: self.view.wall_clock.lead_over_any_ms(),
+        });
         if let Some(ahead) = self.view.wall_clock.take_new_difference() {
             let by = Duration::from_millis(ahead.unsigned_abs());
             self.events.push_back(Event::ClockDiffers { by, behind: ahead > 0 });

@@ -110,7 +110,8 @@ impl Engine {
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);
             }
             Step::Hello(hello) => {
-                let (parameters, bans) = (Some(self.parameters()), self.bans().to_vec());
+                let parameters = Some(self.parameters());
+                let bans = self.settings.bans_to_send(&self.ground.at(now));
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
                 let purpose = match self.ground.streams.get(id) {
                     Some((Role::Exchange { peer, .. }, _)) if self.inheritance.asks(peer, id) => {

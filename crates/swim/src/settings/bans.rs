@@ -63,6 +63,7 @@ impl Settings {
             return Err(BanError::TooMany);
         }
         self.bans.retain(|known| known.name != ban.name);
+        self.ended.retain(|known| known.name != ban.name);
         self.bans.push(ban);
         self.raise_epoch(cx);
         Ok(())
@@ -70,7 +71,9 @@ impl Settings {
 
     /// Returns whether the name had a ban.
     pub(crate) fn unban(&mut self, cx: &mut Context<'_>, name: &Name) -> bool {
-        let lifted = self.bans.extract_if(.., |ban| ban.name == *name).count() > 0;
+        let lists = [&mut self.bans, &mut self.ended];
+        let lifted =
+            lists.map(|list| list.extract_if(.., |ban| ban.name == *name).count()) != [0, 0];
         if lifted {
             self.raise_epoch(cx);
         }
@@ -89,7 +92,18 @@ impl Settings {
 
     pub(crate) fn expire_bans(&mut self, cx: &Context<'_>) {
         let unix_ms = cx.table.unix_millis(cx.now);
-        self.bans.retain(|ban| ban.until_ms > unix_ms);
+        let ended: Vec<Ban> = self.bans.extract_if(.., |ban| ban.until_ms <= unix_ms).collect();
+        self.ended.retain(|known| ended.iter().all(|ban| ban.name != known.name));
+        self.ended.extend(ended);
+        self.ended.retain(|ban| ban.until_ms > unix_ms.saturating_sub(self.leads.over_any_ms));
+    }
+
+    /// The bans for a hello. It includes those that have ended by this node's time but not by a peer's. Otherwise a change
+    /// on a host whose clock is ahead would lift them on all hosts.
+    pub(crate) fn bans_to_send(&self, cx: &Context<'_>) -> Vec<Ban> {
+        let earliest_ms = cx.table.unix_millis(cx.now).saturating_sub(self.leads.over_any_ms);
+        let may_last = |ban: &&Ban| ban.until_ms > earliest_ms && !self.is_banned(ban.name.id());
+        self.bans.iter().chain(self.ended.iter().filter(may_last)).take(MAX_BANS).cloned().collect()
     }
 
     /// Others say that this life was evicted, though this node knows of no ban.

@@ -74,11 +74,19 @@ pub(crate) struct Settings {
     /// The epoch of bans that were stored without parameters. It counts once a peer has told the parameters, so that
     /// this node's configuration does not replace them.
     epoch_held_back: Option<u32>,
-    /// By how many milliseconds this node's time is ahead of most peers'. They would refuse an epoch from far ahead.
-    clock_lead_ms: u64,
+    leads: ClockLeads,
     bans: Vec<Ban>,
+    /// See [`Settings::bans_to_send`].
+    ended: Vec<Ban>,
     /// See [`Settings::expect_own_ban`].
     own_ban_expected_since: Option<Time>,
+}
+
+/// By how many milliseconds this node's time is ahead of its peers' clocks. 0 while the clocks agree.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ClockLeads {
+    pub(crate) over_most_ms: u64,
+    pub(crate) over_any_ms: u64,
 }
 
 impl Settings {
@@ -133,8 +141,8 @@ impl Settings {
         }
     }
 
-    pub(crate) fn set_clock_lead(&mut self, lead_ms: u64) {
-        self.clock_lead_ms = lead_ms;
+    pub(crate) fn set_clock_leads(&mut self, leads: ClockLeads) {
+        self.leads = leads;
     }
 
     /// Takes what is newer of the settings in a peer's hello. Returns the configuration to adopt, or why this node
@@ -152,7 +160,9 @@ impl Settings {
         let config = self.learn(cx, Some(theirs), is_outside || lacks_parameters)?;
         match self.epoch_held_back.take() {
             Some(epoch) if epoch > self.epoch && !is_outside => self.epoch = epoch,
-            _ if config.is_some() || is_outside => self.bans.clone_from(&hello.bans),
+            _ if config.is_some() || is_outside => {
+                (self.bans, self.ended) = (hello.bans.clone(), Vec::new())
+            }
             _ if (theirs.epoch, theirs.changed_by) == (self.epoch, self.changed_by) => {
                 self.complete_bans(&hello.bans);
             }
@@ -196,7 +206,8 @@ impl Settings {
     /// This node changes the parameters or the bans of the cluster.
     fn raise_epoch(&mut self, cx: &mut Context<'_>) {
         let step = cx.rng.random_range(1..=EPOCH_STEP_MAX);
-        let unix_ms = cx.table.unix_millis(cx.now).saturating_sub(self.clock_lead_ms);
+        // The peers would refuse an epoch from far ahead.
+        let unix_ms = cx.table.unix_millis(cx.now).saturating_sub(self.leads.over_most_ms);
         let known = self.epoch.max(self.epoch_held_back.take().unwrap_or_default());
         self.epoch = known.max(epoch_of(unix_ms).min(EPOCH_OF_TIME_MAX)).saturating_add(step);
         self.changed_by = Some(cx.table.own_id());

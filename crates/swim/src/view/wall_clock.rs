@@ -72,11 +72,17 @@ impl WallClock {
     }
 
     /// By how much the table's time is ahead of the clocks of most peers. 0 if those agree with this node's clock.
-    pub(crate) fn lead_over_peers_ms(&self) -> u64 {
+    pub(crate) fn lead_over_most_ms(&self) -> u64 {
         match self.difference_ms() {
             0 => 0,
             difference => difference.saturating_add(self.own_ahead_ms).min(0).unsigned_abs(),
         }
+    }
+
+    /// By how much the table's time is ahead of the earliest clock of a peer. 0 within the tolerance.
+    pub(crate) fn lead_over_any_ms(&self) -> u64 {
+        let leads = self.readings.iter().map(|reading| reading.ahead_ms.min(0).unsigned_abs());
+        leads.max().filter(|lead_ms| *lead_ms >= TOLERANCE_MS).unwrap_or_default()
     }
 
     /// The time on this node's wall clock, if the table's time is `unix_ms`.

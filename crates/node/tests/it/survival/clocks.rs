@@ -47,6 +47,10 @@ async fn a_minority_of_wrong_clocks_ends_no_entry_and_no_ban_on_other_hosts() {
                 assert_eq!(bans(node), names(["x"]), "{hosts} hosts");
             }
         }
+        // A change publishes the list of a host with a wrong clock.
+        cluster.node("n0").evict("y", HOUR, "").await.expect("there is room");
+        assert!(cluster.node("n0").unban("y").await.expect("it runs"));
+        sleep(SETTLE).await;
         wrong.iter().for_each(|name| cluster.set_clock(name, 0));
         sleep(RECOVERY).await;
         assert_all_read(&cluster, Some(HOUR), "before", &format!("{hosts} hosts"));

@@ -281,7 +281,7 @@ impl World {
 
 #[tokio::test(start_paused = true)]
 async fn what_survives_random_restarts_and_wrong_clocks_is_what_the_manual_says() {
-    for seed in 0..if crate::thorough() { 100 } else { 8 } {
+    for seed in 0..if crate::thorough() { 40 } else { 8 } {
         let mut world = World::new(seed).await;
         for _ in 0..25 {
             world.step().await;

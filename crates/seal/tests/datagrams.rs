@@ -130,6 +130,7 @@ fn a_revoked_key_opens_nothing_even_from_a_known_process() {
 #[test]
 fn a_removed_key_opens_nothing_after_its_time_even_from_a_known_process() {
     let (mut a, mut b) = (sealer("a", &list(&[1])), sealer("b", &list(&[1])));
+    assert!(b.open(&sealed(&mut a, 0)).is_ok());
     b.replace_keys(Time::ZERO, &list(&[2]));
     assert!(b.open(&sealed(&mut a, 1)).is_ok());
     b.expire_keys(Time::ZERO + RETIRED_FOR);

@@ -169,6 +169,11 @@ impl GroundTruth {
         self.changed(at);
     }
 
+    /// Whether the network is partitioned now.
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.separations.last().is_some_and(|separation| separation.to == Time::MAX)
+    }
+
     pub(crate) fn changed(&mut self, at: Time) {
         self.last_change = at;
         self.changes += 1;

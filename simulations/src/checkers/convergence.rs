@@ -68,13 +68,8 @@ pub(crate) fn difference(views: &[View], hash: impl Fn(&View) -> u64) -> Option<
     let (first, rest) = views.split_first()?;
     let other = rest.iter().find(|view| hash(view) != hash(first))?;
     Some(format!(
-        "node {} holds {:016x} ({} live), node {} holds {:016x} ({} live)",
-        first.node,
-        hash(first),
-        first.size,
-        other.node,
-        hash(other),
-        other.size
+        "node {} ({} live members) and node {} ({} live members) hold different records",
+        first.node, first.size, other.node, other.size
     ))
 }
 
@@ -118,7 +113,8 @@ impl Convergence {
         let name = "convergence";
         Some(match took {
             Some(took) if took <= limit => {
-                Check::new(name, true, format!("{} after the last change", show(took)))
+                let scope = if truth.is_partitioned() { "within each side, " } else { "" };
+                Check::new(name, true, format!("{scope}{} after the last change", show(took)))
             }
             Some(took) => {
                 let took = show(took);
@@ -127,7 +123,10 @@ impl Convergence {
             }
             None => {
                 let problem = self.problem.as_deref().unwrap_or("no view at all");
-                let detail = format!("not at the end ({end}), last change at {calm}: {problem}");
+                let limit = show(limit);
+                let detail = format!(
+                    "not at the end ({end}), last change at {calm}: {problem}; the bound is {limit}"
+                );
                 Check::new(name, false, detail)
             }
         })

@@ -168,12 +168,16 @@ impl Detection {
                 match crash.late.get(&observer) {
                     Some(at) => late.add(|| {
                         let took = show(at.since(crash.at));
-                        format!("node {observer} noticed the crash of node {crashed} after {took}")
+                        format!(
+                            "node {observer} noticed the crash of node {crashed} after {took}; the limit is {}",
+                            show(limit)
+                        )
                     }),
                     None => late.add(|| {
                         let at = crash.at;
                         format!(
-                            "node {observer} has not noticed the crash of node {crashed} at {at} by {end}"
+                            "node {observer} has not noticed the crash of node {crashed} at {at} by {end}; the limit is {}",
+                            show(limit)
                         )
                     }),
                 }
@@ -188,7 +192,10 @@ impl Detection {
         for crash in &self.crashes {
             let took = crash.first_failed.map(|at| at.since(crash.at));
             if let Some(took) = took.filter(|took| *took < patience) {
-                early.add(|| format!("node {} was declared after {}", crash.node, show(took)));
+                let (node, took, least) = (crash.node, show(took), show(patience));
+                early.add(|| {
+                    format!("node {node} was declared failed after {took}; the minimum is {least}")
+                });
             }
         }
         let fine = format!("none declared before {}", show(patience));

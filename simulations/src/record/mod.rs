@@ -8,12 +8,13 @@ mod names;
 pub(crate) mod observed_event;
 pub(crate) mod run_summary;
 mod traffic;
+mod update_spread;
 
 use headcount_state::{AttributesVersion, MemberId, Table, Time};
 use headcount_swim::{Engine, Event, StreamEnd};
 use headcount_wire::ClusterId;
 
-use crate::ground_truth::Ending;
+use crate::ground_truth::{Ending, GroundTruth};
 use crate::network::PREFIX_BYTES;
 use crate::network::{DropReason, Fate};
 use crate::scenario::{ScenarioError, only_label};
@@ -25,8 +26,9 @@ pub use traffic::{Second, Traffic};
 use attribute_spread::Spread;
 use entry::ARRIVES;
 use message::Decoded;
-use names::Names;
+pub(crate) use names::Names;
 use traffic::Meter;
+use update_spread::{Received, SpreadReport, UpdateSpread};
 
 pub use attribute_spread::AttributeChange;
 pub(crate) use observed_event::Journal;
@@ -70,6 +72,7 @@ pub(crate) struct Recording {
     log: Option<Log>,
     meter: Option<Meter>,
     spread: Option<Spread>,
+    updates: Option<UpdateSpread>,
 }
 
 #[derive(Debug)]
@@ -97,9 +100,15 @@ impl Recorder {
         nodes: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> &mut Recording {
         self.0.get_or_insert_with(|| {
-            let mut names = Names::default();
-            nodes.for_each(|(label, name)| names.add(label, name));
-            Box::new(Recording { cluster, names, log: None, meter: None, spread: None })
+            let names = Names::of(nodes);
+            Box::new(Recording {
+                cluster,
+                names,
+                log: None,
+                meter: None,
+                spread: None,
+                updates: None,
+            })
         })
     }
 
@@ -128,6 +137,17 @@ impl Recorder {
         self.0.as_mut()?.spread.as_mut()
     }
 
+    pub(crate) fn followed_updates(&self, truth: &GroundTruth) -> Vec<SpreadReport> {
+        let reports = |it: &Recording| Some(it.updates.as_ref()?.reports(truth, &it.names));
+        self.0.as_deref().and_then(reports).unwrap_or_default()
+    }
+
+    pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
+        if let Some(updates) = self.0.as_mut().and_then(|it| it.updates.as_mut()) {
+            updates.observe(truth, event);
+        }
+    }
+
     pub(crate) fn node_added(&mut self, label: &str, name: &str) {
         let Some(recording) = self.0.as_mut() else { return };
         recording.names.add(label, name);
@@ -146,6 +166,11 @@ impl Recorder {
         let Some(recording) = self.0.as_mut() else { return };
         recording.meter.iter_mut().for_each(|meter| meter.sent(at, node, bytes.len()));
         recording.count_copies(bytes, Decoded::datagram);
+        if let (Some(updates), Some(to), Fate::Pass | Fate::Deliver(_)) =
+            (&mut recording.updates, to, fate)
+        {
+            updates.sent(at, node, to, bytes);
+        }
         recording.message(at, (node, to), bytes, Decoded::datagram, |names, message| {
             EntryKind::Sent {
                 to: to.map(|to| names.node(to)),
@@ -173,6 +198,9 @@ impl Recorder {
         corrupt: bool,
     ) {
         let Some(recording) = self.0.as_mut() else { return };
+        if let Some(updates) = &mut recording.updates {
+            updates.received(at, Received { node, from, is_frame: false, bytes: bytes.to_vec() });
+        }
         recording.message(at, (node, Some(node)), bytes, Decoded::datagram, |names, message| {
             let (from, bytes) = (names.node(from), bytes.len());
             EntryKind::Received { from, bytes, corrupt, message }
@@ -204,6 +232,10 @@ impl Recorder {
         let Some(recording) = self.0.as_mut() else { return };
         let (bytes, Endpoint { stream, node, peer }) = (frame.len(), end);
         let body = frame.get(PREFIX_BYTES..).unwrap_or_default();
+        if let Some(updates) = &mut recording.updates {
+            updates
+                .received(at, Received { node, from: peer, is_frame: true, bytes: body.to_vec() });
+        }
         recording.message(at, (node, Some(node)), body, Decoded::frame, |names, message| {
             EntryKind::FrameReceived { from: names.node(peer), stream, bytes, message }
         });
@@ -320,6 +352,10 @@ impl Recording {
 
     pub(crate) fn watch_changes(&mut self) {
         self.spread = Some(Spread::default());
+    }
+
+    pub(crate) fn follow_updates(&mut self, initial_nodes: usize) {
+        self.updates = Some(UpdateSpread::new(self.cluster, initial_nodes));
     }
 
     /// Adds an entry that concerns only its own node.

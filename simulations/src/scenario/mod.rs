@@ -77,7 +77,7 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
     /// The faults, in any order.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "fault::read::list", skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
     /// The faults of the kinds that [`Fault`] lacks, in any order.
     #[serde(default, skip_serializing_if = "is_default")]

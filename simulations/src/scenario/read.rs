@@ -8,7 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::scenario::check::{PathStep, show_path};
-use crate::scenario::{Scenario, ScenarioError};
+use crate::scenario::{Scenario, ScenarioError, fault};
 
 /// Largest scenario file. Parsing can take a hundred times as much memory.
 const FILE_MIB_MAX: u64 = 4;
@@ -19,7 +19,8 @@ impl Scenario {
     /// # Errors
     /// [`ScenarioError`] names the line, the field and what to change.
     pub fn from_toml(text: &str) -> Result<Scenario, ScenarioError> {
-        let scenario: Scenario = toml::from_str(text).map_err(|error| unreadable(text, &error))?;
+        let scenario: Scenario = toml::from_str(text)
+            .map_err(|error| invalid_fault(text).unwrap_or_else(|| unreadable(text, &error)))?;
         scenario.validate().map_err(|wrong| ScenarioError {
             file: None,
             line: line_of(text, &wrong.path),
@@ -61,6 +62,23 @@ fn read_bounded(path: &Path) -> io::Result<String> {
         return Err(io::Error::new(ErrorKind::FileTooLarge, problem));
     }
     String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+}
+
+/// The error of the first fault that cannot be read, if there is one.
+fn invalid_fault(text: &str) -> Option<ScenarioError> {
+    let root: toml::Table = text.parse().ok()?;
+    let mut faults = root.get("faults")?.as_array()?.iter().enumerate();
+    let (index, (key, problem)) =
+        faults.find_map(|(index, it)| Some((index, fault::read::problem(it.as_table()?)?)))?;
+    let spanned = DeTable::parse(text).ok()?;
+    let table = spanned.get_ref().get("faults")?.get_ref().as_array()?.get(index)?;
+    let value = key.and_then(|key| table.get_ref().as_table()?.get(key)).unwrap_or(table);
+    Some(ScenarioError {
+        file: None,
+        line: Some(line_at(text, value.span().start)),
+        field: format!("faults[{index}]{}", key.map_or(String::new(), |key| format!(".{key}"))),
+        problem: problem.trim_end().replace('\n', "; "),
+    })
 }
 
 /// Converts an error of the TOML parser. The key on its line becomes the field.
@@ -305,6 +323,34 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
         assert!(detector.contains("`lifeguard`, `observers`"), "{detector}");
         let broken = error("[network]", "[network");
         assert!(broken.starts_with("line 6"), "{broken}");
+    }
+
+    #[test]
+    fn an_unreadable_fault_is_reported_at_its_own_line_and_field() {
+        for (replace, by, start, hint) in [
+            ("nodes = [\"n5\"]", "nodez = 1", "line 18: faults[1].nodez: ", "`nodes`"),
+            ("until = \"20s\"", "until = 60", "line 12: faults[0].until: ", "\"60s\""),
+            ("\"crash\"", "\"explode\"", "line 16: faults[1].kind: ", "`crash`"),
+            ("at = \"30s\"", "", "line 15: faults[1]: ", "missing field `at`"),
+        ] {
+            let error = error(replace, by);
+            assert!(error.starts_with(start) && error.contains(hint), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_names_of_the_local_cluster_are_aliases() {
+        for (alias, fault) in [
+            ("kind = \"kill\"", "kind = \"crash\""),
+            ("kind = \"power-off\"", "kind = \"crash\"\nsilent = true"),
+            ("kind = \"pause\"\nuntil = \"2s\"", "kind = \"freeze\"\nuntil = \"2s\""),
+        ] {
+            let read = |fields: &str| with(&format!("{fields}\nrandom = 1")).unwrap();
+            assert_eq!(read(alias), read(fault));
+        }
+        let changed = with("kind = \"kill\"\nrandom = 1").unwrap();
+        let changed = changed.with_settings(&["faults[2].kind=power-off".to_owned()]).unwrap();
+        assert!(matches!(changed.faults[2], Fault::Crash { silent: true, .. }));
     }
 
     #[test]

@@ -181,12 +181,13 @@ fn attributes(engine: &Engine, member: MemberId) -> Option<(Serving, &Tags)> {
 pub(crate) fn view_disagreement(world: &World) -> Option<String> {
     sides(world).values().find_map(|(group, healthy)| {
         let views: Vec<View> = healthy.iter().filter_map(|node| view(world, *node)).collect();
-        difference(&views, |view| view.view_id)
-            .or_else(|| difference(&views, |view| view.sync))
-            .or_else(|| {
-                let mismatch = |node: &usize| group.mismatch(*node, live(world.engine(*node)?));
-                healthy.iter().find_map(mismatch)
-            })
+        let mismatch =
+            || healthy.iter().find_map(|node| group.mismatch(*node, live(world.engine(*node)?)));
+        // A mismatch names a member, so it explains more than a difference of hashes.
+        match difference(&views, |view| view.view_id) {
+            Some(difference) => mismatch().or(Some(difference)),
+            None => difference(&views, |view| view.sync).or_else(mismatch),
+        }
     })
 }
 

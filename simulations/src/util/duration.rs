@@ -1,8 +1,9 @@
 //! Durations as text: `"200ms"`, `"1.5s"`, `"10min"`.
 
+use std::fmt;
 use std::time::Duration;
 
-use serde::de::Error;
+use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Units and their lengths in microseconds.
@@ -30,18 +31,34 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_micros(micros.round() as u64))
 }
 
-/// Formats a duration in the largest unit that keeps it a whole number.
+/// Formats a duration in the largest unit that keeps it a whole number. Many microseconds become a decimal fraction.
 pub(crate) fn show(duration: Duration) -> String {
     let micros = duration.as_micros();
     let whole = |(_, length): &&(&str, f64)| micros.is_multiple_of(*length as u128);
     match UNITS.iter().rev().find(whole) {
+        Some(("us", _)) if micros > 1_000_000 => format!("{}s", micros as f64 / 1e6),
+        Some(("us", _)) if micros > 10_000 => format!("{}ms", micros as f64 / 1e3),
         Some((unit, length)) if micros > 0 => format!("{}{unit}", micros / *length as u128),
         _ => "0s".to_owned(),
     }
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
-    parse(&String::deserialize(input)?).map_err(D::Error::custom)
+    input.deserialize_str(DurationText)
+}
+
+struct DurationText;
+
+impl Visitor<'_> for DurationText {
+    type Value = Duration;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a duration with its unit, in quotes, such as \"60s\"")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
+        parse(text).map_err(E::custom)
+    }
 }
 
 pub(crate) fn serialize<S: Serializer>(duration: &Duration, output: S) -> Result<S::Ok, S::Error> {
@@ -97,6 +114,8 @@ mod tests {
             ("90 s", 90_000_000, "90s"),
             ("60s", 60_000_000, "1min"),
             ("250us", 250, "250us"),
+            ("101220us", 101_220, "101.22ms"),
+            ("1101220us", 1_101_220, "1.10122s"),
             ("2d", 172_800_000_000, "2d"),
             ("0s", 0, "0s"),
         ] {

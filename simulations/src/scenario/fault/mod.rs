@@ -32,6 +32,7 @@ mod extra;
 mod link;
 mod operator;
 mod process;
+pub(super) mod read;
 mod targets;
 
 use std::time::Duration;

@@ -210,6 +210,12 @@ impl Simulation {
         self.world.nodes.get(node).map(|node| node.label.as_str())
     }
 
+    /// The side of the partition that a node is on. For `headcount sim`, and no part of the API.
+    #[doc(hidden)]
+    pub fn side(&self, node: usize) -> usize {
+        self.world.network.sides().map_or(0, |sides| sides.of(node))
+    }
+
     /// The engine of a node, while its process runs.
     pub fn engine(&self, node: usize) -> Option<&Engine> {
         self.world.engine(node)

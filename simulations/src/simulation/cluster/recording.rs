@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use headcount_state::MemberId;
+use serde::Serialize;
 
 use super::Simulation;
 use crate::record::run_summary::{changes, statuses};
 use crate::record::{
-    AttributeChange, Entry, ObservedEvent, Recording, RunSummary, Selection, Timeline, Traffic,
+    AttributeChange, Entry, Names, ObservedEvent, Recording, RunSummary, Selection, Timeline,
+    Traffic,
 };
 use crate::scenario::ScenarioError;
 use crate::simulation::event_queue::EventLog;
@@ -48,6 +50,23 @@ impl Simulation {
     pub fn search_for_changes(&mut self) {
         let engines = self.world.nodes.iter().map(|node| node.running.as_ref().map(|r| &r.engine));
         self.world.recorder.search_tables(self.world.now, &engines.collect::<Vec<_>>());
+    }
+
+    /// Follows joins, failures and leaves from node to node. For `headcount sim plot`, and no part of the API.
+    #[doc(hidden)]
+    pub fn follow_updates(&mut self) {
+        let initial_nodes = self.world.scenario.nodes;
+        self.recording().follow_updates(initial_nodes);
+    }
+
+    /// Up to eight of the followed updates, in the form that the page of `headcount sim plot` reads.
+    #[doc(hidden)]
+    pub fn followed_updates(&self) -> impl Serialize + use<> {
+        self.world.recorder.followed_updates(&self.world.ground_truth)
+    }
+
+    pub(super) fn names(&self) -> Names {
+        Names::of(self.world.nodes.iter().map(|node| (node.label.as_str(), node.name.as_str())))
     }
 
     fn recording(&mut self) -> &mut Recording {

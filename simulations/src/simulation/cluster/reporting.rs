@@ -41,6 +41,7 @@ impl Simulation {
         self.add_counters(&mut metrics);
         checks.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
         for check in checks.iter_mut().filter(|check| !check.pass) {
+            check.detail = self.names().fill_in(&check.detail);
             check.detail.push('\n');
             check.detail.push_str(&self.world.scenario.replay(self.world.seed));
         }

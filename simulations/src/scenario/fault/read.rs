@@ -1,0 +1,48 @@
+//! Reads the list of faults. A `kind` may also have the name that `headcount local` uses.
+
+use std::collections::BTreeMap;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use toml::{Table, Value};
+
+use crate::scenario::Fault;
+
+pub(in crate::scenario) fn list<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Vec<Fault>, D::Error> {
+    // Formats other than TOML have null.
+    let tables = Vec::<BTreeMap<String, Option<Value>>>::deserialize(input)?;
+    let read = |fields: BTreeMap<String, Option<Value>>| {
+        let present = fields.into_iter().filter_map(|(key, value)| Some((key, value?)));
+        fault(present.collect()).map_err(D::Error::custom)
+    };
+    tables.into_iter().map(read).collect()
+}
+
+fn fault(mut fields: Table) -> Result<Fault, String> {
+    let kind = match fields.get("kind").and_then(Value::as_str) {
+        Some("kill") => Some("crash"),
+        Some("pause") => Some("freeze"),
+        Some("power-off" | "power_off") => {
+            fields.entry("silent").or_insert(true.into());
+            Some("crash")
+        }
+        _ => None,
+    };
+    fields.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
+    fields.try_into().map_err(|error: toml::de::Error| error.message().to_owned())
+}
+
+/// The problem of an invalid fault, and the field that has it, if one does. Serde loses the position of an error
+/// within a tagged enum, so each field is read by itself.
+pub(in crate::scenario) fn problem(fields: &Table) -> Option<(Option<&str>, String)> {
+    let whole = fault(fields.clone()).err()?;
+    let alone = |key: &str| {
+        let part = fields.iter().filter(|(name, _)| *name == key || *name == "kind");
+        let part = part.map(|(name, value)| (name.clone(), value.clone()));
+        fault(part.collect()).err().filter(|problem| !problem.starts_with("missing field"))
+    };
+    let mut keys = ["kind"].into_iter().chain(fields.keys().map(String::as_str));
+    Some(keys.find_map(|key| Some((Some(key), alone(key)?))).unwrap_or((None, whole)))
+}

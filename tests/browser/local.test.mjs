@@ -42,7 +42,10 @@ async function press(name, nodes, answer) {
 /** The members that the page shows as up. */
 const up = () =>
   page.locator("#ring svg a").evaluateAll((marks) =>
-    marks.filter((mark) => mark.ariaLabel.includes(": up")).map((mark) => mark.dataset.key).join(" "),
+    marks
+      .filter((mark) => mark.ariaLabel.includes(": up"))
+      .map((mark) => mark.dataset.key)
+      .join(" "),
   );
 
 const matrix = () =>
@@ -54,7 +57,7 @@ test("only the buttons that apply to the selected nodes are enabled", async () =
   const enabled = () => page.locator('#local [aria-disabled="false"]').allInnerTexts();
   await becomes(enabled, ["Add node"]);
   await button("n2 running").click();
-  await becomes(enabled, ["Kill", "Power off", "Pause", "Restart", "Partition", "Add node"]);
+  await becomes(enabled, ["Kill", "Power off", "Pause", "Leave", "Restart", "Partition", "Add node"]);
   await button("n2 running").click();
 });
 
@@ -71,14 +74,9 @@ test("the page follows another node when its own is killed, and tells a kill fro
 
 test("a partition shows both sides in the matrix, and either side's view", async () => {
   await press("Partition", ["n4", "n5"], "Partitioned n4, n5");
-  await becomes(matrix, [
-    "n1 itself up up down down",
-    "n2 up itself up down down",
-    "n3 up up itself down down",
-    "n4 down down down itself up",
-    "n5 down down down up itself",
-  ]);
-  await page.getByText("2 different views").waitFor();
+  await becomes(matrix, ["n1-n3 3 nodes up down", "n4, n5 2 nodes down up"]);
+  await page.locator("#agreement").getByText("5 nodes: partitioned into 2 views").waitFor();
+  assert.doesNotMatch(await page.locator("body").innerText(), /converg/i);
   await becomes(up, "n1 n2 n3");
   await page.screenshot({ path: LOCAL_SCREENSHOT });
   await page.getByLabel("seen from").selectOption("n5");
@@ -102,7 +100,34 @@ test("a healed cluster takes a new node, and a paused node returns", async () =>
   );
   await button("n3 running").click();
   await press("Resume", ["n2"], "Resumed n2");
-  await page.getByText("All 6 that answered hold the same view").waitFor();
+  await page.locator("#agreement").getByText("1 view among 6 nodes: converged").waitFor();
+});
+
+test("both sides of a partition of 50 nodes are on the first screen, and a click opens a group", async () => {
+  const names = Array.from({ length: 50 }, (_, index) => `n${index + 1}`);
+  const nodes = names.map((name, index) => ({
+    name,
+    state: "running",
+    address: "",
+    side: Number(index >= 30),
+    view_id: "",
+  }));
+  const seenFrom = (side) =>
+    nodes.map((node) => ({ name: node.name, status: node.side === side ? "alive" : "failed" }));
+  const groups = [
+    { observers: names.slice(0, 30), differences: [] },
+    { observers: names.slice(30), differences: seenFrom(1) },
+  ];
+  const views = { verdict: "partitioned", summary: "50 nodes: partitioned into 2 views", members: seenFrom(0), groups };
+  await page.route("**/local", (route) => route.fulfill({ json: { nodes, views } }));
+  await page.setViewportSize({ width: 1280, height: 720 });
+  await becomes(matrix, ["n1-n30 30 nodes up down", "n31-n50 20 nodes down up"]);
+  await page.evaluate(() => scrollTo(0, 0));
+  const box = await page.locator("#matrix table").boundingBox();
+  assert.ok(box.y + box.height <= 720, JSON.stringify(box));
+  assert.ok(await page.locator("#local .sides").evaluate((sides) => sides.scrollHeight <= sides.clientHeight));
+  await page.getByRole("button", { name: "n31-n50 20 nodes" }).click();
+  await becomes(matrix, ["n1-n30 30 nodes up down", ...names.slice(30).map((name) => `${name} down up`)]);
 });
 
 test("the controls fit a phone, and no script has failed", async () => {

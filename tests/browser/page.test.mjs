@@ -87,12 +87,7 @@ test("the matrix shows who sees whom, by status, round trip and loss", () =>
       page
         .locator("#matrix tbody tr")
         .evaluateAll((rows) => rows.map((row) => [...row.cells].map((cell) => cell.textContent)));
-    await becomes(rows, [
-      ["n1", "itself", "up", "up", "up", "down"],
-      ["n2", "up", "itself", "up", "up", "down"],
-      ["n3", "up", "up", "itself", "up", "down"],
-      ["n4", "up", "up", "up", "itself", "down"],
-    ]);
+    await becomes(rows, [["n1-n4 4 nodes", "down", "up"]]);
     await page.getByText("Round trip", { exact: true }).first().click();
     await page.locator("#matrix table.latency").waitFor();
     const [, itself, roundTrip] = (await rows())[0];
@@ -101,6 +96,38 @@ test("the matrix shows who sees whom, by status, round trip and loss", () =>
     await page.getByText("Loss", { exact: true }).first().click();
     await page.locator("#matrix table.loss").waitFor();
     assert.match((await rows())[0][2], /^\d+$/);
+  }));
+
+test("with cloud host names at 1280 px, the matrix and the tags are in sight", () =>
+  visit({ viewport: { width: 1280, height: 720 } }, async (page) => {
+    for (const path of ["/page/view", "/v1/links"]) {
+      const text = await (await page.request.get(PAGE + path)).text();
+      const named = text.replace(/\bn(\d)\b/g, "ip-10-0-12-10$1.eu-west-1.compute.internal");
+      const tagged = named.replaceAll('"tags":{}', '"tags":{"role":"api"}');
+      const body = tagged.replaceAll('"zone":""', '"zone":"eu-west-1a"');
+      await page.route(`**${path}`, (route) => route.fulfill({ contentType: "application/json", body }));
+    }
+    await page.reload();
+    await page.locator("#matrix thead th").nth(1).getByText("ip-10-0-12-105").waitFor();
+    assert.ok(await page.locator("#list td.tags").first().isVisible());
+    for (const part of ["#matrix", "#members"]) {
+      assert.ok(await page.locator(`${part} .scroll`).evaluate((it) => it.scrollWidth <= it.clientWidth), part);
+    }
+    const box = await page.locator("#matrix table").boundingBox();
+    assert.ok(box.y + box.height <= 720, JSON.stringify(box));
+    if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/host-names.png` });
+  }));
+
+test("after /, the arrow keys and Enter reach the members that the filter finds", () =>
+  visit({}, async (page) => {
+    const keys = ["/", "n", "ArrowDown", "ArrowDown", "ArrowDown", "ArrowUp", "Enter"];
+    for (const key of keys) await page.keyboard.press(key);
+    await page.getByRole("dialog", { name: "n1" }).waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByRole("dialog").waitFor({ state: "hidden" });
+    await page.getByLabel("Filter members").fill("n3");
+    await page.keyboard.press("Enter");
+    await page.getByRole("dialog", { name: "n3" }).waitFor();
   }));
 
 test("the drawer explains the dead member, and the keyboard reaches it", () =>

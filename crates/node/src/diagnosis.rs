@@ -166,7 +166,7 @@ impl Facts<'_> {
                 let (left_ms, why) = self.ban.clone().unwrap_or_default();
                 let left = rough_duration(Duration::from_millis(left_ms));
                 let why = if why.is_empty() { why } else { format!(" ({why})") };
-                let name = text::shell_word(name.as_ref());
+                let name = text::shell_operand(name.as_ref());
                 let message = format!("an operator evicted this node for another {left}{why}");
                 let remedy = format!("`headcount unban {name}` lets it return");
                 Some(Problem::public("evicted", message, remedy))
@@ -275,8 +275,10 @@ impl Facts<'_> {
     fn of_failed(&self, member: &Member) -> Problem {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
-        let forget =
-            format!("`headcount forget {}` if it does not return", text::shell_word(name.as_str()));
+        let forget = format!(
+            "`headcount forget {}` if it does not return",
+            text::shell_operand(name.as_str())
+        );
         if let Some(host) = member.heard_from() {
             let message = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"

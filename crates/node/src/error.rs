@@ -182,8 +182,14 @@ impl From<CallError> for NodeError {
     }
 }
 
+/// `ENFILE` and `EMFILE`, which have no `ErrorKind`. Their numbers are the same on Linux, macOS and the BSDs.
+const TOO_MANY_FILES: [i32; 2] = [23, 24];
+
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
+        _ if cfg!(unix) && error.raw_os_error().is_some_and(|it| TOO_MANY_FILES.contains(&it)) => {
+            "raise the limit of open files (ulimit -n, or LimitNOFILE in a systemd unit)"
+        }
         io::ErrorKind::AddrInUse => "free the port, or choose another one",
         io::ErrorKind::AddrNotAvailable => {
             "use an address of this host, or 0.0.0.0 for all its addresses"

@@ -87,6 +87,12 @@ pub fn shell_word(name: &str) -> String {
     }
 }
 
+/// A name as the last argument of a command that a message suggests. It cannot be taken for a flag.
+#[doc(hidden)]
+pub fn shell_operand(name: &str) -> String {
+    format!("{}{}", if name.starts_with('-') { "-- " } else { "" }, shell_word(name))
+}
+
 /// A text that a terminal shows as it is, instead of obeying it.
 #[doc(hidden)]
 pub fn escape_controls(text: &str) -> String {

@@ -65,11 +65,23 @@ fn the_buttons_break_and_repair_a_local_cluster() {
     run(&node, &["--test", "local.test.mjs"], &[("PAGE", &page), ("CHROMIUM", &browser)]);
 }
 
-#[test]
-fn the_slider_replays_a_simulated_run() {
+/// Runs the tests of the replay whose names match, with partitions of these numbers of nodes.
+fn replay(names: &str, sizes: &str) {
     let Some((node, browser)) = tools() else { return };
     let program = program().to_str().expect("text");
-    run(&node, &["--test", "replay.test.mjs"], &[("HEADCOUNT", program), ("CHROMIUM", &browser)]);
+    let variables = [("HEADCOUNT", program), ("CHROMIUM", &browser), ("SIZES", sizes)];
+    run(&node, &["--test", "--test-name-pattern", names, "replay.test.mjs"], &variables);
+}
+
+#[test]
+fn the_slider_replays_a_simulated_run() {
+    replay(".", "5 50");
+}
+
+#[cfg(feature = "release-tests")]
+#[test]
+fn the_replay_shows_a_thousand_nodes() {
+    replay("a partition of", "1000");
 }
 
 #[test]

@@ -274,7 +274,11 @@ fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
         };
         for (arguments, code, expected) in [
             ("wait --members 2 --converged --timeout 2m", 0, "2 live members, converged"),
-            ("members", 0, "2 up  0 suspect  0 down  agreement unknown\nn1 runs an older release"),
+            (
+                "members",
+                0,
+                "2 up  0 suspect  0 down  convergence unknown\nn1 runs an older release",
+            ),
             ("diff n1 n2", 0, "see the same members"),
             ("explain n2", 0, "n1 runs an older release"),
             ("health", 1, "UNKNOWN  2 of 2 members are up"),

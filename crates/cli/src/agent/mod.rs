@@ -20,7 +20,7 @@ mod probes;
 #[cfg(target_os = "linux")]
 mod process;
 mod reload;
-mod serving;
+pub(crate) mod serving;
 mod sessions;
 mod socket;
 mod warnings;

@@ -46,6 +46,15 @@ impl Socket {
             let subject = format!("socket: cannot listen on {}", path.display());
             Failure::input(subject, format!("{problem} choose another path with --socket"))
         };
+        if path.is_some_and(|path| path.as_os_str().eq_ignore_ascii_case("off")) {
+            let problem =
+                "nobody could reach this agent with --http off too; remove one of the two";
+            return if http == HttpAddress::Off {
+                Err(Failure::input("socket: off", problem))
+            } else {
+                Ok(None)
+            };
+        }
         if let Some(path) = path {
             return Socket::bind(path).await.map(Some).map_err(|problem| error(path, problem));
         }

@@ -13,6 +13,10 @@ use crate::client::DEADLINE;
 use crate::failure::Failure;
 use crate::input;
 
+/// What to do about an agent that has its port or socket open, but does not answer.
+pub(super) const FROZEN: &str = "the agent is frozen or overloaded: read its log (`journalctl -u headcount` \
+                                 with systemd), check whether its process is stopped, and restart it if this lasts";
+
 /// Where an agent serves its HTTP API.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AgentAddress {
@@ -125,9 +129,11 @@ fn fix(kind: ErrorKind) -> &'static str {
         ErrorKind::PermissionDenied => {
             "run this command as the agent's user or as root, or choose another agent with --agent"
         }
+        ErrorKind::TimedOut => FROZEN,
         _ => {
-            "start an agent, or pass --agent the http= address that `headcount agent` prints, or \
-             unix: and its socket= path"
+            "the agent is not running: start it, or read why it ended in its log (`journalctl -u headcount` \
+             with systemd). If it listens elsewhere, pass --agent the http= address that `headcount agent` \
+             prints, or unix: and its socket= path"
         }
     }
 }

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::api::error::{Code, ErrorAnswer};
 use crate::api::{DEFAULT_HTTP, default_paths};
-use crate::client::connect::{AgentAddress, AgentConnection, connect};
+use crate::client::connect::{AgentAddress, AgentConnection, FROZEN, connect};
 use crate::failure::Failure;
 
 /// Deadline for an answer, in addition to any time that the agent itself waits for the cluster.
@@ -176,7 +176,7 @@ impl Agent {
                 Err(error) => format!("the server there is not a headcount agent: {error}"),
             },
             Ok(Err(error)) => format!("the answer broke off: {error}"),
-            Err(_) => format!("no answer within {deadline:?}"),
+            Err(_) => return Err(too_late(&address, deadline)),
         };
         Err(no_answer(&address, &problem))
     }
@@ -213,7 +213,7 @@ impl Agent {
             Ok(Ok(Ok(response))) => Ok((address, response)),
             Ok(Ok(Err((status, body)))) => Err(refusal(&address, status, &body)),
             Ok(Err(error)) => Err(no_answer(&address, &format!("no agent answers: {error}"))),
-            Err(_) => Err(no_answer(&address, &format!("no answer within {deadline:?}"))),
+            Err(_) => Err(too_late(&address, deadline)),
         }
     }
 }
@@ -237,6 +237,10 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestEr
     // After a server error, the agent is stopping or another member does not answer it.
     let failure = if status.is_server_error() { Failure::NoAnswer } else { Failure::Input };
     RequestError { code: Some(error.code), failure: failure(error.to_string()) }
+}
+
+fn too_late(address: &AgentAddress, deadline: Duration) -> RequestError {
+    Failure::NoAnswer(format!("agent {address}: no answer within {deadline:?}; {FROZEN}")).into()
 }
 
 fn no_answer(address: &AgentAddress, problem: &str) -> RequestError {

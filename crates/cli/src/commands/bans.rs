@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use headcount::text::shell_word;
+use headcount::text::shell_operand;
 use headcount::view::View;
 use headcount_wire::MAX_BANS;
 use hyper::Method;
@@ -103,7 +103,7 @@ pub(crate) async fn evict(args: EvictArgs) -> Result<(), Failure> {
     }
     let request = Evict { name, duration, reason };
     let Evict { name, duration, .. } = agent.send(Method::POST, "/v1/evict", &request).await?;
-    let word = shell_word(&name);
+    let word = shell_operand(&name);
     say(&format!("{name} stays out for {duration}; `headcount unban {word}` lets it in"))
 }
 

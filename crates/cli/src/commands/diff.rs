@@ -72,10 +72,11 @@ pub(crate) fn text(one: &RemoteDocument, other: &RemoteDocument, terminal: &Term
     for view in [one, other].into_iter().filter(|view| !view.joined) {
         lines.push(format!("NOT JOINED  {} is not part of its cluster", view.node));
     }
-    lines.push(match found.len() {
+    let summary = match found.len() {
         0 => format!("{here} and {there} see the same members"),
         count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
-    });
+    };
+    lines.push(terminal.wrap(&summary, 2));
     lines.extend(
         found
             .iter()

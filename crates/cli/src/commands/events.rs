@@ -112,8 +112,16 @@ async fn past(args: &Args) -> Result<(), Failure> {
         output::line(&format!("{events} before these: headcount events --json"))?;
     }
     let rows = events.iter().skip(left_out);
-    let rows = rows.map(|past| vec![moment(past.at_ms), past.name.to_owned(), past.text()]);
-    output::line(&table::fit(["time", "member", "event"], rows, &terminal))
+    let rows = rows.map(|past| {
+        let event =
+            if past.event == "failed" { State::Down.cell(past.text()) } else { past.text().into() };
+        vec![moment(past.at_ms).into(), past.name.into(), event]
+    });
+    let titles = ["time", "member", "event"].map(table::Cell::from).to_vec();
+    output::line(&table::fit_cells(
+        &[titles].into_iter().chain(rows).collect::<Vec<_>>(),
+        &terminal,
+    ))
 }
 
 fn show(data: &str, as_json: bool) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
-use headcount::text::shell_word;
+use headcount::text::shell_operand;
 use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
@@ -87,7 +87,10 @@ fn banned(ban: &BanView) -> String {
     let BanView { name, until_ms, reason } = ban;
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
     let until = moment(*until_ms);
-    format!("evicted until {until}{reason}; `headcount unban {}` lets it return", shell_word(name))
+    format!(
+        "evicted until {until}{reason}; `headcount unban {}` lets it return",
+        shell_operand(name)
+    )
 }
 
 fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Terminal) -> String {

@@ -136,7 +136,7 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
             zones => format!("zones {} are gone or cut off", zones.join(", ")),
         }),
         None if recovers => {
-            Some(format!("the level stays {level} until this has lasted for two detection times"))
+            Some("the cluster counts as healthy once this has lasted for two detection times".to_owned())
         }
         _ => None,
     };
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn missing_members_have_their_reason_their_witnesses_and_a_remedy() {
         let (health, view) = critical();
-        let expected = "CRITICAL  2 of 3 members are up (66 %); views agree (1 peer compared)\n\
+        let expected = "CRITICAL  2 of 3 members are up (66 %); converged (1 peer compared)\n\
                         n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
                         next: restart it\n\
                         links: no ping to 1 peer was lost; the slowest answers in 0.25 ms (n2)";
@@ -298,7 +298,7 @@ mod tests {
     fn different_views_have_a_next_step() {
         let (health, view) = critical();
         let text = shown(&HealthView { agree: 0, ..health }, &view);
-        assert!(text.contains("views differ (1 of 1 peer)"), "{text}");
+        assert!(text.contains("still converging (1 of 1 peer differed)"), "{text}");
         assert!(text.contains("\nnext: headcount view --census\n"), "{text}");
     }
 
@@ -315,7 +315,10 @@ mod tests {
         let health = HealthView { missing: 0, cause: None, problems: Vec::new(), ..health };
         let text = shown(&health, &view);
         assert!(text.starts_with("RECOVERING  2 of 2 members are up"), "{text}");
-        assert!(text.contains("\nthe level stays CRITICAL until"), "{text}");
+        assert!(
+            text.contains("\nthe cluster counts as healthy once") && !text.contains("CRITICAL"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -12,9 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::output;
+use crate::show::convergence::Evidence;
 use crate::show::format::{list_some, plural};
 use crate::show::state::State;
-use crate::show::summary::heading;
+use crate::show::summary::{agreement, heading_with};
 use crate::show::terminal::Terminal;
 use crate::show::verdict::is_sure;
 use crate::show::views::{Seen, Views};
@@ -38,7 +39,7 @@ pub(crate) struct Args {
     source: SourceArgs,
 
     /// Asks every live member for its view and shows who sees whom, instead of comparing only with recently
-    /// contacted peers
+    /// contacted peers. Exits with 1 if a live member is silent or lists other live members
     #[arg(long)]
     census: bool,
 
@@ -59,35 +60,77 @@ struct Document<'a> {
 /// Prints how many members hold the same view as a node.
 ///
 /// # Errors
-/// The source does not answer, it is not part of its cluster, or a census found other views.
+/// The source does not answer, it is not part of its cluster, or a census found other views or silent members.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let mut view: View = match &source {
-        // An agent's own census uses datagrams, so it also counts members that TCP does not reach.
-        Source::Agent(agent) if args.census => {
-            agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await?
-        }
-        _ => source.view().await?,
-    };
+    let mut view = if args.census { with_census(&source).await? } else { source.view().await? };
     let mut views = None;
     if args.census {
         let (all, census) = collect(&source, &view, Instant::now() + COLLECT_DEADLINE).await;
         view.census.get_or_insert(census);
         views = Some(all);
     }
-    let terminal = Terminal::now();
+    let census = views.as_ref().zip(view.census.as_ref());
     if args.json {
         output::json(&Document { view: &view, views: views.as_ref() })?;
     } else {
-        let heading = heading(&view, &terminal);
-        let id = view.joined.then(|| format!("view {} of {}", view.view_id, view.node));
-        let table = views.map(|views| format!("\n{}\n", views.text(&terminal)));
-        let census = view.census.as_ref().map(|census| terminal.wrap(&describe(census), 2));
-        let lines = [Some(heading), id, table, census].into_iter().flatten();
-        output::line(&lines.collect::<Vec<_>>().join("\n"))?;
+        let terminal = Terminal::now();
+        let verdict = if args.census { String::new() } else { verdict(&source, &view).await };
+        let heading = heading_with(&view, &verdict, &terminal);
+        let id = format!("view {} of {}", view.view_id, view.node);
+        let id = view.joined.then(|| terminal.wrap(&id, 2));
+        let table = census.map(|(views, census)| format!("\n{}", table(views, census, &terminal)));
+        output::line(
+            &[Some(heading), id, table].into_iter().flatten().collect::<Vec<_>>().join("\n"),
+        )?;
     }
-    let differ = view.census.as_ref().is_some_and(|census| census.differ > 0);
-    if is_sure(&view) && !differ { Ok(()) } else { Err(Failure::Reported) }
+    let is_wrong =
+        census.is_some_and(|(views, census)| census.differ > 0 || evidence(views, census).silent);
+    if is_sure(&view) && !is_wrong { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// The view, with an agent's own census. That one uses datagrams, so it also counts members that TCP does not reach.
+async fn with_census(source: &Source) -> Result<View, Failure> {
+    match source {
+        Source::Agent(agent) => {
+            agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await
+        }
+        Source::Node(_) => source.view().await,
+    }
+}
+
+/// The verdict without `--census`. A difference in the sample may be ten periods old, so an agent asks again.
+async fn verdict(source: &Source, view: &View) -> String {
+    if view.agree < view.of
+        && matches!(source, Source::Agent(_))
+        && let Ok(View { census: Some(census), .. }) = with_census(source).await
+        && census.silent == 0
+    {
+        let agree = census.agree.saturating_sub(1);
+        return agreement(agree, agree + census.differ, view);
+    }
+    agreement(view.agree, view.of, view)
+}
+
+/// What the tables of the members and the census of their view ids prove together.
+fn evidence(views: &Views, census: &CensusView) -> Evidence {
+    let tables = views.evidence();
+    Evidence {
+        views: tables.views.max(1 + census.other_views),
+        // The tables do not prove it for a view that only the census has seen.
+        separated: tables.separated && tables.views > census.other_views,
+        silent: tables.silent && census.silent > 0,
+        ..tables
+    }
+}
+
+/// The table, and what only the census has found.
+fn table(views: &Views, census: &CensusView, terminal: &Terminal) -> String {
+    let table = views.text_with(evidence(views, census), terminal);
+    if views.distinct() == 1 && (census.differ > 0 || census.silent < views.unheard().len()) {
+        return format!("{table}\n{}", terminal.wrap(&describe(census), 2));
+    }
+    table
 }
 
 /// Asks every other member that is live in `view` for its view. The census compares their ids with that of `view`.
@@ -157,6 +200,26 @@ fn describe(census: &CensusView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::show::summary::tests::member;
+
+    #[test]
+    fn a_member_is_silent_only_if_it_answers_in_neither_way() {
+        let mut views = Views::default();
+        views.add("a", [member("a", "alive"), member("b", "alive")].iter().map(Seen::from));
+        views.add_silent("b", "no answer");
+        for (agree, differ, silent, verdict) in [
+            (2, 0, 0, "1 view among 1 node: converged\n"),
+            (1, 1, 0, "2 views among 1 node: still converging\n"),
+            (1, 0, 1, "1 view among 1 node: convergence unknown, no view from b\n"),
+        ] {
+            let (differing, unheard) = (Vec::new(), Vec::new());
+            let census =
+                CensusView { agree, differ, other_views: differ, silent, differing, unheard };
+            let text = table(&views, &census, &Terminal::PLAIN);
+            assert!(text.starts_with(verdict), "{text}");
+            assert_eq!(text.contains("\ncensus: "), silent == 0, "{text}");
+        }
+    }
 
     #[test]
     fn a_census_names_differing_and_silent_members() {

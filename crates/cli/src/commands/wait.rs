@@ -121,7 +121,7 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
     let (views, _) = collect(source, &view, deadline).await;
     match views.is_converged() {
         true => Ok(format!("{live}, converged")),
-        false => Err(Failure::Unmet(format!("not converged: {}", views.text(&Terminal::PLAIN)))),
+        false => Err(Failure::Unmet(views.text(&Terminal::PLAIN))),
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a user can do to a running local cluster. The prompt and the HTTP API share these actions.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -7,8 +8,9 @@ use headcount::text::escape_controls;
 use humantime::format_duration;
 
 use crate::agent::handlers::error::Refusal;
+use crate::api::LEAVE_DEADLINE;
 use crate::api::error::Code;
-use crate::local::cluster::{Cluster, NODES_MAX, State};
+use crate::local::cluster::{Cluster, NODES_MAX, Slot, State};
 use crate::local::network::{FIRST_SIDE, HostId};
 use crate::show::names::ranges;
 
@@ -22,6 +24,7 @@ pub(crate) enum Verb {
     PowerOff,
     Pause,
     Resume,
+    Leave,
     Restart,
     Add,
     Partition,
@@ -29,12 +32,15 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Each verb with its name, which is both a command and the end of a path.
-    pub(crate) const ALL: [(Verb, &'static str); 8] = [
+    /// Each name is both a command and the end of a path. The second name of a verb is that of scenario files.
+    pub(crate) const ALL: [(Verb, &'static str); 11] = [
         (Verb::Kill, "kill"),
+        (Verb::Kill, "crash"),
         (Verb::PowerOff, "power-off"),
         (Verb::Pause, "pause"),
+        (Verb::Pause, "freeze"),
         (Verb::Resume, "resume"),
+        (Verb::Leave, "leave"),
         (Verb::Restart, "restart"),
         (Verb::Add, "add"),
         (Verb::Partition, "partition"),
@@ -52,7 +58,7 @@ impl Verb {
     fn applies_to(self, state: State) -> bool {
         match self {
             Verb::Kill | Verb::PowerOff => matches!(state, State::Running | State::Paused),
-            Verb::Pause => state == State::Running,
+            Verb::Pause | Verb::Leave => state == State::Running,
             Verb::Resume => state == State::Paused,
             Verb::Restart | Verb::Add | Verb::Partition | Verb::Heal => true,
         }
@@ -87,12 +93,13 @@ impl Action {
         }
         let mut hosts = Vec::new();
         for name in &self.nodes {
-            let host = find(cluster, name)?;
-            let state = cluster.slots()[host].state;
-            if !self.verb.applies_to(state) {
-                return Err(wrong_state(name, state));
+            for host in find_range(cluster, name)? {
+                let Slot { name, state, .. } = &cluster.slots()[host];
+                if !self.verb.applies_to(*state) {
+                    return Err(wrong_state(name, *state));
+                }
+                hosts.push(host);
             }
-            hosts.push(host);
         }
         hosts.sort_unstable();
         hosts.dedup();
@@ -114,6 +121,7 @@ impl Action {
                 Verb::PowerOff => cluster.power_off(host),
                 Verb::Pause => cluster.pause(host),
                 Verb::Resume => cluster.resume(host),
+                Verb::Leave => _ = cluster.leave(host, LEAVE_DEADLINE).await,
                 Verb::Restart => cluster.restart(host).await?,
                 Verb::Add | Verb::Partition | Verb::Heal => {}
             }
@@ -127,6 +135,7 @@ impl Action {
                 None => format!("paused {names} until resumed"),
             },
             Verb::Resume => format!("resumed {names}"),
+            Verb::Leave => format!("{names} left the cluster gracefully"),
             Verb::Restart => format!("restarted {names}"),
             Verb::Add => add(cluster).await?,
             Verb::Partition => {
@@ -156,12 +165,26 @@ fn heal(cluster: &Cluster) -> String {
     if was_whole { "there is no partition to heal" } else { "healed all partitions" }.to_owned()
 }
 
+/// The hosts of one node, or of a range such as `n3-n5`.
+fn find_range(cluster: &Cluster, text: &str) -> Result<RangeInclusive<HostId>, Refusal> {
+    let ends =
+        text.split_once('-').filter(|(first, last)| number(first).and(number(last)).is_some());
+    let (first, last) = ends.unwrap_or((text, text));
+    let (first, last) = (find(cluster, first)?, find(cluster, last)?);
+    Ok(first.min(last)..=first.max(last))
+}
+
+/// The number in the name of a node, so that `n5` means `n05`.
+fn number(name: &str) -> Option<usize> {
+    name.strip_prefix('n')?.parse().ok()
+}
+
 /// The host of the node with this name.
 ///
 /// # Errors
 /// This program has not started such a node.
 pub(crate) fn find(cluster: &Cluster, name: &str) -> Result<HostId, Refusal> {
-    cluster.slots().iter().position(|slot| slot.name == name).ok_or_else(|| {
+    cluster.slots().iter().position(|slot| number(&slot.name) == number(name)).ok_or_else(|| {
         let shown = escape_controls(name);
         let message = match cluster.running().any(|node| node.member(name).is_some()) {
             true => format!("{shown} joined from outside, so this program does not control it"),

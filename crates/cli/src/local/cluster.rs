@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use headcount::config::Detector;
 use headcount::member::Life;
-use headcount::{Builder, Leave, Node, NodeError};
+use headcount::{Builder, Leave, Node, NodeError, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::time::Instant;
 
+use crate::agent::serving::ServingControl;
 use crate::local::network::{HostId, Network, Power};
 use crate::local::observations::Observations;
 use crate::local::snapshot::Snapshot;
@@ -188,6 +189,8 @@ impl Cluster {
         // With another detector it has no effect, until `headcount set` changes the detector.
         let will = self.slots.len() as u64 * FILES_PER_NODE <= self.files_max;
         let node = builder.will(will).start_on(transport).await?;
+        // As an agent does, the node answers when `headcount explain` asks for its checks.
+        ServingControl::without_checks(&node);
         let slot = &mut self.slots[host];
         tokio::spawn(self.observations.clone().record(slot.name.clone(), node.events()));
         slot.address = node.address();
@@ -243,15 +246,33 @@ impl Cluster {
 
     /// Makes one node leave and stops it: not the seed, and the last one only if there is no other.
     pub(crate) async fn leave_one(&mut self, deadline: Duration) -> Option<(String, Life, Leave)> {
-        let (last, others) = self.slots.split_last_mut()?;
-        let mut slots = others.iter_mut().skip(1).rev().chain([last]);
-        let slot = slots.find(|slot| slot.node.is_some())?;
-        let node = slot.node.take()?;
-        let life = node.own()?.life();
+        let last = self.slots.len().checked_sub(1)?;
+        let host = (1..last).rev().chain([last]).find(|host| self.slots[*host].node.is_some())?;
+        let (life, left) = self.leave(host, deadline).await?;
+        Some((self.slots[host].name.clone(), life, left))
+    }
+
+    /// Makes a node leave gracefully, and stops it.
+    pub(crate) async fn leave(
+        &mut self,
+        host: HostId,
+        deadline: Duration,
+    ) -> Option<(Life, Leave)> {
+        let node = self.slots[host].node.as_ref()?;
+        let life = node.own().map(|own| own.life());
         let left = node.leave(deadline).await;
-        node.shutdown().await;
-        slot.set(State::Left);
-        Some((slot.name.clone(), life, left))
+        self.kill(host).await;
+        self.slots[host].set(State::Left);
+        Some((life?, left))
+    }
+
+    /// Stops a node if it has left by itself, as an agent ends after `headcount leave`.
+    pub(crate) async fn stop_if_left(&mut self, host: HostId) {
+        let own = self.slots[host].process().and_then(Node::own);
+        if own.is_some_and(|own| own.status() == Status::Left) {
+            self.kill(host).await;
+            self.slots[host].set(State::Left);
+        }
     }
 
     /// Stops all nodes.
@@ -273,9 +294,13 @@ impl Cluster {
     /// The views of the nodes. They are read from memory, so a partition hides none of them.
     pub(crate) fn views(&self) -> Views {
         let mut views = Views::default();
-        for slot in self.slots.iter().filter(|slot| slot.state != State::NotStarted) {
+        for (host, slot) in self.slots.iter().enumerate() {
             match slot.running() {
-                Some(node) => views.add(&slot.name, node.members().iter().map(Seen::from)),
+                Some(node) => {
+                    views.add(&slot.name, node.members().iter().map(Seen::from));
+                    views.set_side(&slot.name, self.network.hosts().side(host));
+                }
+                None if slot.state == State::NotStarted => {}
                 None => views.add_silent(&slot.name, slot.state.words()),
             }
         }

@@ -125,6 +125,10 @@ impl Demo {
                 Step::Converge => {
                     self.converge().await?;
                     let equal_since = Instant::now();
+                    if args.keep && args.steps.iter().count() > 1 {
+                        self.screen
+                            .line("a short demo follows; --steps converge --keep skips it")?;
+                    }
                     self.end_step().await?;
                     if args.keep || args.steps.iter().any(|step| step == Step::Kill) {
                         self.set_up_fast_detection(equal_since).await?;

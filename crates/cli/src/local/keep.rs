@@ -22,7 +22,7 @@ use crate::signals::Signals;
 /// Without a prompt nothing reads the events of the nodes, so they are dropped at this interval.
 const DROP_EVENTS_EVERY: Duration = Duration::from_secs(10);
 
-/// Serves the cluster until a signal, `quit` or a leave request, and then stops it. `program` starts this program.
+/// Serves the cluster until a signal or `quit`, and then stops it. `program` starts this program.
 ///
 /// # Errors
 /// The signal handlers cannot be installed, or the output cannot be written.
@@ -36,7 +36,7 @@ pub(crate) async fn run(
     let address = listener.local_addr().map_err(|error| Failure::input("http", error))?;
     let text = instructions(&cluster, address, program);
     let (cluster, stop) = (SharedCluster::new(cluster), watch::Sender::new(false));
-    let server = Server::new(cluster.clone(), stop.clone());
+    let server = Server::new(cluster.clone());
     let serving = http::serve(listener, server.routes(), &stop);
     if json {
         output::note(&text)
@@ -54,10 +54,8 @@ pub(crate) async fn run(
             sleep(DROP_EVENTS_EVERY).await;
         }
     };
-    let mut stopped = stop.subscribe();
     tokio::select! {
         _ = signals.next() => {}
-        _ = stopped.wait_for(|stop| *stop) => {}
         () = interact => {}
     }
     stop.send_replace(true);

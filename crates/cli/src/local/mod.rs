@@ -53,7 +53,8 @@ pub(crate) struct Args {
     #[arg(long)]
     fast: bool,
 
-    /// Keeps the nodes running until Ctrl-C. Kill, pause or partition them at a prompt, in the web UI or over HTTP
+    /// Keeps the nodes running until Ctrl-C. Kill, pause or partition them at a prompt, in the web UI or over HTTP.
+    /// With --steps converge, the demo is skipped
     #[arg(long)]
     keep: bool,
 

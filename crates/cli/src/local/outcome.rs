@@ -7,6 +7,8 @@ use serde::Serialize;
 
 use headcount::view::View;
 
+use crate::show::views::{Seen, Views};
+
 /// The document that `headcount local --json` prints. Fields of steps that were not chosen or did
 /// not finish are null.
 #[derive(Debug, Default, Serialize)]
@@ -102,7 +104,13 @@ impl Outcome {
                 let View { view_id, live, .. } = view;
                 add("views", format!("all {} are {view_id}, {live} live", self.views.len()));
             }
-            _ => add("views", format!("the {} views differ", self.views.len())),
+            _ => {
+                let mut views = Views::default();
+                self.views
+                    .iter()
+                    .for_each(|it| views.add(&it.node, it.members.iter().map(Seen::from)));
+                add("views", views.summary(views.evidence()));
+            }
         }
         text
     }

@@ -1,5 +1,6 @@
 //! The prompt of a running local cluster.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use headcount::text::escape_controls;
@@ -8,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::failure::Failure;
 use crate::local::action::{Action, Verb};
 use crate::local::commentary::Commentary;
-use crate::local::keyboard::{self, Input};
+use crate::local::keyboard::{self, Keyboard};
 use crate::local::network::FIRST_SIDE;
 use crate::local::screen::paint;
 use crate::local::shared::SharedCluster;
@@ -16,23 +17,23 @@ use crate::show::table::aligned;
 use crate::show::terminal::Terminal;
 use crate::{input, output};
 
-const PROMPT: &str = "local> ";
-
 /// Interval between two looks at the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 const HELP: &str = "\
-kill NODE...              ends the process, as kill -9 does: its ports close
+kill NODE...              ends the process, as kill -9 does; also: crash
 power-off NODE...         turns the host off: nothing answers
-pause NODE... [DURATION]  stops the process, as SIGSTOP does: pause n3 2s
+pause NODE... [DURATION]  stops the process, as SIGSTOP does; also: freeze
 resume NODE...            lets a paused process continue
+leave NODE...             leaves the cluster gracefully, and ends the process
 restart NODE...           starts a new process with the same name
 add                       starts one more node
-partition NODE...         separates these nodes from all others: partition n4 n5
+partition NODE...         separates these nodes from all others
 heal                      ends all partitions
 views                     shows who sees whom
 nodes                     lists the nodes, with their states and addresses
-quit                      stops the cluster, as Ctrl-C does";
+quit                      stops the cluster, as Ctrl-C does
+For example: kill n5, pause n3 2s, partition n1 n3-n5";
 
 /// A typed line.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,27 +74,28 @@ impl Command {
 /// # Errors
 /// The terminal cannot be used.
 pub(crate) async fn run(cluster: &SharedCluster) -> Result<(), Failure> {
-    let mut inputs = keyboard::listen().map_err(|error| Failure::input("terminal", error))?;
+    let unusable = |error| Failure::input("terminal", error);
+    let keyboard = Keyboard::open().await.map_err(unusable)?;
     let mut commentary = Commentary::new(&*cluster.lock().await);
     let mut actions = cluster.actions();
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    output::line("Type a command, such as kill, partition or help.")?;
+    let mut line = pin!(keyboard.line());
     loop {
         tokio::select! {
             biased;
-            Some(input) = inputs.recv() => {
-                let reply = match input {
-                    Input::Foreground => "Type a command, such as kill, partition or help.".to_owned(),
-                    Input::End => "\nThe cluster keeps running. Type quit, or press Ctrl-C.".to_owned(),
-                    Input::Line(line) => match Command::parse(&line) {
-                        Ok(Command::Quit) => return Ok(()),
-                        Ok(command) => execute(command, cluster).await,
-                        Err(problem) => format!("error: {problem}"),
-                    },
+            typed = &mut line => {
+                let reply = match Command::parse(&typed.map_err(unusable)?) {
+                    Ok(Command::Quit) => return Ok(()),
+                    Ok(command) => execute(command, cluster).await,
+                    Err(problem) => format!("error: {problem}"),
                 };
                 actions.mark_unchanged();
-                let end = if reply.is_empty() { "" } else { "\n" };
-                output::raw(&format!("{reply}{end}{PROMPT}"))?;
+                if !reply.is_empty() {
+                    output::line(&reply)?;
+                }
+                line.set(keyboard.line());
             }
             Ok(()) = actions.changed() => {
                 let message = actions.borrow().message.clone();
@@ -164,7 +166,10 @@ mod tests {
     #[test]
     fn the_help_lists_every_action() {
         for (_, name) in Verb::ALL {
-            assert!(HELP.lines().any(|line| line.starts_with(name)), "{name}");
+            assert!(
+                HELP.lines().any(|line| line.starts_with(name) || line.ends_with(name)),
+                "{name}"
+            );
         }
     }
 }

@@ -35,8 +35,6 @@ pub(crate) struct Server {
     cluster: SharedCluster,
     /// The API of each process that has been asked something.
     apis: Arc<Mutex<BTreeMap<HostId, NodeApi>>>,
-    /// True once the program is to stop.
-    stop: watch::Sender<bool>,
 }
 
 #[derive(Clone)]
@@ -96,9 +94,8 @@ impl ClusterDocument {
 }
 
 impl Server {
-    /// `stop` becomes true when a client asks for `POST /v1/leave`.
-    pub(crate) fn new(cluster: SharedCluster, stop: watch::Sender<bool>) -> Server {
-        Server { cluster, apis: Arc::default(), stop }
+    pub(crate) fn new(cluster: SharedCluster) -> Server {
+        Server { cluster, apis: Arc::default() }
     }
 
     pub(crate) fn routes(&self) -> Router {
@@ -131,17 +128,16 @@ impl Server {
         }
         let api = NodeApi::new(cluster, node);
         apis.insert(host, api.clone());
-        let (router, network, program) =
-            (api.router.clone(), cluster.network().clone(), self.stop.clone());
+        let (router, network, shared) =
+            (api.router.clone(), cluster.network().clone(), self.cluster.clone());
         tokio::spawn(async move {
             let mut stop = api.stop.subscribe();
             tokio::select! {
-                           _ = stop.wait_for(|stop| *stop) => {
-            program.send_replace(true);
+                _ = stop.wait_for(|stop| *stop) => {}
+                () = api.node.stopped() => {}
+                () = network.until(|hosts| hosts.power(host) == Power::Off) => {}
             }
-                           () = api.node.stopped() => {}
-                           () = network.until(|hosts| hosts.power(host) == Power::Off) => {}
-                       }
+            shared.lock().await.stop_if_left(host).await;
             api.end().await;
         });
         router

@@ -57,6 +57,8 @@ h1 { font-size: 1.5rem; margin: 0 0 .5rem; overflow-wrap: anywhere; }
 h2 { font-size: 1.15rem; margin: 2.5rem 0 .25rem; }
 p { margin: .25rem 0 .75rem; }
 code { font-size: .9em; overflow-wrap: anywhere; }
+.failure { border-left: 4px solid var(--failed); padding-left: .75rem; font-size: .9rem; overflow-wrap: anywhere; }
+.failure b { color: var(--failed); }
 figure { margin: 0; }
 svg.picture { display: block; width: 100%; height: auto; }
 .grid { stroke: var(--grid); stroke-width: 1; }

@@ -3,20 +3,27 @@
 
 use headcount::Problem;
 use headcount::text::escape_controls;
-use headcount::view::View;
+use headcount::view::{MemberView, View};
 
 use crate::api::OLD_RELEASE;
+use crate::show::convergence::{Convergence, Evidence};
 use crate::show::format::plural;
 use crate::show::state::State;
-use crate::show::table::{Cell, fit_cells};
+use crate::show::table::{Cell, flow};
 use crate::show::terminal::{Colour, Terminal};
 use crate::show::verdict::{Counts, Doubt};
 
 /// The first lines of a screen: the cluster, or why this node cannot speak for it.
 pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
+    heading_with(view, &agreement(view.agree, view.of, view), terminal)
+}
+
+/// As [`heading`], with another verdict on the views. An empty one is left out.
+pub(crate) fn heading_with(view: &View, agreement: &str, terminal: &Terminal) -> String {
+    let headline = headline(view, agreement, terminal);
     doubt(view, terminal).unwrap_or_else(|| match old_release(view) {
-        Some(old) => format!("{}\n{}", headline(view, terminal), terminal.wrap(&old.message, 2)),
-        None => headline(view, terminal),
+        Some(old) => format!("{headline}\n{}", terminal.wrap(&old.message, 2)),
+        None => headline,
     })
 }
 
@@ -26,32 +33,45 @@ pub(crate) fn old_release(view: &View) -> Option<&Problem> {
 }
 
 /// The cluster in one line: its members by state, and whether the peers agree.
-fn headline(view: &View, terminal: &Terminal) -> String {
+fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
     let Counts { all, up, suspect, down } = Counts::of(view);
     let part = |count: usize, state: State| {
         let colour = state.colour().filter(|_| count > 0);
         Cell { text: format!("{count} {}", state.word()), colour }
     };
-    let cells = vec![
+    let cells = [
         escape_controls(&view.cluster).into(),
         plural(all as u64, "member").into(),
         part(up, State::Up),
         part(suspect, State::Suspect),
         part(down, State::Down),
-        agreement(view.agree, view.of, view).into(),
+        agreement.into(),
     ];
-    fit_cells(&[cells], terminal)
+    flow(&cells, terminal)
 }
 
-/// Whether the peers heard lately hold the same view, in words.
+/// The verdict on a sample of views: `agree` `of` the peers heard lately had this one.
 pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
+    if view.live < 2 {
+        return "no other member is up".to_owned();
+    }
+    let is_silent =
+        |it: &&MemberView| it.status == "suspect" || (it.unreachable && it.status == "alive");
+    let silent = view.members.iter().filter(is_silent).count();
+    let of = if old_release(view).is_some() { 0 } else { of };
+    let views = usize::from(of > 0) + usize::from(agree < of);
+    let verdict = Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() });
     let peers = plural(of as u64, "peer");
-    match (agree, of) {
-        _ if view.live < 2 => "no other member is up".to_owned(),
-        _ if old_release(view).is_some() => "agreement unknown".to_owned(),
-        (_, 0) => "no recent contact with a peer".to_owned(),
-        _ if agree == of => format!("views agree ({peers} compared)"),
-        _ => format!("views differ ({} of {peers})", of - agree),
+    match verdict {
+        Convergence::Converged => format!("{verdict} ({peers} compared)"),
+        Convergence::Converging | Convergence::Partitioned(_) => {
+            format!("{verdict} ({} of {peers} differed)", of - agree)
+        }
+        Convergence::Unknown if silent > 0 => {
+            format!("{verdict} ({} silent)", plural(silent as u64, "member"))
+        }
+        Convergence::Unknown if old_release(view).is_some() => verdict.to_string(),
+        Convergence::Unknown => format!("{verdict} (no peer compared yet)"),
     }
 }
 
@@ -105,7 +125,7 @@ pub(crate) fn with_remedy(problem: &str, remedy: Option<&str>, terminal: &Termin
 pub(crate) mod tests {
     use std::collections::BTreeMap;
 
-    use headcount::view::{AccusationView, MemberView};
+    use headcount::view::AccusationView;
 
     use super::*;
 
@@ -175,14 +195,14 @@ pub(crate) mod tests {
     fn the_headline_counts_members_by_state() {
         let members =
             vec![member("n1", "alive"), accused("n4", "suspect"), accused("n5", "failed")];
-        let text = headline(&view(members.clone()), &Terminal::PLAIN);
+        let text = heading(&view(members.clone()), &Terminal::PLAIN);
         assert_eq!(
             text,
-            "shop  3 members  1 up  1 suspect  1 down  views agree (2 peers compared)"
+            "shop  3 members  1 up  1 suspect  1 down  convergence unknown (1 member silent)"
         );
         let expired = View { failed_lately: 2, ..view(members) };
         assert!(
-            headline(&expired, &Terminal::PLAIN)
+            heading(&expired, &Terminal::PLAIN)
                 .starts_with("shop  4 members  1 up  1 suspect  2 down")
         );
     }
@@ -201,13 +221,13 @@ pub(crate) mod tests {
         ];
         let expected = [
             "no other member is up",
-            "no recent contact with a peer",
-            "views agree (1 peer compared)",
-            "views agree (2 peers compared)",
-            "views agree (7 peers compared)",
-            "views differ (2 of 5 peers)",
-            "views differ (3 of 3 peers)",
-            "views differ (1 of 1 peer)",
+            "convergence unknown (no peer compared yet)",
+            "converged (1 peer compared)",
+            "converged (2 peers compared)",
+            "converged (7 peers compared)",
+            "still converging (2 of 5 peers differed)",
+            "still converging (3 of 3 peers differed)",
+            "still converging (1 of 1 peer differed)",
         ];
         let told = |(agree, of, live)| agreement(agree, of, &View { live, ..view(Vec::new()) });
         assert_eq!(words.map(told), expected);

@@ -1,5 +1,7 @@
 //! Tables as text.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use comfy_table::presets::ASCII_MARKDOWN;
 use comfy_table::{ContentArrangement, Table};
 use unicode_width::UnicodeWidthStr;
@@ -8,6 +10,9 @@ use crate::show::terminal::{Colour, Terminal, cut};
 
 /// Between two columns.
 const GAP: &str = "  ";
+
+/// Tables have their names within this many columns from the left.
+const NAME_COLUMNS: usize = 2;
 
 /// A text in a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +44,8 @@ pub(crate) fn fit<T: Into<String>>(
     fit_cells(&rows, terminal)
 }
 
-/// Formats rows of cells. The widest columns are cut where the terminal is too narrow.
+/// Formats rows of cells. The widest columns are cut where the terminal is too narrow. A row continues on the next
+/// line instead if it shows something wrong, or if its name would look like another one.
 pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
     let mut widths = widths(rows);
     let gaps = GAP.len() * widths.iter().filter(|width| **width > 0).count().saturating_sub(1);
@@ -49,21 +55,63 @@ pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
             _ => break,
         }
     }
+    // The texts that each cut name stands for.
+    let mut meanings: BTreeMap<(usize, String), BTreeSet<&str>> = BTreeMap::new();
+    for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate().take(NAME_COLUMNS)) {
+        meanings.entry((column, cut(&cell.text, widths[column]))).or_default().insert(&cell.text);
+    }
     let line = |row: &Vec<Cell>| {
-        let (mut line, mut padding) = (String::new(), 0);
-        for (cell, width) in row.iter().zip(&widths).filter(|(_, width)| **width > 0) {
-            let text = cut(&cell.text, *width);
-            // No spaces at the end of a line.
-            if !text.is_empty() {
-                line += &" ".repeat(padding);
-                line += &terminal.paint(&text, cell.colour);
-                padding = 0;
+        let is_cut = |column: &usize| row[*column].text.width() > widths[*column];
+        let cut_columns: Vec<usize> = (0..row.len()).filter(is_cut).collect();
+        let is_wrong = |cell: &Cell| matches!(cell.colour, Some(Colour::Red | Colour::Yellow));
+        let is_ambiguous = |column: &usize| {
+            let shown = (*column, cut(&row[*column].text, widths[*column]));
+            meanings.get(&shown).is_some_and(|texts| texts.len() > 1)
+        };
+        let must_be_whole = row.iter().any(is_wrong) || cut_columns.iter().any(is_ambiguous);
+        match cut_columns[..] {
+            [0] if must_be_whole => {
+                let rest = [&["".into()], &row[1..]].concat();
+                format!("{}\n{}", flow(&row[..1], terminal), align(&rest, &widths, terminal))
             }
-            padding += width - text.width() + GAP.len();
+            [_, ..] if must_be_whole => flow(row, terminal),
+            _ => align(row, &widths, terminal),
         }
-        line
     };
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats one line, with each cell cut or padded to the width of its column.
+fn align(row: &[Cell], widths: &[usize], terminal: &Terminal) -> String {
+    let (mut line, mut padding) = (String::new(), 0);
+    for (cell, width) in row.iter().zip(widths).filter(|(_, width)| **width > 0) {
+        let text = cut(&cell.text, *width);
+        // No spaces at the end of a line.
+        if !text.is_empty() {
+            line += &" ".repeat(padding);
+            line += &terminal.paint(&text, cell.colour);
+            padding = 0;
+        }
+        padding += width - text.width() + GAP.len();
+    }
+    line
+}
+
+/// Formats cells one after another without cutting any. Those that do not fit continue on an indented line.
+pub(crate) fn flow(cells: &[Cell], terminal: &Terminal) -> String {
+    let (mut lines, mut used) = (String::new(), 0);
+    for cell in cells.iter().filter(|cell| !cell.text.is_empty()) {
+        let gap = if used == 0 { "" } else { GAP };
+        if used > 0 && used + GAP.len() + cell.text.width() > terminal.width {
+            lines.push('\n');
+            used = 0;
+        }
+        let text = terminal.wrap(&format!("{gap}{}", cell.text), GAP.len());
+        used += text.width();
+        lines += gap;
+        lines += &terminal.paint(text.strip_prefix(gap).unwrap_or(text.trim_start()), cell.colour);
+    }
+    lines
 }
 
 /// Leaves out the last columns where the terminal is too narrow for all. Columns that take more than a third of it
@@ -117,6 +165,31 @@ mod tests {
         let long = rows(&[&["abcdefghijkl", "ijklmnop", "yz"]]);
         let text = fit(["1", "2", "3"], long, &terminal);
         assert_eq!(text, "1      2      3\nabcd…  ijkl…  yz");
+    }
+
+    #[test]
+    fn a_row_that_shows_something_wrong_is_not_cut() {
+        let name = "ip-10-0-12-105.eu-west-1.compute.internal";
+        let row = |status: &str, colour| {
+            let status = Cell { text: status.to_owned(), colour: Some(colour) };
+            vec![name.into(), status, format!("reported by {name}").into()]
+        };
+        let text =
+            fit_cells(&[row("down", Colour::Red), row("up", Colour::Green)], &Terminal::PLAIN);
+        assert!(text.starts_with(&format!("{name}  down\n  reported by {name}\n")), "{text}");
+        assert!(text.ends_with('…') && text.lines().all(|line| line.width() <= 80), "{text}");
+    }
+
+    #[test]
+    fn names_that_would_look_alike_get_a_line_of_their_own() {
+        let terminal = Terminal { width: 16, ..Terminal::PLAIN };
+        let hosts = rows(&[
+            &["ip-10-0-12-101", "up"],
+            &["ip-10-0-12-102", "down"],
+            &["another-name", "up"],
+        ]);
+        let expected = "name        now\nip-10-0-12-101\n            up\nip-10-0-12-102\n            down\nanother-n…  up";
+        assert_eq!(fit(["name", "now"], hosts, &terminal), expected);
     }
 
     #[test]

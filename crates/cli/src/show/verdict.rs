@@ -2,7 +2,7 @@
 //!
 //! It depends on nothing but the view, so that a command can judge the view of an older agent.
 
-use headcount::text::{escape_controls, shell_word};
+use headcount::text::{escape_controls, shell_operand};
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
@@ -110,7 +110,9 @@ impl Verdict {
         let parts = parts.filter(|(_, count)| *count > 0);
         let parts: Vec<_> = parts.map(|(state, count)| who_is(view, state, count)).collect();
         let next = match having(view, tone).next() {
-            Some(member) if down <= 1 => format!("headcount explain {}", shell_word(&member.name)),
+            Some(member) if down <= 1 => {
+                format!("headcount explain {}", shell_operand(&member.name))
+            }
             _ => "headcount health".to_owned(),
         };
         Verdict { tone, text: parts.join("; "), next: Some(next) }
@@ -122,16 +124,18 @@ impl Verdict {
             2 => "Both members are up".to_owned(),
             _ => format!("All {all} members are up"),
         };
-        let (flaw, command) = if view.agree < view.of {
-            ("but not all hold the same view".to_owned(), "view --census".to_owned())
-        } else if !view.problems.is_empty() {
+        let (flaw, command) = if !view.problems.is_empty() {
             (format!("with {}", plural(view.problems.len() as u64, "problem")), "doctor".to_owned())
         } else if let Some(member) = having(view, State::Impaired).next() {
             let (name, conditions) = (&member.name, member.conditions().join(", "));
             (
                 format!("but {name} needs attention: {conditions}"),
-                format!("explain {}", shell_word(name)),
+                format!("explain {}", shell_operand(name)),
             )
+        } else if view.agree < view.of {
+            // The verdict on the views stands beside this text.
+            let next = Some("headcount view --census".to_owned());
+            return Verdict { tone: State::Suspect, text, next };
         } else {
             return Verdict { tone: State::Up, text, next: None };
         };
@@ -210,8 +214,9 @@ mod tests {
             (with(&[("b", "left")]), Up, "n1 is up, and the only member", None),
             (recovering, Suspect, "up, but n2 needs attention: recovering", Some("explain n2")),
             (troubled("clock"), Suspect, "up, with 1 problem", Some("doctor")),
-            (split, Suspect, "up, but not all hold the same view", Some("view --census")),
+            (split, Suspect, "Both members are up", Some("view --census")),
             (with(&[("b", "suspect")]), Suspect, "b is suspect", Some("explain b")),
+            (with(&[("--all", "failed")]), Down, "--all is down", Some("explain -- --all")),
             (mixed, Down, "c is down; b is suspect", Some("explain c")),
             (zone, Down, "4 members are down, all in zone eu-1", Some("health")),
             (last, Down, "b is down", Some("explain b")),

@@ -15,6 +15,9 @@ pub(super) const CLUSTER: &str = "cluster";
 /// The scenario that `headcount sim new` prints.
 const EXAMPLE: &str = "example";
 
+/// Lines of the list are cut to this width if they do not go to a terminal.
+const PIPED_WIDTH: usize = 120;
+
 /// The flags of `headcount sim list`.
 #[derive(clap::Args)]
 pub(crate) struct ListArgs {
@@ -76,12 +79,13 @@ pub(super) fn list(args: &ListArgs) -> Result<(), Failure> {
         vec![it.name.to_owned(), it.nodes.to_string(), span(it.duration_s), description]
     };
     let terminal = Terminal::now();
-    // A pipe gets whole descriptions.
-    let width = terminal.height.map_or(usize::MAX, |_| terminal.width);
+    let width = terminal.height.map_or(PIPED_WIDTH, |_| terminal.width);
     let header = ["name", "nodes", "duration", "description"].map(str::to_owned).to_vec();
     let whole = table::aligned(header, listed.iter().map(row));
     let lines: Vec<String> = whole.lines().map(|line| cut(line, width)).collect();
-    output::line(&lines.join("\n"))
+    let hint =
+        terminal.wrap("`headcount sim new NAME` prints a scenario with its whole description", 2);
+    output::line(&format!("{}\n{hint}", lines.join("\n")))
 }
 
 pub(super) fn new(args: &NewArgs) -> Result<(), Failure> {

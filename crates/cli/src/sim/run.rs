@@ -77,7 +77,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let run = play(&scenario, args.seed, &times(&scenario, &args.at)?)?;
     let printed = match args.json {
         true => output::json(&run),
-        false => output::line(&run.describe(args.metrics, &Terminal::now())),
+        false => {
+            let plot = scenario.replay(args.seed).replacen("sim run", "sim plot", 1);
+            let text = run.describe(args.metrics, &Terminal::now());
+            output::line(&format!("{text}\nto watch this run in a browser: {plot}"))
+        }
     };
     let report = &run.report;
     if report.outcome().is_good() {

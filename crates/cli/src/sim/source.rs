@@ -108,6 +108,18 @@ impl Changes {
 
 /// Loads a scenario without changes: a file, or else a built-in scenario of that name.
 pub fn read(file: &Path) -> Result<Scenario, Failure> {
+    let mut scenario = read_unescaped(file)?;
+    // Many commands print these two.
+    scenario.name = text::escape_controls(&scenario.name);
+    scenario.expected_to_fail = scenario.expected_to_fail.map(|reason| escape_lines(&reason));
+    Ok(scenario)
+}
+
+fn escape_lines(text: &str) -> String {
+    text.split('\n').map(text::escape_controls).collect::<Vec<_>>().join("\n")
+}
+
+fn read_unescaped(file: &Path) -> Result<Scenario, Failure> {
     let name = file.to_string_lossy();
     if !file.exists() || file.is_dir() {
         if let Some(text) = built_in::text(&name) {
@@ -141,7 +153,7 @@ pub fn with_settings(
 
 /// Converts the error of an invalid scenario.
 pub fn unusable(error: ScenarioError) -> Failure {
-    Failure::Input(error.to_string())
+    Failure::Input(escape_lines(&error.to_string()))
 }
 
 /// Parses a range of seeds without its end, such as `1..9`.

@@ -5,7 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount::Member;
 use headcount_sim::Simulation;
 
+use crate::show::convergence::{Convergence, Evidence};
 use crate::show::views::{Seen, Views};
+
+/// With more different tables than this, and than sides, the verdict needs no look into them.
+const TABLES_READ_MAX: usize = 16;
+
+/// The verdict on the views of all nodes now. It is quick while they are far from equal.
+pub(super) fn verdict(simulation: &Simulation) -> Convergence {
+    let running = (0..simulation.len()).filter_map(|node| Some((node, simulation.engine(node)?)));
+    let (sides, tables): (BTreeSet<usize>, BTreeSet<u64>) = running
+        .map(|(node, engine)| (simulation.side(node), engine.table().summary().sync))
+        .unzip();
+    Convergence::of(match tables.len() {
+        views if views > TABLES_READ_MAX.max(sides.len()) => {
+            Evidence { views, ..Evidence::default() }
+        }
+        _ => of(simulation).evidence(),
+    })
+}
 
 /// The views of all nodes now.
 pub(super) fn of(simulation: &Simulation) -> Views {
@@ -20,6 +38,7 @@ pub(super) fn of(simulation: &Simulation) -> Views {
         // `n3#2` speaks for the member n3 unless the first process of that name runs too.
         let name = member_name(label);
         let name = if names.insert(name) { name } else { label };
+        views.set_side(name, simulation.side(node));
         let table = fingerprint(simulation, node).ok_or(node);
         holders.entry(table).or_insert((node, Vec::new())).1.push(name);
     }

@@ -46,7 +46,7 @@ fn agents_that_join_through_different_seeds_list_the_same_members() {
     let ended = headcount(&["members", "--agent", &agents[1].http]);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     let lines: Vec<&str> = ended.stdout.lines().collect();
-    let headline = "headcount  3 members  3 up  0 suspect  0 down  views agree (2 peers compared)";
+    let headline = "headcount  3 members  3 up  0 suspect  0 down  converged (2 peers compared)";
     assert_eq!(lines[0], headline, "{}", ended.stdout);
     let [own, a, c] = [lines[1], lines[2], lines[3]];
     assert!(own.starts_with("● b  up  ") && own.ends_with("this node"), "{own}");
@@ -106,13 +106,12 @@ fn census_counts_all_members_and_names_silent_ones() {
     let text = census(&a);
     assert!(text.contains(&format!("\nview {id} of a\n")), "{text}");
     assert!(text.contains("\n1 view among 3 nodes: converged\nseen by  a, b, c\n"), "{text}");
-    assert!(text.ends_with("\ncensus: all 3 members hold this view\n"), "{text}");
-    c.kill();
+    assert_eq!(text.matches("converg").count(), 1, "one verdict: {text}");
+    c.signal("STOP");
     // The census asks c until c is declared failed, which may happen before or after the view is taken.
-    let text = census(&a);
-    let silent = text.ends_with("\ncensus: 2 of 3 members hold this view; c did not answer\n");
-    let failed = text.ends_with("\ncensus: all 2 members hold this view\n");
-    assert!(silent || failed, "{text}");
+    let ended = headcount(&["view", "--census", "--agent", &a.http]);
+    let silent = ended.code == Some(1) && ended.stdout.ends_with("\nno answer: c\n");
+    assert!(silent || ended.stdout.contains("1 down"), "{:?} {}", ended.code, ended.stdout);
 }
 
 #[test]

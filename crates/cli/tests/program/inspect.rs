@@ -97,7 +97,7 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     assert_says(&cluster.run(&["doctor"]), 1, "\n  next: ");
     assert_says(&cluster.run(&["explain", "c; d"]), 0, "declared down by");
     assert_says(&cluster.run(&["diff", "a", "b"]), 0, "a and b see the same members");
-    assert_says(&cluster.run(&["view", "--census"]), 0, "all 2 members hold this view");
+    assert_says(&cluster.run(&["view", "--census"]), 0, "1 view among 2 nodes: converged");
 
     let problems = cluster.run(&["doctor", "--json"]).json();
     let mut problems = problems.as_array().expect("a list").iter();

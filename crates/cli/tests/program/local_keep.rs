@@ -160,8 +160,8 @@ fn a_paused_node_stands_still_until_it_is_resumed_or_its_time_is_up() {
 }
 
 #[test]
-fn the_api_outlives_every_node_and_a_leave_ends_the_program() {
-    let mut local = Local::start("2");
+fn the_api_outlives_every_node_and_a_leave_ends_only_one() {
+    let local = Local::start("2");
     assert_eq!(local.get("/v1/view")["node"], "n1");
     let cluster = local.act("kill", json!({"nodes": ["n1"]}));
     assert_eq!(keys(&cluster), ["message", "nodes", "views"]);
@@ -180,7 +180,26 @@ fn the_api_outlives_every_node_and_a_leave_ends_the_program() {
     });
     local.act("pause", json!({"nodes": ["n2"]}));
     assert_eq!(local.request("POST", "/v1/leave", "", "").0, 200);
-    assert_eq!(local.process.wait(), Some(0));
+    eventually("n1 has stopped", || local.get("/local")["nodes"][0]["state"] == "left");
+    assert_eq!(local.get("/v1/view")["node"], "n3");
+    local.sees("n3", "n1", "left");
+}
+
+#[test]
+fn actions_take_ranges_short_numbers_and_the_names_of_scenario_files() {
+    let local = Local::start("10");
+    let checks = local.get("/v1/members/n02/checks");
+    assert_eq!(checks["checks"], json!([]), "{checks}");
+    for (action, nodes, start) in [
+        ("leave", "n5", "n05 left"),
+        ("crash", "n08-n10", "killed n08-n10"),
+        ("freeze", "n3-n2", "paused n02, n03"),
+    ] {
+        let message = local.act(action, json!({"nodes": [nodes]}))["message"].clone();
+        assert!(message.as_str().is_some_and(|it| it.starts_with(start)), "{message}");
+    }
+    local.sees("n01", "n05", "left");
+    assert_eq!(local.request("POST", "/local/kill", "", r#"{"nodes": ["n6-n11"]}"#).0, 404);
 }
 
 #[test]
@@ -258,6 +277,14 @@ fn http_chooses_a_loopback_port() {
     assert_refused(&["local", "--http", "127.0.0.1:0"], &["--keep"]);
 }
 
+#[test]
+fn too_few_file_descriptors_are_not_blamed_on_the_address() {
+    let limited = format!("ulimit -n 32 && exec {PROGRAM} local --nodes 50");
+    let ended = Command::new("sh").args(["-c", &limited]).output().expect("a shell");
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(error.contains("raise the limit of open files"), "{error}");
+}
+
 /// A shell command on a terminal of its own, which util-linux provides.
 struct Session {
     process: Running,
@@ -300,19 +327,35 @@ impl Session {
 
 #[cfg(feature = "system-tests")]
 #[test]
-fn the_prompt_runs_commands_and_survives_the_end_of_input() {
+fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
     let command = format!("exec {PROGRAM} local --nodes 3 --steps converge --fast --keep");
     let Some(mut session) = Session::start(&command) else {
         return headcount_skip::skip("script (apt install bsdutils)");
     };
     session.expect("", "local> ");
     session.expect("kill n3\n", ": n3 failed");
-    session.expect("kill n3\n", "error: n3 is killed; restart it first");
-    session.expect("\x04", "keeps running");
-    session.expect("restart n3\n", "1 view among 3 nodes: converged");
+    session.expect("\x1b[A\n", "error: n3 is killed; restart it first");
+    session.expect("\x04restat n3\x1b[D\x1b[D\x1b[D\x1b[Dr\n", "1 view among 3 nodes: converged");
     session.expect("nodes\n", "running");
-    session.expect("quit\n", "");
+    session.expect("\x03", "");
     assert_eq!(session.process.wait(), Some(0));
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_signal_at_the_prompt_ends_the_program_and_restores_the_terminal() {
+    let job = format!("echo pid=$$; exec {PROGRAM} local --nodes 1 --steps converge --fast --keep");
+    for name in ["INT", "TERM"] {
+        let Some(mut session) = Session::start(&format!("sh -c '{job}'; stty -a")) else {
+            return headcount_skip::skip("script (apt install bsdutils)");
+        };
+        session.expect("", "local> ");
+        session.expect("ki", "ki");
+        let screen = session.screen();
+        let pid = screen.split("pid=").nth(1).and_then(|it| it.lines().next()?.trim().parse().ok());
+        assert!(signal(name, pid.expect("a process id")));
+        session.expect("", " icanon ");
+    }
 }
 
 #[cfg(feature = "system-tests")]

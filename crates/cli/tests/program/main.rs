@@ -27,6 +27,7 @@ mod mistakes;
 mod operations;
 mod orders;
 mod plot;
+mod plot_spread;
 mod restarts;
 mod screen;
 mod sessions;

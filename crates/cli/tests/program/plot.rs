@@ -188,3 +188,20 @@ fn an_unknown_observer_is_refused() {
     let file = file.to_str().expect("text");
     assert_refused(&["sim", "plot", file, "--observer", "n9"], &["--observer n9", "n0 to n5"]);
 }
+
+#[test]
+fn the_page_begins_with_the_failed_checks_and_never_replaces_its_scenario() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (html, json) = page(dir.path(), &["--set", "expect.detect_within=10ms"]);
+    assert_eq!((&json["passed"], elements(&html).err()), (&0.into(), None));
+    let (top, _) = html.split_once("<h2>").expect("a section");
+    for text in
+        ["FAIL detection, seed 1:", "n0 noticed the crash of n4 after ", "s; the limit is 10ms"]
+    {
+        assert!(top.contains(text), "{text}: {top}");
+    }
+    let file = dir.path().join("story.toml");
+    let name = file.to_str().expect("text");
+    assert_refused(&["sim", "plot", name, "--out", name], &["--out", "the scenario itself"]);
+    assert_eq!(fs::read_to_string(file).expect("it is there"), SCENARIO);
+}

@@ -17,7 +17,8 @@ fn sim(args: &[&str]) -> Finished {
 #[test]
 fn a_number_of_nodes_is_enough_to_run_a_cluster() {
     let text = sim(&["run", "--nodes", "20"]).stdout;
-    let end = "1 view among 20 nodes: converged\nseen by  n0-n19\nn0-n19   alive\n";
+    let end = "1 view among 20 nodes: converged\nseen by  n0-n19\nn0-n19   up\n\
+               to watch this run in a browser: headcount sim plot cluster --seed 1 --set 'nodes=20'\n";
     assert!(text.ends_with(end) && !text.contains("fast crash detection is off"), "{text}");
     assert_refused(&["sim", "run", "--nodes", "0"], &["--nodes 0", "1 to 1000000"]);
     assert_refused(&["sim", "run"], &["SCENARIO"]);
@@ -42,6 +43,34 @@ fn views_are_shown_at_each_requested_time_and_change_nothing() {
         &["sim", "run", "partition-heal", "--at", "201s"],
         &["--at 201s", "end at 200s"],
     );
+}
+
+#[test]
+fn a_lasting_partition_is_called_one_after_its_records_have_expired() {
+    let fault = r#"faults=[{kind="partition",at="5s",sides=[["n0-n1"]]}]"#;
+    let settings =
+        [fault, "engine.tombstone_ttl=60s", "duration=120s", "expect.converge_within=30s"];
+    let text =
+        sim(&[vec!["run", "--nodes", "5"], settings.map(|it| ["--set", it]).concat()].concat())
+            .stdout;
+    assert!(text.contains("convergence: within each side, "), "{text}");
+    assert!(
+        text.contains("\n5 nodes: partitioned into 2 views\n") && text.contains("unknown"),
+        "{text}"
+    );
+}
+
+#[test]
+fn the_name_of_a_scenario_cannot_control_the_terminal() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("name.toml");
+    for rest in ["", "\"\\u001b[2J\" = 1"] {
+        fs::write(&file, format!("name = \"\\u001b[2J\"\nnodes = 1\nduration = \"1s\"\n{rest}"))
+            .expect("written");
+        let ended = headcount(&["sim", "run", file.to_str().expect("text")]);
+        let shown = ended.stdout + &ended.stderr;
+        assert!(shown.contains("[2J") && !shown.contains('\x1b'), "{shown:?}");
+    }
 }
 
 #[test]
@@ -71,7 +100,8 @@ fn every_scenario_of_the_repository_is_built_in() {
             "add {file} to simulations/src/built_in.rs"
         );
     }
-    assert!(sim(&["list"]).stdout.contains("\npartition-heal "));
+    let list = sim(&["list"]).stdout;
+    assert!(list.contains("\npartition-heal ") && list.lines().all(|it| it.chars().count() <= 120));
     for command in ["run", "new"] {
         assert_refused(&["sim", command, "partition-heel"], &["mean partition-heal?", "sim list"]);
     }

@@ -76,3 +76,11 @@ fn the_socket_of_a_killed_agent_is_replaced_and_that_of_a_living_one_is_not() {
     assert_refused(&second, &[&path, "in use", "another path with --socket"]);
     assert_eq!(node(&path), "living");
 }
+
+#[test]
+fn off_is_no_path() {
+    let args = ["agent", "--bind", "127.0.0.1:0", "--http", "off", "--socket", "off"];
+    crate::support::assert_refused(&args, &["socket: off", "--http off"]);
+    let _agent = Agent::start("a", &["--socket", "off"]);
+    assert!(!std::path::Path::new("off").exists());
+}

@@ -60,6 +60,18 @@ fn a_live_member_that_does_not_answer_prevents_convergence() {
         let ended = cluster.run(&["wait", "--converged", "--timeout", "0s"]);
         ended.code == Some(1) && ended.stderr.contains("no answer: b")
     });
+    let census = cluster.run(&["view", "--census"]);
+    assert!(
+        census.code == Some(1) && census.stdout.contains("convergence unknown"),
+        "{}",
+        census.stdout
+    );
+    assert_eq!(cluster.run(&["view"]).code, Some(0));
+    let doctor = headcount(&["doctor", "--agent", &paused.http]).stderr;
+    assert!(doctor.contains("frozen") && !doctor.contains("--agent"), "{doctor}");
+    let (_held, closed) = closed_port();
+    let doctor = headcount(&["doctor", "--agent", &closed]).stderr;
+    assert!(doctor.contains("not running") && doctor.contains("journalctl"), "{doctor}");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 use super::App;
 use super::look::VIEW_DEADLINE;
 use crate::show::state;
+use crate::show::views::{Seen, Views};
 
 /// At most this many members appear. A larger matrix is too large to read.
 const MEMBERS_MAX: usize = 64;
@@ -40,6 +41,8 @@ pub(crate) struct LinksView {
     reports: Vec<LinkReportView>,
     /// Names of the live members that did not answer.
     silent: Vec<String>,
+    /// Whether the views of the members that were asked have converged, in words for people.
+    summary: String,
 }
 
 /// What one member says of the others.
@@ -114,13 +117,18 @@ where
     let asked: Vec<F> = live.iter().map(|name| view_of((*name).to_owned())).collect();
     let answers = join_all(asked).await;
     let (mut reports, mut silent) = (Vec::new(), Vec::new());
+    let mut views = Views::default();
     for (name, answer) in live.into_iter().zip(answers) {
-        match answer {
-            Some(view) => reports.push(report(&view, &names)),
-            None => silent.push(name.to_owned()),
+        if let Some(view) = answer {
+            views.add(name, view.members.iter().map(Seen::from));
+            reports.push(report(&view, &names));
+        } else {
+            views.add_silent(name, "no answer");
+            silent.push(name.to_owned());
         }
     }
-    LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent }
+    let summary = views.summary(views.evidence_of_sample());
+    LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent, summary }
 }
 
 fn report(view: &RemoteDocument, names: &[&str]) -> LinkReportView {

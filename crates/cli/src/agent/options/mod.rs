@@ -143,7 +143,7 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::http")]
     http: Option<HttpAddress>,
 
-    /// Unix socket of the HTTP API, for the agent's user and root only. Default:
+    /// Unix socket of the HTTP API, for the agent's user and root only, or off. Default:
     /// /run/headcount/agent.sock or $XDG_RUNTIME_DIR/headcount/agent.sock; none if --http has
     /// another port
     #[arg(long, value_name = "PATH")]

@@ -4,10 +4,12 @@
 /**
  * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
  * @typedef {{name: string, status: string | null}} Seen
- * @typedef {{members: Seen[], groups: {observers: string[], differences: Seen[]}[]}} Views
+ * @typedef {{verdict: string, summary: string, members: Seen[],
+ *   groups: {observers: string[], differences: Seen[]}[]}} Views
  * @typedef {{nodes: LocalNode[], views: Views}} Cluster The answer to `GET /local`.
  * @typedef {{node: string, view_id: string | null | undefined, links: Seen[]}} Report
- * @typedef {{reports: Report[], silent: string[], at: number}} Links The answer to `GET /v1/links`.
+ * @typedef {{reports: Report[], silent: string[], at: number, summary?: string, isComplete?: boolean}} Links
+ *   The answer to `GET /v1/links`. If it `isComplete`, it has the present views of all sides of the network.
  */
 
 /**
@@ -35,7 +37,11 @@ export const withLocalViews =
     const isOutside = (/** @type {string} */ name) => !viewIds.has(name) && live.has(name);
     const outside = links?.reports.filter(({ node }) => isOutside(node)) ?? [];
     const stopped = nodes.filter(({ name, state }) => state !== "running" && live.has(name));
+    // Only the observed node can ask the members that joined from outside.
+    const isComplete = views.verdict !== "unknown" || outside.length === 0;
     return {
+      summary: isComplete ? views.summary : links?.summary,
+      isComplete,
       reports: [...own, ...outside],
       silent: [...stopped.map(({ name }) => name), ...(links?.silent.filter(isOutside) ?? [])],
       at: links && outside.length > 0 ? links.at : Date.now(),

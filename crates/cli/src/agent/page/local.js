@@ -17,15 +17,19 @@ const ACTIONS = [
   { path: "power-off", label: "Power off", hint: "Turn the host off: nothing answers", states: ["running", "paused"] },
   { path: "pause", label: "Pause", hint: "Stop the process, as SIGSTOP does", states: ["running"] },
   { path: "resume", label: "Resume", hint: "Let a paused process continue", states: ["paused"] },
+  { path: "leave", label: "Leave", hint: "Leave the cluster gracefully", states: ["running"] },
   { path: "restart", label: "Restart", hint: "Start a new process with the same name" },
   { path: "partition", label: "Partition", hint: "Separate the selected nodes from all others" },
 ];
 
 /** After these actions a node has no view. */
-const ENDING = ["kill", "power-off"];
+const ENDING = ["kill", "power-off", "leave"];
 
 /** @type {Record<string, string>} */
 const TONES = { running: "alive", paused: "frozen", powered_off: "failed", killed: "failed", left: "left" };
+
+/** More nodes get small buttons, so that every side of a partition stays in sight. */
+const ROOMY_MAX = 16;
 
 const HINT = "Select nodes, then choose what happens to them.";
 
@@ -65,7 +69,7 @@ function nodeButton({ name, state, address }) {
     { key: name, type: "button", class: "node", "data-node": name, "aria-pressed": `${selected.has(name)}`, title: address },
     h("b", { class: `sign ${TONES[state]}` }, name),
     " ",
-    h("small", null, state.replace("_", " ")),
+    h("small", { class: state === "running" && "usual" }, state.replace("_", " ")),
   );
 }
 
@@ -96,7 +100,7 @@ function draw() {
   const focused = document.activeElement;
   patch(
     panel,
-    h("div", { class: isSplit ? "sides split" : "sides" }, groups),
+    h("div", { class: `sides${isSplit ? " split" : ""}${nodes.length > ROOMY_MAX ? " many" : ""}` }, groups),
     h(
       "div",
       { class: "actions" },

@@ -1,25 +1,20 @@
-// Which member sees which other one, and how. The replay of `headcount sim plot` uses `grid` and `views` too.
+// Which member sees which other one, and how.
 
 import { h } from "./dom.js";
+import { groupedTable } from "./groups.js";
 import { short } from "./names.js";
 import { state } from "./store.js";
-import { STATUS, count, list, memberLink, milliseconds, percent, time } from "./words.js";
+import { STATUS, list, memberLink, milliseconds, percent, time } from "./words.js";
 
 /** At most this many columns. Larger clusters show the members with the worst values. */
 const COLUMNS_MAX = 40;
 /** With more columns, their titles are turned. */
 const UPRIGHT_MAX = 8;
-const NAMES_MAX = 12;
-const VIEWS_MAX = 5;
 
-const WORST = ["alive", "left", "suspect", "failed"];
+const collator = new Intl.Collator("en", { numeric: true });
 
 /** For each measure: the text of a link, its shade from 0 to 5, and its badness for sorting. */
 const MEASURES = {
-  status: {
-    badness: ({ status }) => WORST.indexOf(status),
-    note: "",
-  },
   latency: {
     text: ({ latency_ms }) => (latency_ms == null ? null : milliseconds(latency_ms)),
     // 0.1 ms is not shaded, and each factor of 5 is a shade darker.
@@ -41,40 +36,26 @@ const signCell = (kind, text) => h("td", { class: kind }, h("span", { class: "hi
 function cell(reporter, column, link) {
   if (reporter === column) return signCell("self", "itself");
   if (!link?.status) return signCell("none", "unknown to it");
-  if (state.measure === "status") {
-    const { status, remark } = link;
-    if (remark) return signCell("known strained", remark);
-    return signCell(`known ${status}`, STATUS[status] ?? status);
-  }
   const { text, shade } = MEASURES[state.measure];
   const shown = text(link);
   if (shown == null) return signCell("none", "not measured");
   return h("td", { class: `shade${Math.max(0, Math.min(5, Math.round(shade(link))))}` }, shown);
 }
 
-/** Members by the view they hold. */
-export function views({ reports, silent }) {
-  const groups = [...Map.groupBy(reports, ({ view_id }) => view_id)].sort((a, b) => b[1].length - a[1].length);
-  const names = (members) => {
-    const more = members.length - NAMES_MAX;
-    return list([...members.slice(0, NAMES_MAX), ...(more > 0 ? [`${more} more`] : [])]);
+/** The table of statuses. A member that has left is in no column. */
+function statuses(rows) {
+  const listed = rows.flatMap(({ node, by }) => [
+    node,
+    ...[...by.keys()].filter((name) => by.get(name).status !== "left"),
+  ]);
+  const columns = [...new Set(listed)].sort(collator.compare);
+  const look = (row, column) => {
+    const { node, by } = rows[row];
+    const status = node === columns[column] ? "alive" : by.get(columns[column])?.status;
+    return status ? { tone: status, text: STATUS[status] ?? status } : { tone: "none", text: "unknown" };
   };
-  const group = ([id, members]) =>
-    h(
-      "li",
-      { key: id },
-      h("code", null, id),
-      ` ${count(members.length, "member")}: ${names(members.map(({ node }) => node))}`,
-    );
-  return [
-    groups.length === 1 &&
-      reports.length > 1 &&
-      h("p", null, h("b", { class: "sign alive" }, `All ${reports.length} that answered hold the same view`)),
-    groups.length > 1 && h("p", null, h("b", { class: "sign suspect" }, `${groups.length} different views`)),
-    groups.length > 1 && h("ul", null, groups.slice(0, VIEWS_MAX).map(group)),
-    groups.length > VIEWS_MAX && h("p", { class: "note" }, `and ${count(groups.length - VIEWS_MAX, "more view")}`),
-    silent.length > 0 && h("p", null, h("b", { class: "sign suspect" }, `No answer from ${names(silent)}`)),
-  ];
+  const names = rows.map(({ node }) => node);
+  return groupedTable({ rows: { names, noun: "node" }, columns: { names: columns, noun: "member" }, look });
 }
 
 /** The members of the columns, in the order of the rows, and the number of all. */
@@ -90,8 +71,8 @@ function columnsOf(rows, order) {
   return { columns: names.sort((a, b) => order(a) - order(b)), all: worst.size };
 }
 
-/** The table. Each row has a `node`, and its links `by` the names of the columns. */
-export function grid(rows, columns) {
+/** The table of a measure. Each row has a `node`, and its links `by` the names of the columns. */
+function grid(rows, columns) {
   const title = (name, scope) => h("th", { key: name, scope }, memberLink(name, short(name)));
   const head = h(
     "tr",
@@ -111,7 +92,7 @@ export function grid(rows, columns) {
   return h("table", { class: `${state.measure}${turned}` }, h("thead", null, head), h("tbody", null, body));
 }
 
-/** The matrix, and who holds which view. */
+/** The matrix, and the members that are missing in it. */
 export function matrix() {
   const { links, measure, view } = state;
   if (!links) return h("p", { class: "note" }, "Members are being asked.");
@@ -121,27 +102,30 @@ export function matrix() {
     node,
     by: new Map(links.map((link) => [link.name, link])),
   }));
-  rows.sort((a, b) => order(a.node) - order(b.node));
-  const { columns, all } = columnsOf(rows, order);
+  const isStatus = measure === "status";
+  rows.sort((a, b) => (isStatus ? collator.compare(a.node, b.node) : order(a.node) - order(b.node)));
+  const { columns, all } = isStatus ? {} : columnsOf(rows, order);
   return [
+    links.silent.length > 0 &&
+      h("p", { class: "silent" }, h("b", { class: "sign suspect" }, `No answer from ${list(links.silent.map(short))}`)),
     h(
       "div",
-      { class: "scroll", tabindex: 0, role: "group", "aria-labelledby": "matrix-title" },
-      grid(rows, columns),
+      { key: "table", class: "scroll", tabindex: 0, role: "group", "aria-labelledby": "matrix-title" },
+      isStatus ? statuses(rows) : grid(rows, columns),
     ),
     h(
-      "div",
-      { class: "side" },
-      views(links),
-      h(
-        "p",
-        { class: "note" },
-        ["Each row is what one member sees, as of ", time(links.at), `.${MEASURES[measure].note}`],
-        measure !== "status" && [" ", h("i", { class: "none" }), " not measured: each member pings only some."],
-        rows.length < view.live - links.silent.length &&
-          ` ${rows.length} of ${view.live} live members were asked.`,
-        columns.length < all && ` The columns are the ${columns.length} members with the worst values.`,
-      ),
+      "p",
+      { class: "note" },
+      isStatus
+        ? "Equal rows and columns form groups, which a click opens. As of "
+        : "Each row is what one member measures, as of ",
+      time(links.at),
+      isStatus
+        ? "."
+        : [`.${MEASURES[measure].note} `, h("i", { class: "none" }), " not measured: each member pings only some."],
+      rows.length < view.live - links.silent.length &&
+        ` The table is a sample: ${rows.length} of ${view.live} live members were asked.`,
+      !isStatus && columns.length < all && ` The columns are the ${columns.length} members with the worst values.`,
     ),
   ];
 }

@@ -1,11 +1,13 @@
 // The list of members, trouble on top.
 
-import { h } from "./dom.js";
+import { $, h, patch } from "./dom.js";
 import { state } from "./store.js";
 import { STATUS, count, memberLink, servingOf, since } from "./words.js";
 
 /** At most this many rows are drawn. The filter finds the others. */
 const ROWS_MAX = 200;
+
+const STEPS = { ArrowDown: 1, ArrowUp: -1 };
 
 const RANK = ["failed", "suspect", "strained", "alive", "left"];
 
@@ -67,4 +69,19 @@ export function memberList() {
       ? `No member matches “${filter}”.`
       : hidden > 0 && `${count(hidden, "more member")}: use the filter.`;
   return [[h("thead", null, h("tr", null, titles)), h("tbody", null, shown.map(row))], note];
+}
+
+/** The arrow keys move between the filter and the members that it finds. Enter in the filter opens the first one. */
+export function listenToListKeys() {
+  $("members").addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" && !STEPS[event.key]) return;
+    // The page draws the latest letter only in the next frame.
+    patch($("list"), memberList()[0]);
+    const stops = [$("filter"), ...$("list").querySelectorAll("tbody a")];
+    const index = stops.indexOf(event.target);
+    if (index < 0 || (event.key === "Enter" && index > 0)) return;
+    event.preventDefault();
+    if (event.key === "Enter") stops[1]?.click();
+    else stops[index + STEPS[event.key]]?.focus();
+  });
 }

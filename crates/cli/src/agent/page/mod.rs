@@ -35,6 +35,7 @@ const FILES: &[File] = &[
     ("/page/drawer.js", SCRIPT, include_str!("drawer.js")),
     ("/page/events.js", SCRIPT, include_str!("events.js")),
     ("/page/feed.js", SCRIPT, include_str!("feed.js")),
+    ("/page/groups.js", SCRIPT, include_str!("groups.js")),
     ("/page/matrix.js", SCRIPT, include_str!("matrix.js")),
     ("/page/members.js", SCRIPT, include_str!("members.js")),
     ("/page/names.js", SCRIPT, include_str!("names.js")),

@@ -4,8 +4,9 @@ import { $, h, patch } from "./dom.js";
 import { drawDrawer, listenToAddress } from "./drawer.js";
 import { eventList } from "./events.js";
 import { askMore, follow } from "./feed.js";
+import { listenToGroups } from "./groups.js";
 import { matrix } from "./matrix.js";
-import { memberList } from "./members.js";
+import { listenToListKeys, memberList } from "./members.js";
 import { listenToKeys, ring } from "./ring.js";
 import { onChange, set, state } from "./store.js";
 import { count, duration, memberLink, sentence, time } from "./words.js";
@@ -15,8 +16,8 @@ import { bar } from "./zones.js";
 const FRESH = 9_000;
 /** Further problems are folded. */
 const PROBLEMS_MAX = 3;
-/** Larger clusters need the whole width for the matrix. */
-const SMALL_MAX = 16;
+/** The members' own answers count as the best evidence for this long, in milliseconds. */
+const LINKS_FRESH = 15_000;
 
 const isStale = () => state.lost || Date.now() - state.at > FRESH;
 
@@ -61,6 +62,13 @@ function drawGroups({ groups: [head, ...rows] }) {
   patch($("group-list"), h("thead", null, h("tr", null, head.map(title))), h("tbody", null, rows.map(row)));
 }
 
+/** Whether the views agree: by the answers of the members while those are current, or else by this node's sample. */
+function agreement() {
+  const { view, links, events } = state;
+  const isCurrent = links && Date.now() - links.at < LINKS_FRESH && !(links.at < events[0]?.at);
+  return links?.summary && (links.isComplete || (isCurrent && view.sure)) ? links.summary : view.agreement;
+}
+
 /** The verdict, and whether it is current. Old data is never shown as current. */
 function drawVerdict() {
   const { view, at, lost } = state;
@@ -74,7 +82,7 @@ function drawVerdict() {
   document.body.dataset.tone = stale ? "lost" : tone;
   document.body.classList.toggle("doubtful", stale || !view.sure);
   patch($("verdict"), stale ? "The node does not answer" : text);
-  patch($("agreement"), stale ? ["At ", time(at), ` it said: ${text}.`] : sentence(view.agreement));
+  patch($("agreement"), stale ? ["At ", time(at), ` it said: ${text}.`] : sentence(agreement()));
   patch(
     $("connection"),
     h(
@@ -97,7 +105,6 @@ function draw() {
   const focused = document.activeElement;
   patch($("cluster"), view.cluster || "Headcount");
   patch($("observer"), "seen from ", memberLink(view.node));
-  document.querySelector("main").classList.toggle("large", view.members.length > SMALL_MAX);
   drawCounts(view);
   drawProblems(view);
   drawGroups(view);
@@ -138,6 +145,8 @@ document.addEventListener("keydown", (event) => {
 });
 onChange(draw);
 listenToKeys();
+listenToListKeys();
+listenToGroups($("matrix-body"), () => patch($("matrix-body"), matrix()));
 listenToAddress();
 follow($("matrix"));
 addEventListener("hashchange", askMore);

@@ -93,7 +93,10 @@ fn text(args: &Args, source: &Source, view: &View, terminal: &Terminal) -> Strin
     let heading = summary::heading(view, terminal);
     let members = table::members(view, &selection, args.wide, terminal);
     let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
-    let next = next.map(|next| terminal.wrap(&format!("next: {next}{}", source.flags()), 6));
+    let next = next.map(|next| {
+        let (command, operand) = next.split_at(next.find(" -- ").unwrap_or(next.len()));
+        terminal.wrap(&format!("next: {command}{}{operand}", source.flags()), 6)
+    });
     [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 

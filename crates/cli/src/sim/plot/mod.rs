@@ -8,10 +8,11 @@ mod timeline;
 
 use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use headcount::member::Time;
-use headcount_sim::{RunSummary, Scenario, ScenarioError, Simulation};
+use headcount_sim::{Check, RunSummary, Scenario, ScenarioError, Simulation};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -31,6 +32,10 @@ pub(crate) struct Args {
     /// Seeds to run, without the end of the range
     #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "1..6")]
     seeds: Range<u64>,
+
+    /// Runs only this seed
+    #[arg(long, conflicts_with = "seeds", value_parser = clap::value_parser!(u64).range(..u64::MAX))]
+    seed: Option<u64>,
 
     /// HTML file to write
     #[arg(long, value_name = "FILE", default_value = "report.html")]
@@ -68,28 +73,38 @@ struct Plot<'a> {
     page: String,
     /// The complete runs, sorted by seed.
     stories: Vec<RunSummary>,
+    /// The failed checks of all runs, each with its seed.
+    #[serde(skip)]
+    failures: Vec<(u64, Check)>,
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let scenario = args.source.load()?;
+    let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    if file(&args.out).is_some_and(|out| Some(out) == file(&args.source.scenario)) {
+        let problem = "is the scenario itself; name an HTML file, such as report.html";
+        return Err(Failure::input(format!("--out {}", args.out.display()), problem));
+    }
+    let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
     let observer = observer(&scenario, args)?;
-    let work = |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == args.seeds.start);
-    let jobs = batch::jobs([(&scenario, args.seeds.clone())]);
+    let work = |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start);
+    let jobs = batch::jobs([(&scenario, seeds.clone())]);
     let mut progress = Progress::new(jobs.len());
     let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
-    let mut replay = String::new();
+    let (mut replay, mut failures) = (String::new(), Vec::new());
     batch::run(
         &jobs,
         memory::jobs(args.jobs, processors(), [&scenario]),
         work,
         |number, result| {
-            progress.step(result.as_ref().is_ok_and(|(_, good, _)| *good));
+            progress.step(result.as_ref().is_ok_and(|(_, failed, _)| failed.is_empty()));
             match result {
-                Ok((story, good, history)) => {
+                Ok((story, failed, history)) => {
                     if let Some(history) = history {
                         replay = replay::section(&scenario, story.seed, &history);
                     }
-                    passed += usize::from(good);
+                    passed += usize::from(failed.is_empty());
+                    failures.extend(failed.into_iter().map(|check| (story.seed, check)));
                     stories.push(story);
                 }
                 Err(problem) => broken.push((scenario.replay(jobs[number].seed), problem)),
@@ -98,23 +113,31 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     );
     progress.end();
     stories.sort_by_key(|story| story.seed);
+    failures.sort_by_key(|(seed, _)| *seed);
     let plot = Plot {
         scenario: &scenario.name,
         description: &scenario.description,
         nodes: scenario.nodes,
-        first_seed: args.seeds.start,
-        last_seed: args.seeds.end - 1,
+        first_seed: seeds.start,
+        last_seed: seeds.end - 1,
         observer: args.observer.as_deref(),
-        replay: scenario.replay(args.seeds.start),
+        replay: scenario.replay(seeds.start),
         passed,
         fast_crash_detection: scenario.wills.enabled,
         page: args.out.display().to_string(),
         stories,
+        failures,
     };
     fs::write(&args.out, page::html(&plot, &replay)).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--out {}", args.out.display()), problem)
     })?;
+    if let Some((seed, Check { name, .. })) = plot.failures.first() {
+        let (failed, runs) = (plot.stories.len() - passed, plot.stories.len());
+        output::note(&format!(
+            "FAIL in {failed} of {runs} runs, first {name} with seed {seed}; the page has the details"
+        ));
+    }
     broken.iter().for_each(|(replay, problem)| output::note(&format!("{problem}\n  {replay}")));
     let printed = if args.json { output::json(&plot) } else { output::line(&plot.page) };
     match broken.len() {
@@ -133,18 +156,19 @@ fn observer(scenario: &Scenario, args: &Args) -> Result<Option<usize>, Failure> 
     found.map(Some).ok_or_else(missing)
 }
 
-/// Runs a scenario. Returns the plotted data, whether all checks passed, and the views over time
+/// Runs a scenario. Returns the plotted data, the failed checks, and the views over time
 /// if the run `is_replayed`.
 fn play(
     scenario: &Scenario,
     seed: u64,
     observer: Option<usize>,
     is_replayed: bool,
-) -> Result<(RunSummary, bool, Option<History>), ScenarioError> {
+) -> Result<(RunSummary, Vec<Check>, Option<History>), ScenarioError> {
     let mut simulation = Simulation::new(scenario, seed)?;
     simulation.measure_traffic();
     let history = is_replayed.then(|| history::record(&mut simulation, scenario.duration));
     simulation.run_until(Time::ZERO + scenario.duration);
     let summary = simulation.run_summary(observer);
-    Ok((summary, simulation.run().passed(), history))
+    let failed = simulation.run().checks.into_iter().filter(|check| !check.pass);
+    Ok((summary, failed.collect(), history))
 }

@@ -1,16 +1,44 @@
 //! The HTML page with all plots.
 
+use std::collections::BTreeSet;
+
+use headcount_sim::Check;
+
+use crate::show::format::plural;
 use crate::show::html::{self, escape, table};
 use crate::sim::plot::chart::{Chart, Shape};
 use crate::sim::plot::curves::{self, Curve};
 use crate::sim::plot::{Plot, timeline};
 use crate::sim::source::SLOW_CRASH_DETECTION;
 
+/// At most this many repeated failures are listed.
+const FAILURES_MAX: usize = 100;
+
 /// Formats the page. `replay` is its first section.
 pub(super) fn html(plot: &Plot<'_>, replay: &str) -> String {
     let title = title(plot);
     let sections = [knowledge(plot), detection(plot), traffic(plot), senders(plot), members(plot)];
-    html::document(&title, &format!("{}{replay}{}", introduction(plot), sections.concat()))
+    let (failures, introduction) = (failures(plot), introduction(plot));
+    html::document(&title, &format!("{failures}{introduction}{replay}{}", sections.concat()))
+}
+
+/// The failed checks. The details of each have its times, and the command that repeats its run.
+fn failures(plot: &Plot<'_>) -> String {
+    let item = |(seed, Check { name, detail, .. }): &(u64, Check)| {
+        let (name, detail) = (escape(name), escape(detail).replace('\n', "<br/>"));
+        format!("<p class=\"failure\"><b>FAIL {name}, seed {seed}:</b> {detail}</p>\n")
+    };
+    // Later seeds mostly repeat what the first one that failed a check has found.
+    let mut names = BTreeSet::new();
+    let (first, others): (Vec<_>, Vec<_>) =
+        plot.failures.iter().partition(|(_, it)| names.insert(&it.name));
+    let mut html: String = first.into_iter().map(item).collect();
+    if !others.is_empty() {
+        let summary = plural(others.len() as u64, "more failed check");
+        let items: String = others.into_iter().take(FAILURES_MAX).map(item).collect();
+        html += &format!("<details>\n<summary>{summary}</summary>\n{items}</details>\n");
+    }
+    html
 }
 
 fn title(plot: &Plot<'_>) -> String {

@@ -7,10 +7,11 @@ use headcount::member::Time;
 use headcount::{Member, Serving, Status};
 use headcount_sim::Simulation;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::sim::views::{self, Fingerprint};
 
-/// Views are read at most this many times.
+/// Views are read at most this many times. Larger views take longer, so they are read less often.
 const TICKS_MAX: u64 = 3_000;
 
 /// Of a larger cluster, only every second, third, ... node is an observer.
@@ -36,23 +37,29 @@ type Cell = (u32, u32);
 pub(in crate::sim::plot) struct History {
     duration_ms: u64,
     step_ms: u64,
-    /// All nodes, including those that are not observers.
-    nodes: usize,
     members: Vec<String>,
     observers: Vec<String>,
     /// Each is a time in milliseconds, and then triples: skip this many cells, set this many, to this state. The cell of
     /// a member and an observer has the number `member * observers + observer`.
     frames: Vec<Vec<u64>>,
+    /// Each change of the verdict on the views of all nodes: its time in milliseconds, its name, and its words.
+    verdicts: Vec<(u64, &'static str, String)>,
+    /// How some joins, failures and leaves spread. `spread.js` describes the format.
+    updates: Value,
+    /// The labels of all nodes.
+    labels: Vec<String>,
 }
 
 /// Runs a simulation to `duration`, and records its views.
 pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Duration) -> History {
     let duration_ms = (duration.as_micros().div_ceil(1_000) as u64).max(1);
     let steps = (1..18).flat_map(|power| [1, 2, 5].map(|factor| factor * 10_u64.pow(power)));
-    let mut steps = steps.skip_while(|step| duration_ms / step > TICKS_MAX);
-    let mut step_ms = steps.next().unwrap_or(duration_ms);
     let every = simulation.len().div_ceil(OBSERVERS_MAX);
+    let mut steps = steps.skip_while(|step| duration_ms / step > TICKS_MAX / every as u64);
+    let mut step_ms = steps.next().unwrap_or(duration_ms);
     let mut recorder = Recorder::default();
+    let (mut verdicts, mut judged) = (Vec::new(), Vec::new());
+    simulation.follow_updates();
     for tick in 0..=duration_ms.div_ceil(step_ms) {
         let at_ms = (tick * step_ms).min(duration_ms);
         simulation.run_until(Time::ZERO + Duration::from_millis(at_ms).min(duration));
@@ -62,7 +69,20 @@ pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Durati
         {
             recorder.read(simulation, node, observer, at_ms);
         }
+        let state = |node| {
+            (
+                simulation.engine(node).is_some(),
+                simulation.side(node),
+                views::fingerprint(simulation, node),
+            )
+        };
+        let states: Vec<_> = (0..simulation.len()).map(state).collect();
+        if states != judged {
+            verdicts.push((at_ms, views::verdict(simulation)));
+            judged = states;
+        }
     }
+    verdicts.dedup_by_key(|(_, verdict)| *verdict);
     let mut frames = recorder.frames(step_ms, duration_ms);
     while json_bytes(&frames) > FRAMES_BYTES_MAX && step_ms < duration_ms {
         step_ms *= 2;
@@ -71,10 +91,14 @@ pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Durati
     History {
         duration_ms,
         step_ms,
-        nodes: simulation.len(),
         members: recorder.members.into_iter().map(|member| member.name).collect(),
         observers: recorder.observers.into_iter().map(|observer| observer.label).collect(),
         frames,
+        verdicts: verdicts.into_iter().map(|(at, it)| (at, it.name(), it.to_string())).collect(),
+        updates: json!(simulation.followed_updates()),
+        labels: (0..simulation.len())
+            .filter_map(|it| simulation.label(it).map(str::to_owned))
+            .collect(),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The replay of a run on the page: a time slider over the who-sees-whom matrix of the web UI.
+//! The replay of a run on the page: a time slider over the who-sees-whom matrix of the web UI, and the way of
+//! single updates from node to node.
 
 pub(super) mod history;
 
@@ -17,15 +18,16 @@ use history::History;
 const FAULTS_MAX: usize = 500;
 
 /// The scripts, by the names under which they import each other.
-const MODULES: [(&str, &str); 9] = [
+const MODULES: [(&str, &str); 10] = [
     ("dom.js", include_str!("../../../agent/page/dom.js")),
-    ("matrix.js", include_str!("../../../agent/page/matrix.js")),
+    ("groups.js", include_str!("../../../agent/page/groups.js")),
     ("names.js", include_str!("../../../agent/page/names.js")),
     ("store.js", include_str!("../../../agent/page/store.js")),
     ("words.js", include_str!("../../../agent/page/words.js")),
     ("history.js", include_str!("history.js")),
-    ("overview.js", include_str!("overview.js")),
+    ("player.js", include_str!("player.js")),
     ("replay.js", include_str!("replay.js")),
+    ("spread.js", include_str!("spread.js")),
     ("track.js", include_str!("track.js")),
 ];
 
@@ -35,7 +37,7 @@ const STYLES: [&str; 3] = [
     include_str!("replay.css"),
 ];
 
-/// The section of the page, with its data, styles and scripts.
+/// The first sections of the page, with its data, styles and scripts.
 pub(super) fn section(scenario: &Scenario, seed: u64, history: &History) -> String {
     let faults = scenario.faults.iter().map(|it| fault(it, it.at(), it.until()));
     let extra = scenario.extra_faults.iter().map(|it| fault(it, it.at, it.until));
@@ -47,8 +49,10 @@ pub(super) fn section(scenario: &Scenario, seed: u64, history: &History) -> Stri
     let imports = script_text(&json!({ "imports": imports }));
     format!(
         "<section>\n<h2>Who sees whom</h2>\n<p>A replay of the run with seed {seed}. Each row is \
-         what one node sees.</p>\n<div id=\"replay\"><noscript>The replay needs JavaScript. \
+         a view that some nodes share.</p>\n<div id=\"replay\"><noscript>The replay needs JavaScript. \
          <code>headcount sim run --at</code> prints the same in a terminal.</noscript></div>\n\
+         <h2>How an update spreads</h2>\n<p>Choose a join, a failure or a leave of that run. Each \
+         line is the message from which a node first learned of it.</p>\n<div id=\"spread\"></div>\n\
          <script type=\"application/json\" id=\"replay-data\">{data}</script>\n\
          <script type=\"importmap\">{imports}</script>\n\
          <script type=\"module\">import \"replay.js\";</script>\n</section>\n"

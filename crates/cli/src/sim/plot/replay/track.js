@@ -1,4 +1,4 @@
-// The marks below the slider: faults, events, and the periods in which views differ.
+// The marks below the slider: faults, events, and the verdict on the views.
 
 import { h } from "../../../agent/page/dom.js";
 
@@ -11,8 +11,8 @@ const FAULT_LANES = 3;
 /** `12.34 s`. */
 export const seconds = (/** @type {number} */ ms) => `${(ms / 1_000).toFixed(2)} s`;
 
-/** @param {{duration_ms: number, faults: Mark[], events: Mark[], splits: number[][]}} run */
-export function track({ duration_ms, faults, events, splits }) {
+/** @param {{duration_ms: number, faults: Mark[], events: Mark[], verdicts: Mark[]}} run */
+export function track({ duration_ms, faults, events, verdicts }) {
   const percent = (/** @type {number} */ ms) => `${(100 * Math.min(ms, duration_ms)) / duration_ms}%`;
   const mark = (/** @type {Mark} */ { at_ms, until_ms, tone, text }) =>
     h("i", {
@@ -36,10 +36,9 @@ export function track({ duration_ms, faults, events, splits }) {
   }
   const place = (/** @type {Mark} */ { at_ms, tone }) => `${Math.round(at_ms / duration_ms / RESOLUTION)} ${tone}`;
   const visible = new Map(events.map((event) => [place(event), event]));
-  const differing = splits.map(([at_ms, until_ms]) => ({ at_ms, until_ms, tone: "suspect", text: "views differ" }));
   return [
     lanes.map((marks, index) => lane("faults", index === 0 ? "Faults" : "", marks)),
     lane("events", "Events", [...visible.values()]),
-    lane("splits", "Views differ", differing),
+    lane("verdicts", "Views", verdicts),
   ];
 }

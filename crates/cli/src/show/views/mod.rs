@@ -4,21 +4,17 @@
 //! that has failed, has left or is unknown is simply not live: such records expire at different times, and a node
 //! that joins later never gets them.
 
+mod text;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount::Member;
 use headcount::view::MemberView;
 use serde::{Serialize, Serializer};
-use unicode_width::UnicodeWidthStr;
 
-use crate::show::format::plural;
-use crate::show::names::{natural, ranges};
-use crate::show::table::{Cell, fit_cells};
-use crate::show::terminal::{Colour, Terminal, cut};
-
-/// At most this many views get a row.
-const ROWS_MAX: usize = 12;
+use crate::show::convergence::{Convergence, Evidence};
+use crate::show::names::natural;
 
 type Tags = BTreeMap<String, String>;
 
@@ -110,6 +106,8 @@ pub(crate) struct Views {
     groups: BTreeMap<Vec<usize>, Group>,
     /// Nodes without a view, each with the reason.
     silent: BTreeMap<String, String>,
+    /// The side of the network that each observer is on, if the caller controls the network.
+    sides: BTreeMap<String, usize>,
 }
 
 impl Views {
@@ -138,6 +136,11 @@ impl Views {
         self.silent.insert(name.to_owned(), reason.to_owned());
     }
 
+    /// Notes which side of the network an observer is on. Observers on different sides cannot reach each other.
+    pub(crate) fn set_side(&mut self, observer: &str, side: usize) {
+        self.sides.insert(observer.to_owned(), side);
+    }
+
     /// The number of different views.
     pub(crate) fn distinct(&self) -> usize {
         self.groups.len()
@@ -145,16 +148,62 @@ impl Views {
 
     /// The members that are live in some view, but whose own view is not known.
     pub(crate) fn unheard(&self) -> Vec<&str> {
-        let observers: BTreeSet<&String> =
-            self.groups.values().flat_map(|group| &group.observers).collect();
+        let observers: BTreeSet<&String> = self.observers().collect();
         let is_live = |number: &usize| self.entries[*number].is_live();
         let live = self.members.iter().filter(|(_, numbers)| numbers.iter().any(is_live));
         sorted(live.map(|(name, _)| name).filter(|name| !observers.contains(name)))
     }
 
-    /// Whether there is one view, and every member that is live in it holds it.
+    /// Whether there is one view, and every member that is live in it holds it. Scripts wait for this. Text shows the
+    /// verdict instead, which also asks whether the view is right.
     pub(crate) fn is_converged(&self) -> bool {
         self.distinct() == 1 && self.unheard().is_empty()
+    }
+
+    /// What these views prove, if they are those of all members.
+    pub(crate) fn evidence(&self) -> Evidence {
+        let rows = self.rows();
+        let is_apart_from_later =
+            |(number, row)| rows[number + 1..].iter().all(|other| self.are_apart(row, other));
+        let is_cut = self.sides.values().min() != self.sides.values().max();
+        Evidence {
+            views: rows.len(),
+            separated: rows.iter().enumerate().all(is_apart_from_later),
+            outdated: is_cut || !self.listed_as_gone().is_empty(),
+            silent: !self.unheard().is_empty(),
+        }
+    }
+
+    /// What these views prove, if only some members were asked.
+    pub(crate) fn evidence_of_sample(&self) -> Evidence {
+        Evidence { silent: !self.silent.is_empty(), ..self.evidence() }
+    }
+
+    /// Whether the network separates the holders of two views, or each has declared all holders of the other failed.
+    fn are_apart(&self, one: &Row<'_>, other: &Row<'_>) -> bool {
+        let sides = |row: &Row<'_>| -> Option<BTreeSet<usize>> {
+            row.observers.iter().map(|name| self.sides.get(*name).copied()).collect()
+        };
+        let has_failed = |row: &Row<'_>, other: &Row<'_>| {
+            let mut entries = other.observers.iter().map(|name| self.entry(row, name));
+            entries.all(|number| number.is_some_and(|it| self.entries[it].status == "failed"))
+        };
+        sides(one).zip(sides(other)).is_some_and(|(one, other)| one.is_disjoint(&other))
+            || (has_failed(one, other) && has_failed(other, one))
+    }
+
+    /// The nodes that have a view, in which they themselves have failed or left.
+    fn listed_as_gone(&self) -> Vec<&str> {
+        let gone = self.groups.values().flat_map(|group| {
+            let names: BTreeSet<&String> =
+                group.gone.iter().map(|it| &self.entries[*it].name).collect();
+            group.observers.iter().filter(move |observer| names.contains(observer))
+        });
+        sorted(gone)
+    }
+
+    fn observers(&self) -> impl Iterator<Item = &String> {
+        self.groups.values().flat_map(|group| &group.observers)
     }
 
     fn number_of(&mut self, seen: Seen<'_>) -> usize {
@@ -189,121 +238,6 @@ impl Views {
         let numbers = self.members.get(name)?.iter().copied().filter(listed);
         numbers.max_by_key(|number| self.entries[*number].status == "left")
     }
-
-    /// A summary, the table, and the nodes without a view. Fits the width of the terminal.
-    pub(crate) fn text(&self, terminal: &Terminal) -> String {
-        let rows = self.rows();
-        let (shown, hidden) = rows.split_at(rows.len().min(ROWS_MAX));
-        let mut lines = vec![self.summary(&rows, terminal)];
-        if !shown.is_empty() {
-            let table = self.matrix(shown, terminal).unwrap_or_else(|| self.list(shown, terminal));
-            lines.push(fit_cells(&table, terminal));
-        }
-        if !hidden.is_empty() {
-            let nodes = hidden.iter().map(|row| row.observers.len() as u64).sum();
-            let views = plural(hidden.len() as u64, "more view");
-            lines.push(cut(&format!("and {views} of {}", plural(nodes, "node")), terminal.width));
-        }
-        let mut silent: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        self.silent.iter().for_each(|(name, reason)| silent.entry(reason).or_default().push(name));
-        for (reason, names) in silent {
-            let names = ranges(names, terminal.width.saturating_sub(reason.width() + 2));
-            lines.push(cut(&format!("{reason}: {names}"), terminal.width));
-        }
-        lines.join("\n")
-    }
-
-    fn summary(&self, rows: &[Row<'_>], terminal: &Terminal) -> String {
-        let nodes = plural(rows.iter().map(|row| row.observers.len() as u64).sum(), "node");
-        let (text, colour) = match self.distinct() {
-            0 => ("no node has a view".to_owned(), Colour::Red),
-            1 if self.is_converged() => (format!("1 view among {nodes}: converged"), Colour::Green),
-            1 => {
-                let start = format!("1 view among {nodes}, but none from ");
-                let names = ranges(self.unheard(), terminal.width.saturating_sub(start.width()));
-                (start + &names, Colour::Yellow)
-            }
-            views => (format!("{views} views among {nodes}"), Colour::Yellow),
-        };
-        terminal.paint(&cut(&text, terminal.width), Some(colour))
-    }
-
-    /// One column for each set of members about which every row says the same. `None` if that is too wide.
-    fn matrix(&self, rows: &[Row<'_>], terminal: &Terminal) -> Option<Vec<Vec<Cell>>> {
-        let mut columns: Vec<(Vec<&str>, Vec<Cell>)> = Vec::new();
-        for name in sorted(self.members.keys()) {
-            let cells: Vec<Cell> = rows.iter().map(|row| self.cell(row, name)).collect();
-            match columns.iter().position(|(_, known)| *known == cells) {
-                Some(column) => columns[column].0.push(name),
-                None if columns.len() > terminal.width / "alive".len() => return None,
-                None => columns.push((vec![name], cells)),
-            }
-        }
-        let names_width = terminal.width / (columns.len() + 1).min(5);
-        let label = |names: &[&str]| Cell::from(ranges(names.iter().copied(), names_width));
-        let mut table = vec![vec![Cell::from("seen by")]];
-        table.extend(rows.iter().map(|row| vec![label(&row.observers)]));
-        for (names, cells) in columns {
-            let column = [label(&names)].into_iter().chain(cells);
-            table.iter_mut().zip(column).for_each(|(row, cell)| row.push(cell));
-        }
-        let whole = fit_cells(&table, &Terminal { width: usize::MAX, ..Terminal::PLAIN });
-        whole.lines().all(|line| line.width() <= terminal.width).then_some(table)
-    }
-
-    /// The first view in words, and each other view by its differences from the first.
-    fn list(&self, rows: &[Row<'_>], terminal: &Terminal) -> Vec<Vec<Cell>> {
-        let mut table = vec![vec!["seen by".into(), "members".into()]];
-        let mut first: Vec<Cell> = Vec::new();
-        for row in rows {
-            let cells: Vec<Cell> = self.members.keys().map(|name| self.cell(row, name)).collect();
-            let mut by_text: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-            for (number, (name, cell)) in self.members.keys().zip(&cells).enumerate() {
-                if first.get(number) != Some(cell) {
-                    by_text.entry(&cell.text).or_default().push(name);
-                }
-            }
-            let start = if first.is_empty() { "" } else { "as row 1, but " };
-            let width = (terminal.width * 2 / 3).saturating_sub(start.len()) / by_text.len().max(1);
-            let part = |(text, names): (&str, Vec<&str>)| {
-                format!("{text}: {}", ranges(names, width.saturating_sub(text.width() + 4)))
-            };
-            let parts: Vec<String> = by_text.into_iter().map(part).collect();
-            let observers = ranges(row.observers.iter().copied(), terminal.width / 4);
-            table.push(vec![observers.into(), (start.to_owned() + &parts.join("; ")).into()]);
-            if first.is_empty() {
-                first = cells;
-            }
-        }
-        table
-    }
-
-    /// The status, the serving state unless it is the usual one, and the tags about which views differ.
-    fn cell(&self, row: &Row<'_>, name: &str) -> Cell {
-        let Some(entry) = self.entry(row, name).map(|number| &self.entries[number]) else {
-            return Cell { text: "unknown".to_owned(), colour: Some(Colour::Grey) };
-        };
-        let mut words = vec![entry.status.clone()];
-        if let Some(serving) = &entry.serving {
-            words.extend((serving != "serving").then(|| serving.replace('_', " ")));
-            let all = self.members.get(name).into_iter().flatten().map(|it| &self.entries[*it]);
-            let live: Vec<&Entry> = all.filter(|other| other.is_live()).collect();
-            let keys: BTreeSet<&String> = live.iter().flat_map(|other| other.tags.keys()).collect();
-            for key in keys {
-                let own = entry.tags.get(key);
-                if live.iter().any(|other| other.tags.get(key) != own) {
-                    words.push(own.map_or(format!("no {key}"), |value| format!("{key}={value}")));
-                }
-            }
-        }
-        let colour = match entry.status.as_str() {
-            "alive" => Colour::Green,
-            "suspect" => Colour::Yellow,
-            "failed" => Colour::Red,
-            _ => Colour::Grey,
-        };
-        Cell { text: words.join(", "), colour: Some(colour) }
-    }
 }
 
 fn sorted<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
@@ -316,6 +250,9 @@ fn sorted<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
 #[derive(Serialize)]
 struct Document<'a> {
     converged: bool,
+    verdict: &'static str,
+    /// The verdict in words.
+    summary: String,
     /// The view of the first group.
     members: Vec<&'a Entry>,
     /// The largest first.
@@ -353,8 +290,11 @@ impl Serialize for Views {
             GroupDocument { observers: &row.observers, live: row.live.len(), differences }
         });
         let silent = sorted(self.silent.keys()).into_iter();
+        let evidence = self.evidence();
         let document = Document {
             converged: self.is_converged(),
+            verdict: Convergence::of(evidence).name(),
+            summary: self.summary(evidence),
             members: first.iter().flatten().map(|number| &self.entries[*number]).collect(),
             groups: groups.collect(),
             silent: silent
@@ -370,6 +310,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::show::terminal::Terminal;
 
     static NO_TAGS: Tags = Tags::new();
 
@@ -391,10 +332,10 @@ mod tests {
     #[test]
     fn a_partition_has_one_row_and_one_column_for_each_side() {
         let views = cluster(30, |a, b| if (a < 10) == (b < 10) { "alive" } else { "failed" });
-        let expected = "2 views among 30 nodes\n\
-                        seen by  n0-n9   n10-n29\n\
-                        n10-n29  failed  alive\n\
-                        n0-n9    alive   failed";
+        let expected = "30 nodes: partitioned into 2 views\n\
+                        seen by  n0-n9  n10-n29\n\
+                        n10-n29  down   up\n\
+                        n0-n9    up     down";
         assert_eq!(views.text(&Terminal::PLAIN), expected);
         assert!(!views.is_converged());
     }
@@ -409,7 +350,7 @@ mod tests {
         views.add_silent("d", "not running");
         let expected = "1 view among 3 nodes: converged\n\
                         seen by  a, b, c  d\n\
-                        a, b, c  alive    left\n\
+                        a, b, c  up       left\n\
                         not running: d";
         assert_eq!(views.text(&Terminal::PLAIN), expected);
     }
@@ -420,14 +361,17 @@ mod tests {
         let usual = seen("b", "alive");
         for (other, shown) in [
             (seen("b", "suspect"), "suspect"),
-            (Seen { serving: "not_serving", ..usual }, "alive, not serving"),
-            (Seen { tags: &tags, ..usual }, "alive, role=db"),
+            (Seen { serving: "not_serving", ..usual }, "up, not serving"),
+            (Seen { tags: &tags, ..usual }, "up, role=db"),
         ] {
             let mut views = Views::default();
             views.add("a", [seen("a", "alive"), usual]);
             views.add("b", [seen("a", "alive"), other]);
             let text = views.text(&Terminal::PLAIN);
-            assert!(views.distinct() == 2 && text.ends_with(shown), "{text}");
+            assert!(
+                views.distinct() == 2 && text.contains(&format!("\nb        {shown}")),
+                "{text}"
+            );
         }
     }
 
@@ -439,16 +383,64 @@ mod tests {
         views.add_silent("b", "no answer");
         assert_eq!((views.is_converged(), views.unheard()), (false, vec!["b"]));
         let text = views.text(&Terminal::PLAIN);
-        assert!(text.starts_with("1 view among 1 node, but none from b\n"), "{text}");
+        assert!(
+            text.starts_with("1 view among 1 node: convergence unknown, no view from b\n"),
+            "{text}"
+        );
     }
 
     #[test]
-    fn hundreds_of_different_views_fit_on_a_screen() {
+    fn hundreds_of_different_views_are_cut_to_twelve() {
         let views = cluster(200, |a, b| if b == (a + 1) % 200 { "suspect" } else { "alive" });
         let text = views.text(&Terminal::PLAIN);
-        assert!(text.lines().count() <= 16 && text.lines().all(|it| it.width() <= 80), "{text}");
-        assert!(text.contains("\nn1       as row 1, but alive: n1; suspect: n2\n"), "{text}");
+        assert!(
+            text.lines().count() <= 3 * 12 + 2 && text.lines().all(|it| it.len() <= 80),
+            "{text}"
+        );
+        assert!(
+            text.contains("\nseen by n1, unlike the first view:\n  suspect: n2\n  up: n1\n"),
+            "{text}"
+        );
         assert!(text.ends_with("\nand 188 more views of 188 nodes"), "{text}");
+    }
+
+    #[test]
+    fn only_evidence_makes_a_partition() {
+        let summary = |views: &Views| views.summary(views.evidence());
+        // A node that is alone on its side accuses nobody.
+        let mut alone = cluster(3, |a, b| if a != 2 && b == 2 { "failed" } else { "alive" });
+        assert_eq!(summary(&alone), "2 views among 3 nodes: still converging");
+        let mut equal = cluster(3, |_, _| "alive");
+        for views in [&mut alone, &mut equal] {
+            [("n0", 0), ("n1", 0), ("n2", 1)].iter().for_each(|it| views.set_side(it.0, it.1));
+        }
+        assert_eq!(summary(&alone), "3 nodes: partitioned into 2 views");
+        assert_eq!(summary(&equal), "1 view among 3 nodes: still converging, the network was cut");
+    }
+
+    #[test]
+    fn a_view_that_lists_a_running_node_as_failed_is_not_called_converged() {
+        let views = cluster(3, |_, b| if b == 2 { "failed" } else { "alive" });
+        let expected = "1 view among 3 nodes: still converging, running but not listed as up: n2";
+        assert_eq!(views.summary(views.evidence()), expected);
+        assert!(views.is_converged(), "the field in JSON keeps its meaning");
+    }
+
+    #[test]
+    fn long_names_of_failed_members_come_first_and_in_full() {
+        let names = (101..110).map(|host| format!("ip-10-0-12-{host}.eu-west-1.compute.internal"));
+        let names: Vec<String> = names.collect();
+        let (up, down) = names.split_at(6);
+        let members =
+            up.iter().map(|it| seen(it, "alive")).chain(down.iter().map(|it| seen(it, "failed")));
+        let mut views = Views::default();
+        views.add_shared(up.iter().map(String::as_str), members);
+        for terminal in [Terminal::PLAIN, Terminal { height: Some(24), ..Terminal::PLAIN }] {
+            let text = views.text(&terminal);
+            let (wrong, _) = text.split_once("  up: ").expect("the healthy members");
+            assert!(down.iter().all(|name| wrong.contains(name)), "{text}");
+            assert!(terminal.height.is_none() || text.lines().all(|it| it.len() <= 80), "{text}");
+        }
     }
 
     #[test]
@@ -464,6 +456,8 @@ mod tests {
         let differences = [gone("a", "failed"), gone("b", "unknown"), alive("c")];
         let expected = json!({
             "converged": false,
+            "verdict": "converging",
+            "summary": "2 views among 3 nodes: still converging",
             "members": [alive("a"), alive("b")],
             "groups": [
                 {"observers": ["a", "b"], "live": 2, "differences": []},

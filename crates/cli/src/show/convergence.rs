@@ -1,0 +1,71 @@
+//! The verdict on whether views agree. Every command, both pages and the simulator show this one.
+
+use std::fmt;
+
+use crate::show::terminal::Colour;
+
+/// What is known about the views of a cluster: all of them, or a sample.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Evidence {
+    /// Number of different views that were seen.
+    pub(crate) views: usize,
+    /// Whether any two of these views are proven to be on different sides of a partition.
+    pub(crate) separated: bool,
+    /// Whether the views are known to be wrong, even if they are equal.
+    pub(crate) outdated: bool,
+    /// Whether a live member's view was needed, and is missing.
+    pub(crate) silent: bool,
+}
+
+/// The verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Convergence {
+    Converged,
+    Converging,
+    /// Into this many views.
+    Partitioned(usize),
+    Unknown,
+}
+
+impl Convergence {
+    /// A difference is certain, whatever the silent members see.
+    pub(crate) fn of(Evidence { views, separated, outdated, silent }: Evidence) -> Convergence {
+        match views {
+            2.. if separated => Convergence::Partitioned(views),
+            2.. => Convergence::Converging,
+            1 if silent => Convergence::Unknown,
+            1 if outdated => Convergence::Converging,
+            1 => Convergence::Converged,
+            0 => Convergence::Unknown,
+        }
+    }
+
+    /// Its name in JSON.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Convergence::Converged => "converged",
+            Convergence::Converging => "converging",
+            Convergence::Partitioned(_) => "partitioned",
+            Convergence::Unknown => "unknown",
+        }
+    }
+
+    pub(crate) fn colour(self) -> Colour {
+        match self {
+            Convergence::Converged => Colour::Green,
+            Convergence::Converging | Convergence::Unknown => Colour::Yellow,
+            Convergence::Partitioned(_) => Colour::Red,
+        }
+    }
+}
+
+impl fmt::Display for Convergence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Convergence::Converged => f.write_str("converged"),
+            Convergence::Converging => f.write_str("still converging"),
+            Convergence::Partitioned(views) => write!(f, "partitioned into {views} views"),
+            Convergence::Unknown => f.write_str("convergence unknown"),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The spread of updates on the page of `headcount sim plot`, against the nodes' own tables and messages.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::Value;
+
+use crate::support::headcount;
+
+/// With this much loss, gossip misses some nodes, and pings and table exchanges inform them.
+const SCENARIO: &str = r#"
+name = "news"
+nodes = 12
+duration = "50s"
+network.loss = 0.3
+engine = { gossip_fanout = 1, copies = 1 }
+faults = [
+    { kind = "power-off", at = "10s", nodes = ["n4"] },
+    { kind = "leave", at = "25s", nodes = ["n2"] },
+    { kind = "join", at = "35s", count = 2 },
+]
+"#;
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().expect("a list")
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("text")
+}
+
+/// The status of a member in the table of a node, at a moment of `sim run --json`.
+fn status<'a>(moment: &'a Value, node: &str, member: &str) -> &'a str {
+    let mut groups = items(&moment["groups"]).iter();
+    let group = groups.find(|it| items(&it["observers"]).iter().any(|name| name == node));
+    let Some(group) = group else { return "not running" };
+    let mut entries = items(&group["differences"]).iter().chain(items(&moment["members"]));
+    entries.find(|it| it["name"] == member).map_or("unknown", |it| text(&it["status"]))
+}
+
+#[test]
+fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [file, page] =
+        ["news.toml", "news.html"].map(|it| folder.path().join(it).display().to_string());
+    fs::write(&file, SCENARIO).expect("written");
+    assert_eq!(headcount(&["sim", "plot", &file, "--seed", "1", "--out", &page]).code, Some(0));
+    let html = fs::read_to_string(&page).expect("a page");
+    let data = html.split("id=\"replay-data\">").nth(1).and_then(|it| it.split('<').next());
+    let data: Value = serde_json::from_str(data.expect("the data")).expect("JSON");
+    let updates = items(&data["history"]["updates"]);
+    let at_us = |arrival: &Value| arrival["at_us"].as_u64().expect("a time");
+
+    let times = updates.iter().flat_map(|it| items(&it["arrivals"])).map(at_us);
+    let flags: Vec<String> =
+        times.flat_map(|us| [us - 1, us]).map(|us| format!("--at={us}us")).collect();
+    let args = ["sim", "run", &file, "--json"].into_iter().chain(flags.iter().map(String::as_str));
+    let run = headcount(&args.collect::<Vec<_>>()).json();
+    let is_at = |item: &Value, us: u64| {
+        item["at_s"].as_f64().is_some_and(|s| (s * 1e6).round() as u64 == us)
+    };
+    let moment =
+        |us| items(&run["views"]).iter().find(|it| is_at(it, us)).expect("it was asked for");
+
+    let (mut kinds, mut routes) = (BTreeSet::new(), BTreeSet::new());
+    for update in updates {
+        let (member, kind) = (text(&update["member"]), text(&update["kind"]));
+        let known: &[&str] = match kind {
+            "join" => &["alive", "suspect"],
+            "leave" => &["left"],
+            _ => &["failed"],
+        };
+        let trace = headcount(&["sim", "replay", &file, "--member", member, "--json"]).json();
+        for arrival in items(&update["arrivals"]) {
+            let (node, us) = (format!("n{}", arrival["node"]), at_us(arrival));
+            let knows = |us| known.contains(&status(moment(us), &node, member));
+            assert_eq!((knows(us - 1), knows(us)), (false, true), "{kind} of {member}: {arrival}");
+
+            let is_received = |it: &&Value| {
+                let claims = it["message"]["claims"].as_array().into_iter().flatten();
+                let mut statuses = claims.map(|claim| text(&claim["status"]));
+                it["node"] == *node
+                    && is_at(it, us)
+                    && statuses.any(|it| known.contains(&it))
+                    && it["from"].is_string()
+            };
+            let message = items(&trace["entries"]).iter().find(is_received);
+            let route = text(&arrival["route"]);
+            let possible: &[&str] = match message.map(|it| text(&it["message"]["kind"])) {
+                // A member can also show by any message of its own that it has joined.
+                None if arrival["from"] == update["node"] && kind == "join" => &[route],
+                None => &["observation"],
+                Some("gossip") => &["gossip", "exchange"],
+                Some("hello" | "chunk" | "sketch" | "wants" | "more" | "compare") => &["exchange"],
+                Some(_) => &["ping"],
+            };
+            assert!(possible.contains(&route), "{arrival}: {message:?}");
+            assert!(
+                message.is_none_or(|it| it["from"] == format!("n{}", arrival["from"])),
+                "{arrival}"
+            );
+            routes.insert(route);
+        }
+        if kind != "silence" {
+            assert_eq!(
+                items(&update["arrivals"]).len(),
+                items(&update["audience"]).len(),
+                "{update}"
+            );
+        }
+        kinds.insert(kind);
+    }
+    assert!(["crash", "join", "leave"].iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
+    assert_eq!(routes, BTreeSet::from(["exchange", "gossip", "observation", "ping"]));
+}

@@ -3,7 +3,7 @@
 //! Only its owner raises an incarnation, so no table may hold a larger one than the process itself.
 //! The checker reads tables, so it also covers changes without events.
 
-use headcount_state::{Claim, Life, Time};
+use headcount_state::{Claim, Life, MAX_GENERATION_LEAD, Time};
 
 use crate::checkers::Violations;
 use crate::report::Check;
@@ -32,7 +32,11 @@ impl Incarnations {
         if self.largest.len() <= process {
             self.largest.resize(process + 1, None);
         }
-        let largest = self.largest[process].unwrap_or(current);
+        // After its clock is corrected, a process gives up a generation that is too far ahead to be admitted. No node may
+        // hold that one then.
+        let admitted_max = life.generation.saturating_add(MAX_GENERATION_LEAD);
+        let largest = self.largest[process].filter(|(was, _)| was.generation < admitted_max);
+        let largest = largest.unwrap_or(current);
         if current < largest {
             let (was, i) = largest;
             self.violations.add(|| {
@@ -98,6 +102,12 @@ mod tests {
     fn a_falling_own_version_is_noticed() {
         assert!(!passes(&[(100, 2), (100, 1)], None));
         assert!(!passes(&[(101, 0), (100, 5)], None));
+    }
+
+    #[test]
+    fn only_a_generation_that_cannot_be_admitted_may_be_given_up() {
+        assert!(passes(&[(100 + MAX_GENERATION_LEAD, 0), (100, 0)], None));
+        assert!(!passes(&[(99 + MAX_GENERATION_LEAD, 0), (100, 0)], None));
     }
 
     #[test]

@@ -136,11 +136,13 @@ async fn a_stranger_evicts_nobody() {
     for node in &nodes {
         stranger.claims(node, &[claim_of(&nodes[2], EVICTED, 0)]).await;
     }
-    tokio::time::sleep(5 * PERIOD).await;
     for node in &nodes {
-        assert_eq!(node.member("c").expect("shown").life(), before);
-        assert_eq!(node.members().live_len(), 3);
+        wait_until(|| node.stats().protocol.claims_refused > 0).await;
+        assert_ne!(node.member("c").expect("shown").status(), Status::Evicted);
     }
+    // No ban follows, so the member takes a new generation, which any other copy of the claim cannot end.
+    wait_for_return(&nodes, "c", before.generation).await;
+    assert_eq!(own(&nodes[2]).life().instance, before.instance);
 }
 
 /// Starts the nodes a, b and c on hosts 1 to 3 of the network, and waits until they see each other.

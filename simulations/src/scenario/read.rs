@@ -330,7 +330,8 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
         for (replace, by, start, hint) in [
             ("nodes = [\"n5\"]", "nodez = 1", "line 18: faults[1].nodez: ", "`nodes`"),
             ("until = \"20s\"", "until = 60", "line 12: faults[0].until: ", "\"60s\""),
-            ("\"crash\"", "\"explode\"", "line 16: faults[1].kind: ", "`crash`"),
+            ("\"crash\"", "\"explode\"", "line 16: faults[1].kind: ", "`pause`, `crash`"),
+            ("\"crash\"", "\"power-off\"\nsilent = false", "line 17: faults[1].silent: ", "`kill`"),
             ("at = \"30s\"", "", "line 15: faults[1]: ", "missing field `at`"),
         ] {
             let error = error(replace, by);

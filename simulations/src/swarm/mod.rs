@@ -253,8 +253,10 @@ fn excludes_false_failures(scenario: &Scenario) -> bool {
     let firewalls = scenario.extra_faults.iter().filter(|fault| fault.kind.is_firewall());
     let impaired = lasting.flat_map(|fault| fault.targets().0);
     let impaired: BTreeSet<&String> = impaired.chain(firewalls.flat_map(|it| &it.nodes)).collect();
-    // Without datagrams, a fault of all streams cuts every node off.
+    // Without datagrams, a fault of all streams cuts every node off. A node that loses most packets is cut off too,
+    // because its streams stall for longer than a verification takes.
     let breaks_all_streams = |fault: &Fault| match fault {
+        Fault::Loss(lossy) | Fault::Corrupt(lossy) => lossy.rate > 0.5,
         Fault::Block(block) => block.protocol == Protocol::Tcp && block.nodes.is_empty(),
         Fault::Streams(streams) => streams.nodes.is_empty(),
         _ => false,

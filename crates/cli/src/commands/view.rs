@@ -115,19 +115,23 @@ async fn verdict(source: &Source, view: &View) -> String {
 /// What the tables of the members and the census of their view ids prove together.
 fn evidence(views: &Views, census: &CensusView) -> Evidence {
     let tables = views.evidence();
+    // A member that fails while the census waits for it is in none of the census's counts.
+    let has_heard_all = census.silent == 0 && census.agree + census.differ >= views.live_len();
     Evidence {
         views: tables.views.max(1 + census.other_views),
         // The tables do not prove it for a view that only the census has seen.
         separated: tables.separated && tables.views > census.other_views,
-        silent: tables.silent && census.silent > 0,
+        silent: tables.silent && !has_heard_all,
         ..tables
     }
 }
 
 /// The table, and what only the census has found.
 fn table(views: &Views, census: &CensusView, terminal: &Terminal) -> String {
-    let table = views.text_with(evidence(views, census), terminal);
-    if views.distinct() == 1 && (census.differ > 0 || census.silent < views.unheard().len()) {
+    let evidence = evidence(views, census);
+    let table = views.text_with(evidence, terminal);
+    let has_heard_more = !evidence.silent && !views.unheard().is_empty();
+    if views.distinct() == 1 && (census.differ > 0 || has_heard_more) {
         return format!("{table}\n{}", terminal.wrap(&describe(census), 2));
     }
     table
@@ -211,13 +215,14 @@ mod tests {
             (2, 0, 0, "1 view among 1 node: converged\n"),
             (1, 1, 0, "2 views among 1 node: still converging\n"),
             (1, 0, 1, "1 view among 1 node: convergence unknown, no view from b\n"),
+            (1, 0, 0, "1 view among 1 node: convergence unknown, no view from b\n"),
         ] {
             let (differing, unheard) = (Vec::new(), Vec::new());
             let census =
                 CensusView { agree, differ, other_views: differ, silent, differing, unheard };
             let text = table(&views, &census, &Terminal::PLAIN);
             assert!(text.starts_with(verdict), "{text}");
-            assert_eq!(text.contains("\ncensus: "), silent == 0, "{text}");
+            assert_eq!(text.contains("\ncensus: "), agree + differ == 2, "{text}");
         }
     }
 

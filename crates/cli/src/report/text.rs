@@ -89,8 +89,11 @@ pub(super) fn cells(member: &MemberReport, at_ms: u64) -> Vec<String> {
     let MemberReport { name, presence, figures, outage, .. } = member;
     let dash = || "-".to_owned();
     let since = outage.as_ref().map(|outage| at_ms.saturating_sub(outage.since_ms) as f64 / 1e3);
-    let flaps =
-        if figures.flaps > 0 { format!(" ({} flaps)", figures.flaps) } else { String::new() };
+    let flaps = if figures.flaps > 0 {
+        format!(" ({})", plural(figures.flaps, "flap"))
+    } else {
+        String::new()
+    };
     vec![
         name.clone(),
         since.map_or_else(|| presence.clone(), |since| format!("{presence} {}", age(since))),

@@ -32,7 +32,7 @@ impl Engine {
                 version: AttributesVersion::new(life, 0),
                 name,
                 address,
-                serving: Serving::NotServing,
+                serving: Serving::Serving,
                 zone,
                 tags: Tags::new(),
                 protocol: PROTOCOL,

@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     epoch: u32,
     /// The member that changed the settings last.
     changed_by: Option<MemberId>,
+    /// Whether this process has made the latest change, so that its peers may not know of it yet.
+    is_changed_here: bool,
     /// A later epoch, whose parameters this node cannot use.
     epoch_refused: u32,
     /// The epoch of bans that were stored without parameters. It counts once a peer has told the parameters, so that
@@ -154,10 +156,11 @@ impl Settings {
         is_joining: bool,
     ) -> Result<Option<Config>, String> {
         let Some(theirs) = hello.parameters else { return Ok(None) };
-        // Nobody fetches the settings of a banned node, so its own would keep it out unnoticed.
-        let is_outside = is_joining && self.is_banned(cx.table.own_id());
+        // Nobody fetches the settings of a node that starts with a ban, so its own would keep it out unnoticed.
+        let is_outside = is_joining && !self.is_changed_here && self.is_banned(cx.table.own_id());
         let lacks_parameters = self.epoch == 0 && (is_joining || self.epoch_held_back.is_some());
         let config = self.learn(cx, Some(theirs), is_outside || lacks_parameters)?;
+        self.is_changed_here &= config.is_none();
         match self.epoch_held_back.take() {
             Some(epoch) if epoch > self.epoch && !is_outside => self.epoch = epoch,
             _ if config.is_some() || is_outside => {
@@ -210,7 +213,7 @@ impl Settings {
         let unix_ms = cx.table.unix_millis(cx.now).saturating_sub(self.leads.over_most_ms);
         let known = self.epoch.max(self.epoch_held_back.take().unwrap_or_default());
         self.epoch = known.max(epoch_of(unix_ms).min(EPOCH_OF_TIME_MAX)).saturating_add(step);
-        self.changed_by = Some(cx.table.own_id());
+        (self.changed_by, self.is_changed_here) = (Some(cx.table.own_id()), true);
     }
 }
 

@@ -25,13 +25,21 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
         Some("kill") => Some("crash"),
         Some("pause") => Some("freeze"),
         Some("power-off" | "power_off") => {
-            fields.entry("silent").or_insert(true.into());
+            if *fields.entry("silent").or_insert(true.into()) == false.into() {
+                return Err("a power-off is always silent; use the kind `kill`".to_owned());
+            }
             Some("crash")
         }
         _ => None,
     };
     fields.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
-    fields.try_into().map_err(|error: toml::de::Error| error.message().to_owned())
+    fields.try_into().map_err(|error: toml::de::Error| {
+        error.message().replacen(
+            "one of `crash`,",
+            "one of `kill`, `power-off`, `pause`, `crash`,",
+            1,
+        )
+    })
 }
 
 /// The problem of an invalid fault, and the field that has it, if one does. Serde loses the position of an error

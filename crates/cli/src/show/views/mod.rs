@@ -154,6 +154,11 @@ impl Views {
         sorted(live.map(|(name, _)| name).filter(|name| !observers.contains(name)))
     }
 
+    /// The number of members that have a view, or are live in one.
+    pub(crate) fn live_len(&self) -> usize {
+        self.observers().count() + self.unheard().len()
+    }
+
     /// Whether there is one view, and every member that is live in it holds it. Scripts wait for this. Text shows the
     /// verdict instead, which also asks whether the view is right.
     pub(crate) fn is_converged(&self) -> bool {

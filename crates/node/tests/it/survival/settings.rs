@@ -1,4 +1,4 @@
-//! Bans and parameters from the state files of earlier releases.
+//! Which bans and parameters win when nodes meet.
 
 use std::fs;
 
@@ -53,4 +53,14 @@ async fn a_lifted_ban_stays_lifted_if_any_returning_member_remembers_that() {
         }
         cluster.nodes().for_each(|node| assert_eq!(bans(node), names([])));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_evicts_itself_keeps_that_ban_through_a_join() {
+    let cluster = Cluster::start(3).await;
+    let node = cluster.node("n0");
+    node.evict("n0", DAY, "").await.expect("there is room");
+    node.join([cluster.node("n1").address()], SECOND).await;
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["n0"]), "{}", node.name()));
 }

@@ -16,6 +16,8 @@ pub(crate) enum Timer {
     Period,
     /// Once per period: checks for isolation, and reports what changed in the view.
     Look,
+    /// This node has heard nobody for a while, and pings for a sign of life.
+    Sign,
     /// A query of another member is answered.
     Query,
     /// An investigation or a verification takes its next step.
@@ -47,10 +49,11 @@ pub(crate) enum Timer {
 impl Timer {
     const PERIODIC: [Timer; 3] = [Timer::Look, Timer::Exchange, Timer::Reconnect];
 
-    const ALL: [Timer; 16] = [
+    const ALL: [Timer; 17] = [
         Timer::Ping,
         Timer::Period,
         Timer::Look,
+        Timer::Sign,
         Timer::Query,
         Timer::Inquiry,
         Timer::LinkTest,

@@ -95,9 +95,13 @@ impl Cluster {
             let (status, text) =
                 request(&self.agents[4].http, "POST", "/v1/leaders/db/claim", &body);
             let answer: Value = serde_json::from_str(&text).expect("valid JSON");
-            assert!(status != 200 || answer["answer"] == "granted", "{answer}");
+            // New voters grant nothing until a lease has passed.
+            if status != 200 || answer["member"] == "" {
+                return false;
+            }
+            assert_eq!(answer["answer"], "granted", "{answer}");
             token = answer["token"].clone();
-            status == 200
+            true
         });
         token
     }

@@ -215,6 +215,7 @@ impl Engine {
                 self.detect(now, FailureDetector::begin_period);
             }
             Timer::Look => self.check_standing(now),
+            Timer::Sign => self.detect(now, FailureDetector::ping_for_sign_of_life),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
             Timer::Inquiry => while self.detect(now, FailureDetector::next_inquiry_due) {},
             Timer::LinkTest => {
@@ -281,6 +282,7 @@ impl Engine {
         self.view.agreement.set_view(self.ground.table.summary().view_id, now);
         self.ground.set_own_timers();
         self.detector.set_timers(&mut self.ground.timers);
+        self.detector.set_sign_timer(&mut self.ground.at(now));
         self.spread.set_timers(&mut self.ground.timers);
         self.view.set_timers(&mut self.ground.timers);
         self.wills.set_timers(&mut self.ground.timers);

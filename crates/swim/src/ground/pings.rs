@@ -36,6 +36,8 @@ pub(crate) enum Purpose {
     Evidence,
     /// Evidence for the query of another member.
     Query,
+    /// This node has heard nobody for a while.
+    Sign,
     /// The member has long been silent, or others report that. Silence opens no investigation.
     Recheck,
     /// Over a stream, to learn whether the member accepts streams.
@@ -61,8 +63,11 @@ pub(crate) enum Purpose {
 impl Purpose {
     /// Whether it belongs to the detector `observers`, which excuses its pings when it stops judging.
     pub(crate) fn is_observation(self) -> bool {
-        use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Recheck, Watch};
-        matches!(self, Watch | Again(_) | Evidence | Query | Recheck | Greet | LinkTest | Backoff)
+        use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Recheck, Sign, Watch};
+        matches!(
+            self,
+            Watch | Again(_) | Evidence | Query | Sign | Recheck | Greet | LinkTest | Backoff
+        )
     }
 }
 

@@ -39,7 +39,7 @@ impl FailureDetector {
         self.records.unanswered(ping.id);
         match ping.purpose {
             Purpose::Watch | Purpose::Again(_) => self.subject_silent(cx, ping),
-            Purpose::Recheck => self.try_port(cx, ping.id, Purpose::Evidence),
+            Purpose::Sign | Purpose::Recheck => self.try_port(cx, ping.id, Purpose::Evidence),
             // A link that carries streams is not bad. After a stream's ack, the other pings use a tunnel.
             Purpose::LinkTest if self.link_tests.begins_badly(ping.id) => {
                 self.try_port(cx, ping.id, Purpose::Evidence);

@@ -55,8 +55,8 @@ impl Timing {
         self.period * 3 / 5
     }
 
-    /// A member that was heard within this time is in contact: a little more than the period in which each node is
-    /// pinged.
+    /// Silence after which a node pings for a sign of life: a little more than the period in which it is
+    /// pinged itself.
     pub(crate) fn silence(&self) -> Duration {
         self.period * 11 / 10
     }

@@ -5,7 +5,7 @@
 //!        │                                             late ──> lost_ping.rs
 //!        ├─ new subject ── one stream, to learn whether its port answers
 //!        ├─ nobody vouches for a member ── search the ring for further silent ones
-//!        └─ nothing heard ── search the ring
+//!        └─ nothing heard ── ping the members that were in contact last, and search the ring
 //! ```
 //! Each member is pinged once a period, by one of its observers, at a point of the period that its id
 //! fixes. So a crash is noticed after half a period on average.
@@ -45,6 +45,8 @@ pub(crate) struct Watch {
     pub(crate) greeted: Option<u64>,
     /// Pings that the acks of unreachable members have caused in this period.
     pub(super) rechecks: usize,
+    /// The earliest time for the next pings for a sign of life.
+    next_sign: Time,
 }
 
 impl Watch {
@@ -57,6 +59,7 @@ impl Watch {
             alarm_until: Time::ZERO,
             greeted: None,
             rechecks: 0,
+            next_sign: now,
         }
     }
 
@@ -107,8 +110,8 @@ impl FailureDetector {
     /// Pings a member with the timeout of its link.
     pub(crate) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
         let timeout = match purpose {
-            // It measures this node's own link, whatever the port says.
-            Purpose::Backoff => self.answer_time(cx, id),
+            // These measure this node's own links, whatever the port says.
+            Purpose::Backoff | Purpose::Sign => self.answer_time(cx, id),
             _ if self.records.link(id).refuses() => self.hasty_time(id),
             _ => self.answer_time(cx, id),
         };
@@ -235,5 +238,27 @@ impl FailureDetector {
         let record = self.records.get(id);
         let is_unvouched = record.investigation().is_some_and(|open| open.is_unvouched);
         is_unvouched || record.is_overdue() || self.suspicions.contains(id)
+    }
+
+    /// Sets the timer for [`FailureDetector::ping_for_sign_of_life`]. The answer must come before this node takes
+    /// itself for deaf. Otherwise a node that reaches few members would drop its investigations again and again.
+    pub(crate) fn set_sign_timer(&self, cx: &mut Context<'_>) {
+        let watches = cx.has_observers() && cx.table.is_member();
+        let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_sign);
+        cx.timers.set(Timer::Sign, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
+    }
+
+    /// This node has heard nobody for a while: pings the member that it was in contact with last, and another one.
+    pub(crate) fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
+        self.watch.next_sign = cx.now + self.timing.period;
+        let may_answer = |id: MemberId| !self.records.link(id).is_silent();
+        let heard = cx.heartbeats.latest(1).into_iter().find(|id| may_answer(*id));
+        let last = heard.or_else(|| self.records.answered_last(may_answer));
+        let last = last.or_else(|| cx.peers.next_probe(cx.rng));
+        for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
+            if !cx.pings.awaits(id) {
+                self.ping_subject(cx, id, Purpose::Sign);
+            }
+        }
     }
 }

@@ -60,7 +60,7 @@ async fn a_node_that_evicts_itself_keeps_that_ban_through_a_join() {
     let cluster = Cluster::start(3).await;
     let node = cluster.node("n0");
     node.evict("n0", DAY, "").await.expect("there is room");
-    node.join([cluster.node("n1").address()], SECOND).await;
+    let _ = node.join([cluster.node("n1").address()], SECOND).await;
     sleep(SETTLE).await;
     cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["n0"]), "{}", node.name()));
 }

@@ -196,6 +196,18 @@ fn a_member_that_answers_does_not_fail_even_if_it_never_learns_of_its_suspicion(
     assert_eq!(events_about_others(&net, is_failed, &[]), Vec::<String>::new());
 }
 
+#[test]
+fn a_member_that_sends_frames_over_a_stream_passes_a_verification_whose_pings_get_lost() {
+    let mut net = Net::warmed_up(12);
+    (net.streams, net.datagrams_pass) = (false, Box::new(|from, _| from != 0));
+    send_claim(&mut net, 0, 1, Status::Failed, attacks()[0], None);
+    net.streams = true;
+    net.join(1, 0);
+    net.streams = false;
+    net.run(secs(3));
+    assert_eq!(net.status(0, 1), Some(Status::Alive));
+}
+
 /// The first observer of a member receives a suspicion just before its next ping, when its own last
 /// ack is old. It reaches only one other observer, whose last ack is nearly as old.
 #[test]

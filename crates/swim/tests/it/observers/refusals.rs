@@ -35,3 +35,15 @@ fn a_refuted_refusal_does_not_count_towards_back_off() {
     }
     assert!(!net.events_at(4).any(|event| matches!(event, Event::BackingOff { .. })));
 }
+
+#[test]
+fn after_a_firewall_is_found_on_one_port_a_refusal_of_another_fails_no_member() {
+    let mut net = Net::warmed_up(6);
+    (net.streams, net.streams_hang) = (false, false);
+    // The ports of 0 and 1 are tried, and refuse, although both are heard.
+    net.datagrams_pass = Box::new(|from, to| from + to != 1);
+    net.run(secs(10));
+    net.datagrams_pass = cut_off(4);
+    net.run(secs(3));
+    assert_eq!(events_about_others(&net, is_failed, &[]), Vec::<String>::new());
+}

@@ -29,6 +29,12 @@ fn text(value: &Value) -> &str {
     value.as_str().expect("text")
 }
 
+/// The kind of a message, or that of the only datagram that it carries over TCP.
+fn kind_of(message: &Value) -> &str {
+    let tunnelled = message["note"].as_str().and_then(|note| note.strip_prefix("tunnel: "));
+    tunnelled.filter(|it| !it.contains(';')).unwrap_or(text(&message["kind"]))
+}
+
 /// The status of a member in the table of a node, at a moment of `sim run --json`.
 fn status<'a>(moment: &'a Value, node: &str, member: &str) -> &'a str {
     let mut groups = items(&moment["groups"]).iter();
@@ -86,7 +92,7 @@ fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table()
             };
             let message = items(&trace["entries"]).iter().find(is_received);
             let route = text(&arrival["route"]);
-            let possible: &[&str] = match message.map(|it| text(&it["message"]["kind"])) {
+            let possible: &[&str] = match message.map(|it| kind_of(&it["message"])) {
                 // A member can also show by any message of its own that it has joined.
                 None if arrival["from"] == update["node"] && kind == "join" => &[route],
                 None => &["observation"],

@@ -87,8 +87,8 @@ pub struct Leave {
     /// deadline passed first or the node has stopped.
     pub complete: bool,
     /// Whether the peers have confirmed all [messages](Store::publish) and writes to [shared maps](Store::map) of this
-    /// node and one peer has all other entries, or no peer is live. If not, some may be lost: the time was too short, the node was no member any more, or
-    /// it wrote during the leave.
+    /// node and one peer has all other entries, or no peer is live. If not, some may be lost: the time was too short,
+    /// the node was no member any more, or it wrote during the leave.
     pub writes_delivered: bool,
 }
 

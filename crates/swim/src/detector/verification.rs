@@ -13,8 +13,8 @@
 //! The claim waits outside the table, or gossip would carry it ahead of its refutation. The wait is a
 //! time, because a count of received claims can be reached before the member has had a chance to
 //! answer. A datagram counts only if it is the ack to the verification's own ping, because a member that cannot receive
-//! may still send. Any frame on a stream counts, because a stream needs both directions. A node never sends a verification to itself: after a restart at the same address it would go
-//! round forever.
+//! may still send. Any frame on a stream counts, because a stream needs both directions. A node never sends a
+//! verification to itself: after a restart at the same address it would go round forever.
 
 use std::time::Duration;
 

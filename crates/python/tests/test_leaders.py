@@ -76,11 +76,14 @@ async def test_a_voter_restarts_in_its_process(voter):
     assert len(tokens) == 3
 
 
-async def test_a_cancelled_start_leaves_no_voter_running(tmp_path):
+async def test_a_cancelled_start_leaves_no_voter_running(tmp_path, monkeypatch):
     options = {"cluster": "test", "name": "a", "voters": "a", "arbiter": tmp_path}
-    starting = asyncio.create_task(headcount.Node(**options).start())
-    await asyncio.sleep(0)
-    time.sleep(0.5)  # The node starts meanwhile, and the task does not learn of it.
+    with monkeypatch.context() as patch:
+        # The task never learns of the start. On a busy machine, the start could end before the task first waits.
+        patch.setattr("headcount._wait.take", lambda _: asyncio.Future())
+        starting = asyncio.create_task(headcount.Node(**options).start())
+        await asyncio.sleep(0)
+    time.sleep(0.5)  # The node starts meanwhile.
     starting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await starting

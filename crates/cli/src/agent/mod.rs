@@ -23,6 +23,7 @@ mod reload;
 pub(crate) mod serving;
 mod sessions;
 mod socket;
+mod systemd;
 mod warnings;
 
 use headcount::{Node, NodeError, Problem, Serving};
@@ -79,6 +80,7 @@ async fn serve(
     let mut endpoint =
         Endpoint::start(listeners, node.clone(), sessions, contest, serving.clone())?;
     announce(&node, &endpoint);
+    tokio::spawn(systemd::notify(node.clone()));
     let (signal, left) = loop {
         tokio::select! {
             signal = signals.next() => break (Some(signal), true),

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
 use headcount::Node;
-use headcount::health::Standing;
+use headcount::health::{Condition, Standing};
 use headcount_lead::{leader, time_since_boot};
 
 use crate::agent::leases::Leases;
@@ -26,15 +26,20 @@ pub(crate) fn routes(node: Node, metrics: Arc<Metrics>, leases: Leases) -> Route
     Router::new().route("/metrics", get(scrape)).with_state(metrics).merge(health)
 }
 
+/// Whether `/healthz` passes.
+pub(crate) fn is_healthy(condition: &Condition) -> bool {
+    condition.running && !condition.stalled
+}
+
 async fn healthz(State(node): State<Node>) -> (StatusCode, String) {
     let condition = node.condition();
     let age = condition.last_tick.as_millis();
-    match (condition.running, condition.stalled) {
-        (true, false) => (StatusCode::OK, format!("ok: last tick {age} ms ago\n")),
-        (true, true) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("stalled: last tick {age} ms ago\n"))
-        }
-        (false, _) => (StatusCode::SERVICE_UNAVAILABLE, "stopped: the node has ended\n".to_owned()),
+    if is_healthy(&condition) {
+        (StatusCode::OK, format!("ok: last tick {age} ms ago\n"))
+    } else if condition.running {
+        (StatusCode::SERVICE_UNAVAILABLE, format!("stalled: last tick {age} ms ago\n"))
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "stopped: the node has ended\n".to_owned())
     }
 }
 

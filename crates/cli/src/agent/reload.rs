@@ -32,11 +32,16 @@ async fn apply(
     serving: &ServingControl,
     log: &Log,
 ) -> Result<(), String> {
+    // Under systemd the agent has only a copy of the ticket, so it cannot tell whether the ticket has changed.
+    let ticket = match configuration.options().has_ticket() {
+        true => "; the ticket is not read again, so a changed ticket needs a restart",
+        false => "",
+    };
     let update = match configuration.read_again() {
         Ok(Some(update)) => update,
         Ok(None) => {
             tracing::info!(
-                "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change"
+                "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change{ticket}"
             );
             return Ok(());
         }
@@ -78,7 +83,7 @@ async fn apply(
         true => String::new(),
         false => format!("; these need a restart: {waiting}"),
     };
-    tracing::info!(changed, needs_restart = waiting, "SIGHUP: {what} changed{rest}");
+    tracing::info!(changed, needs_restart = waiting, "SIGHUP: {what} changed{rest}{ticket}");
     if refused.is_empty() { Ok(()) } else { Err(refused.join(", and its ")) }
 }
 

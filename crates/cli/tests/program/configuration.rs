@@ -131,3 +131,11 @@ fn a_log_level_and_a_format_are_checked() {
     assert_refused(&["agent", "--log-level", "loud"], &["--log-level", "loud", "info"]);
     assert_refused(&["agent", "--log-format", "xml"], &["--log-format", "text or json"]);
 }
+
+#[test]
+fn sighup_says_that_a_changed_ticket_needs_a_restart() {
+    let ticket = headcount(&["ticket", "--new", "--seed", "127.0.0.1:9"]).stdout;
+    let agent = Agent::start_with(&[("HEADCOUNT_TICKET", ticket.trim())], "a", &[]);
+    agent.signal("HUP");
+    eventually("it says so", || agent.log().contains("a changed ticket needs a restart"));
+}

@@ -1,6 +1,9 @@
 use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::process::Command;
+use std::time::Duration;
 
-use headcount_tests::{Agent, program, request};
+use headcount_tests::{Agent, eventually, program, request};
 
 use crate::deploy::{check, deploy};
 
@@ -55,4 +58,31 @@ fn an_agent_starts_with_the_file_of_the_unit() {
     let view = agent.get("/v1/view");
     assert_eq!(view["members"][0]["tags"]["role"], "api", "{view}");
     assert!(folder.path().join("history").exists());
+}
+
+#[test]
+fn an_agent_notifies_systemd_before_it_has_joined() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("notify");
+    let systemd = UnixDatagram::bind(&path).expect("a socket");
+    systemd.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
+    let receive = || {
+        let mut message = [0; 256];
+        let length = systemd.recv(&mut message).expect("a notification");
+        String::from_utf8_lossy(&message[..length]).into_owned()
+    };
+    let mut command = Command::new(program());
+    command.args(["agent", "--name", "a", "--cluster", "end-to-end", "--period", "200ms"]);
+    command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--seed", "127.0.0.1:9"]);
+    command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000");
+    let agent = Agent::spawn("a", command);
+
+    let first = receive();
+    assert!(first.starts_with("STATUS=1 member; not joined") && first.contains("\nREADY=1\n"));
+    assert_eq!(request(&agent.api(), "GET", "/readyz", "").0, 503);
+    let _peer = Agent::start("b", &[&agent.gossip]);
+    eventually("it counts its peer, and feeds the watchdog", || {
+        let message = receive();
+        message.starts_with("STATUS=2 members") && message.ends_with("\nWATCHDOG=1\n")
+    });
 }

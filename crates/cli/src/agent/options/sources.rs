@@ -115,6 +115,10 @@ fn replace(old: &Table, key: &str, new: &Table) -> Table {
 }
 
 impl Options {
+    pub(crate) fn has_ticket(&self) -> bool {
+        self.ticket.is_some() || self.ticket_file.is_some()
+    }
+
     /// Reads the ticket, if it is in a file.
     ///
     /// # Errors

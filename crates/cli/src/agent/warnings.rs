@@ -8,8 +8,8 @@ use headcount::{Node, Problem};
 
 use crate::api::groups::{Findings, WARNINGS_PER_HOOK, printable};
 
-/// `--check` and `--position` can warn, and `headcount lead` has one warning of its own.
-const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 1;
+/// `--check` and `--position` can warn, and `headcount lead` has two warnings of its own.
+const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 2;
 
 const PREFIX: &str = "hook-warning/";
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use headcount_failover::{Hook, Rules};
 use headcount_lead::Fitness;
 use headcount_lead::ledger::Rule;
+use rustix::fs::{Access, access};
 
 use crate::input;
 
@@ -107,6 +108,25 @@ impl Commands {
         command.as_deref()
     }
 
+    /// A warning if a hook names a program that cannot run. The hooks that are checked here may first run in a failover.
+    pub(super) fn missing_programs(&self) -> Option<String> {
+        let hooks = [
+            ("--fence", &self.fence),
+            ("--on-promote", &self.on_promote),
+            ("--on-follow", &self.on_follow),
+        ];
+        let missing = hooks.into_iter().filter_map(|(option, command)| {
+            let path = program_path(command.as_deref()?)?;
+            access(path, Access::EXEC_OK).is_err().then(|| format!("{option} {path}"))
+        });
+        let missing = missing.collect::<Vec<_>>().join(", ");
+        (!missing.is_empty()).then(|| {
+            format!(
+                "{missing}: no such executable file; create it, and restart `headcount lead` there"
+            )
+        })
+    }
+
     /// Whether the log gets all of a command's standard error. Commands that rewind or copy data have much to say.
     pub(super) fn is_heard(&self, hook: &Hook) -> bool {
         self.position.is_some() && !matches!(hook, Hook::Check(_) | Hook::Position(_))
@@ -131,5 +151,27 @@ impl Commands {
             _ => {}
         }
         variables
+    }
+}
+
+/// The first word of a shell command, if it is a path that the shell takes literally.
+fn program_path(command: &str) -> Option<&str> {
+    let is_literal = |c: char| c.is_alphanumeric() || "/._-@+".contains(c);
+    let word = command.split_whitespace().next()?;
+    (word.contains('/') && word.chars().all(is_literal)).then_some(word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_literal_path_counts_as_the_program_of_a_hook() {
+        assert_eq!(program_path(" ./kill.sh --now"), Some("./kill.sh"));
+        for command in
+            ["", "kill -9 1", "DIR=/x run", "~/fence", "$HOME/fence", "'/a b/fence'", "/a\\ b"]
+        {
+            assert_eq!(program_path(command), None, "{command}");
+        }
     }
 }

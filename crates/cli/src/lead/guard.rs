@@ -60,7 +60,7 @@ struct Guard {
     /// `None` while nothing runs and another guard may take over.
     lock: Option<Lock>,
     running: Option<(Hook, Running)>,
-    /// The warnings from the last run of `--check` and of `--position`.
+    /// The warnings from the last run of `--check` and of `--position`, and about missing programs.
     warnings: BTreeMap<&'static str, Vec<String>>,
     claim: Option<BoxFuture<'static, Result<Answer, String>>>,
     report: Option<BoxFuture<'static, Result<Advice, String>>>,
@@ -78,7 +78,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
     }
-    let Args { agent, lease, commands, state, .. } = args;
+    let Args { agent, lease, commands, state, cleanup, .. } = args;
     let paths = Paths::new(&agent.key(), &commands.group);
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
@@ -94,7 +94,14 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let (duty, saver) = open_state(path, state.is_none(), &commands.group, last.is_some())
         .map_err(|error| Failure::input(format!("state {}", path.display()), error))?;
     let now = time_since_boot();
-    let service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
+    let mut service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
+    let mut warnings = BTreeMap::new();
+    if cleanup {
+        service.stop("--cleanup");
+    } else if let Some(warning) = commands.missing_programs() {
+        say(&commands.group, &warning);
+        warnings.insert("programs", vec![printable(&warning)]);
+    }
     let seats = Seats::new(agent, commands.group.clone());
     let guard = Guard {
         commands,
@@ -102,7 +109,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         paths,
         lock: Some(lock),
         running: None,
-        warnings: BTreeMap::new(),
+        warnings,
         claim: None,
         report: None,
         saver,
@@ -111,7 +118,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         release: None,
         member: None,
     };
-    serve(guard, service, orders, follows, !resumes).await
+    serve(guard, service, orders, follows, !resumes && !cleanup).await
 }
 
 /// Reads the `--state` file, and starts the thread that writes it.

@@ -70,6 +70,10 @@ pub(crate) struct Args {
     /// the other hosts have are lost
     #[arg(long, conflicts_with_all = ["position", "on_promote", "on_demote"])]
     pub(crate) accept_loss: bool,
+
+    /// Demotes the service if a `headcount lead` with the same options was killed, and exits. For ExecStopPost
+    #[arg(long, conflicts_with = "accept_loss")]
+    cleanup: bool,
 }
 
 /// Competes for a seat until a signal comes.
@@ -77,7 +81,7 @@ pub(crate) struct Args {
 /// # Errors
 /// No agent answers, or another `headcount lead` has the service.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, lease, commands, .. } = args;
+    let Args { agent, lease, commands, cleanup, .. } = args;
     log_queue::start(Format::Text)?;
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
     let rules = commands.rules(lease);
@@ -86,7 +90,15 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let paths = Paths::new(&agent.key(), group);
     let locks = agent.keys().into_iter().map(|key| lock_program(&key, group));
     let locks: Vec<Lock> = locks.collect::<Result<_, _>>()?;
-    let (signals, watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
+    let (signals, mut watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
+    if cleanup {
+        // A guard removes its file when it exits in order.
+        if matches!(paths.commands.try_exists(), Ok(false)) {
+            locks.into_iter().for_each(Lock::remove);
+            return Ok(());
+        }
+        watch.stop(time_since_boot());
+    }
     let mut supervisor = Supervisor { group, paths: &paths, signals, watch, stops: None };
     let mut order = BEGIN;
     loop {

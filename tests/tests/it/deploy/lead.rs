@@ -10,6 +10,9 @@ use tempfile::TempDir;
 
 use crate::deploy::{check, deploy};
 
+/// Fails without the documented variables, because the hooks run with `sh -u`.
+const DEMOTE: &str = ": $HEADCOUNT_GROUP $HEADCOUNT_REASON $HEADCOUNT_TIME_LEFT_MS; echo replica | tee -a log > role";
+
 /// A host with a service, whose role is in a file, and the commands of the unit.
 struct Host {
     agent: Agent,
@@ -26,14 +29,14 @@ impl Host {
             ("check", "[ -z \"$HEADCOUNT_TOKEN\" ] || [ \"$(cat role)\" = primary ]"),
             ("fitness", "echo 1"),
             ("promote", "echo primary | tee -a log > role"),
-            ("demote", "echo replica | tee -a log > role"),
+            ("demote", DEMOTE),
             ("follow", "echo replica > role"),
             ("fence", "echo replica > role"),
         ] {
             let file = commands.join(name);
             // Guards may outlive the test.
             let text =
-                format!("#!/bin/sh\ncd {} 2> /dev/null || exit 0\n{command}\n", path.display());
+                format!("#!/bin/sh -u\ncd {} 2> /dev/null || exit 0\n{command}\n", path.display());
             fs::write(&file, text).expect("a file");
             fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("a file");
         }
@@ -62,8 +65,11 @@ impl Host {
     fn command(&self, key: &str) -> Command {
         let unit = self.unit().replace("%i", "cache").replace("\\\n", " ");
         let line = unit.lines().find_map(|line| line.strip_prefix(&format!("{key}=")));
+        let variables = unit.lines().filter_map(|line| line.strip_prefix("Environment="));
+        let variables = variables.collect::<Vec<_>>().join(" ");
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("exec {}", line.expect("the unit has it"))]);
+        command
+            .args(["-c", &format!("export {variables}; exec {}", line.expect("the unit has it"))]);
         command.env("HEADCOUNT_AGENT", self.agent.api()).stdin(Stdio::null());
         command
     }
@@ -126,7 +132,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
     let host = Host::start();
     let mut lead = Running::start(&mut host.command("ExecStart"));
     eventually("the service leads", || host.role() == "primary\n");
-    // When the main process is killed, systemd kills the rest at once.
+    // `systemctl kill` ends all processes at once.
     signal("STOP", &[lead.0.id()]);
     let rest = children(lead.0.id());
     assert!(!rest.is_empty(), "it has a guard");
@@ -140,10 +146,28 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
 
     let mut lead = Running::start(&mut host.command("ExecStart"));
     eventually("the service leads again", || host.role() == "primary\n");
-    // `systemctl stop` with KillMode=mixed.
+    // `systemctl stop`.
     signal("TERM", &[lead.0.id()]);
     assert_eq!(lead.ended(), Some(0));
     assert_eq!(host.role(), "replica\n");
+    let log = || fs::read_to_string(host.path().join("log")).expect("a log");
+    let before = log();
+    assert!(host.command("ExecStopPost").status().expect("it runs").success());
+    assert_eq!(log(), before, "nothing is left to clean up");
+}
+
+#[test]
+fn doctor_reports_a_fence_hook_that_does_not_exist() {
+    let host = Host::start();
+    let fence = host.path().join("cache/fence");
+    fs::remove_file(&fence).expect("a file");
+    let _lead = Running::start(&mut host.command("ExecStart"));
+    let warning = format!("--fence {}: no such executable file", fence.display());
+    eventually("doctor warns", || {
+        let doctor =
+            Command::new(program()).args(["doctor", "--agent", &host.agent.api()]).output();
+        String::from_utf8_lossy(&doctor.expect("it runs").stdout).contains(&warning)
+    });
 }
 
 #[cfg(feature = "system-tests")]

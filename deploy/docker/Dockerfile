@@ -1,4 +1,5 @@
 # docker build --tag headcount:0.1.3 --file deploy/docker/Dockerfile .
+# With a prebuilt ./headcount, as in a release's tarball, add: --target prebuilt
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
@@ -10,9 +11,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && cp target/release/headcount /headcount
 
 # Has the C library, and neither a shell nor a package manager. Its user has the id 65532.
-FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /headcount /usr/local/bin/headcount
+FROM gcr.io/distroless/cc-debian12:nonroot AS runtime
 # Gossip; health, readiness and metrics, with --observe [::]:7948.
 EXPOSE 7946/tcp 7946/udp 7948/tcp
 ENTRYPOINT ["/usr/local/bin/headcount"]
 CMD ["agent"]
+
+FROM runtime AS prebuilt
+COPY --chmod=755 headcount /usr/local/bin/headcount
+
+FROM runtime
+COPY --from=build /headcount /usr/local/bin/headcount

@@ -15,10 +15,13 @@ services:
     scale: 3
     environment:
       HEADCOUNT_TICKET: ${HEADCOUNT_TICKET:-}
+    # Without the variable this is no absolute path, so `up` fails before it replaces a running agent. With it, this is /.
+    # ${HEADCOUNT_TICKET:?} would also fail `build`, which comes before the ticket.
+    working_dir: ${HEADCOUNT_TICKET:+/}export HEADCOUNT_TICKET first/..
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    restart: on-failure
+    restart: unless-stopped
     # On SIGTERM the sessions leave, then the agent. Each waits up to 3 s for acknowledgements.
     stop_grace_period: 15s
 
@@ -26,4 +29,5 @@ services:
     image: prom/prometheus:v3.5.0
     command: [--config.file=/etc/headcount/prometheus.yml]
     volumes: ["../prometheus:/etc/headcount:ro"]
+    restart: unless-stopped
     ports: ["127.0.0.1:9090:9090"]

@@ -26,6 +26,19 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: headcount}
+      # The kubelet publishes a pod's address only after its first container has started. If an agent looked up the
+      # service before any address is published, the name server would cache "no such name" for 30 s.
+      initContainers:
+        - name: publish-address
+          image: headcount:0.1.3
+          args: [--version]
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
       containers:
         - name: headcount
           image: headcount:0.1.3

@@ -76,7 +76,8 @@ pub(crate) fn unresolved_seed(error: &str) -> Problem {
     Problem::new(
         "seed_unresolved",
         format!("the seed {error}"),
-        "check the name and the name server",
+        "check the name and the name server. If the name is new, wait: name servers cache \
+         \"no such name\", in Kubernetes usually for 30 s",
     )
 }
 

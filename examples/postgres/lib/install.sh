@@ -2,6 +2,7 @@
 
 INSTALLED=/usr/local/lib/headcount-postgres
 AGENT_RESTART=/etc/systemd/system/headcount.service.d/postgres.conf
+PACKAGED_CONFIG=/usr/share/headcount/agent.toml
 
 as_postgres() { runuser -u postgres -- "$BIN/$1" "${@:2}"; }
 answers() { as_postgres pg_isready -q -t 60; }
@@ -58,7 +59,7 @@ command_join() {
 # An agent that is set up keeps its cluster and its options.
 install_agent() {
     local toml=/etc/headcount/agent.toml
-    install "$HERE/headcount" /usr/local/bin/
+    [[ -e $PACKAGED_CONFIG ]] || install "$HERE/headcount" /usr/local/bin/
     mkdir -p "${AGENT_RESTART%/*}"
     cat >"$AGENT_RESTART" <<END
 # The primary renews its lease through the agent, so a crashed agent must be back well within a lease.
@@ -68,12 +69,13 @@ StartLimitIntervalSec=0
 [Service]
 RestartSec=250ms
 END
-    if [[ -e $toml ]]; then
+    # The Debian package creates a configuration, but no ticket.
+    if [[ -e $toml ]] && { [[ -e /etc/headcount/ticket ]] || ! cmp -s $toml $PACKAGED_CONFIG; }; then
         grep -q '^voter' $toml || refuse "$toml names no voters: add them as docs/leaders.md says"
         return
     fi
     install -m 600 "$HERE/ticket" /etc/headcount/
-    install -m 644 "$HERE/headcount.service" /etc/systemd/system/
+    [[ -e $PACKAGED_CONFIG ]] || install -m 644 "$HERE/headcount.service" /etc/systemd/system/
     install -m 644 "$HERE/agent.toml" $toml
     if grep -q "^voter.*\"$NAME\"" $toml; then echo 'arbiter = "/var/lib/headcount/arbiter"' >>$toml; fi
 }

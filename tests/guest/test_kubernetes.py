@@ -1,0 +1,107 @@
+"""The kustomization and the sidecar on a real kubelet."""
+
+import json
+
+import control_plane
+import images
+import pytest
+from control_plane import KUBECTL, kubectl
+from machines import RELEASE, TIMEOUT_S, WORK, Peer, eventually, shell
+from manual import blocks
+
+_, BUILD, APPLY = blocks("deploy/README.md", "Kubernetes")
+(ADD_SIDECAR,) = blocks("deploy/README.md", "Sidecars")
+IMAGE = "IMAGE=localhost/team/headcount\n"
+PODS = {"headcount-0", "headcount-1", "headcount-2"}
+
+# There is no registry, so a push hands the image to the kubelet's containerd.
+DOCKER = """docker() {
+    if [ "$1" = push ]; then command docker save "$2" | ctr -n k8s.io images import -; else command docker "$@"; fi
+}
+"""
+
+
+@pytest.fixture(scope="module")
+def applied(guest):
+    """What the manual's installation has printed."""
+    (tarball,) = WORK.glob("*.tar.gz")
+    guest.run("mkdir release; tar -xz -C release --strip-components=1", input=tarball.read_bytes())
+    guest.run("systemctl start docker")
+    images.load_runtime(guest)
+    images.load_busybox(guest)
+    guest.run(f"cd release\n{DOCKER}{IMAGE}{BUILD}docker push {images.BUSYBOX}")
+    control_plane.start(guest)
+    return shell(KUBECTL + IMAGE + APPLY, cwd=RELEASE)
+
+
+@pytest.fixture
+def peer(applied):
+    peer = Peer("peer", 5, RELEASE / "deploy/kubernetes/ticket")
+    eventually(lambda: peer.alive() == PODS | {"peer"})
+    yield peer
+    peer.stop()
+
+
+def addresses(peer):
+    members = peer.members()
+    return {members[name]["address"] for name in PODS}
+
+
+def wait_for_rollout(name):
+    kubectl(f"rollout status {name} --timeout={TIMEOUT_S - 10}s")
+
+
+def test_a_cold_start_does_not_wait_for_the_cache_of_the_name_server(applied, peer):
+    assert "this node" in applied
+    for pod in PODS:
+        assert "does not resolve" not in kubectl(f"logs {pod}")
+
+
+def test_a_rolling_restart_is_no_failure(peer):
+    before = addresses(peer)
+    kubectl("rollout restart statefulset/headcount")
+    wait_for_rollout("statefulset/headcount")
+    eventually(lambda: peer.alive() == PODS | {"peer"} and not addresses(peer) & before)
+    assert (peer.count("left"), peer.count("failed")) == (3, 0)
+
+
+def test_a_killed_agent_returns(guest, peer):
+    guest.run("kill -KILL $(pgrep --full '^/usr/local/bin/headcount agent --name=headcount-1')")
+    eventually(lambda: peer.count("failed") == 1)
+    eventually(lambda: peer.alive() == PODS | {"peer"})
+    eventually(lambda: kubectl("get pod headcount-1 -o jsonpath={.status.containerStatuses[0].restartCount}") == "1")
+
+
+def test_a_sidecar_serves_only_while_its_application_is_ready(peer):
+    # The application passes the check while the file `health` exists, and needs 10 s to finish its work.
+    application = 'mkdir /www; httpd -p 8080 -h /www; trap \\"sleep 10; exit\\" TERM; sleep inf & wait'
+    kubectl(f'create deployment orders --replicas=0 --image={images.BUSYBOX} -- sh -c "{application}"')
+    shell(
+        f"sed -i 's/# - --check/- --check/' deploy/kubernetes/sidecar.yaml\n{KUBECTL}{IMAGE}{ADD_SIDECAR}", cwd=RELEASE
+    )
+    kubectl("scale deployment orders --replicas=1")
+    wait_for_rollout("deployment/orders")
+    pod = kubectl("get pods -l app=orders -o jsonpath={.items[0].metadata.name}")
+
+    def is_serving():
+        return pod in {member["name"] for member in json.loads(peer.ask("members", "--serving", "--json"))["members"]}
+
+    eventually(lambda: pod in peer.alive())
+    assert not is_serving()
+    for command, serves in (("touch", True), ("rm", False), ("touch", True)):
+        kubectl(f"exec {pod} -c busybox -- {command} /www/health")
+        eventually(lambda serves=serves: is_serving() == serves)
+
+    kubectl("delete deployment orders --wait=false")
+    eventually(lambda: peer.members()[pod]["serving"] == "draining")
+    eventually(lambda: peer.members()[pod]["status"] == "left")
+    assert peer.count("failed") == 0
+
+
+def test_the_cluster_forms_again_after_scaling_to_zero(applied):
+    kubectl("scale statefulset headcount --replicas=0")
+    eventually(lambda: kubectl("get pods -l headcount=member -o name") == "")
+    kubectl("scale statefulset headcount --replicas=3")
+    wait_for_rollout("statefulset/headcount")
+    for pod in PODS:
+        eventually(lambda pod=pod: kubectl(f"exec {pod} -- headcount wait --members 3 --timeout 20s"))

@@ -146,6 +146,21 @@ impl Agent {
         serde_json::from_str(&text).expect("valid JSON")
     }
 
+    /// The value of the metric `headcount_NAME_total`.
+    pub fn counter(&self, name: &str) -> usize {
+        let (metrics, name) =
+            (request(&self.api(), "GET", "/metrics", "").1, format!("headcount_{name}_total "));
+        metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect("a counter")
+    }
+
+    /// Waits until each agent has sent this many further probes. An agent sends about one per period.
+    pub fn await_probes(agents: &[Agent], count: usize) {
+        let goals: Vec<usize> = agents.iter().map(|it| it.counter("probes") + count).collect();
+        eventually("the agents have probed", || {
+            agents.iter().zip(&goals).all(|(agent, goal)| agent.counter("probes") >= *goal)
+        });
+    }
+
     /// Creates or renews a session with this JSON body.
     pub fn put_session(&self, id: &str, body: &Value) {
         let path = format!("/v1/sessions/{id}");

@@ -37,7 +37,7 @@ fn cluster() -> Vec<Agent> {
         eventually("all are members everywhere", || agent.members().len() == count);
     }
     // After a join, each agent opens one stream to each member it observes, two per period.
-    std::thread::sleep(Duration::from_secs(6));
+    Agent::await_probes(&agents, 6);
     agents
 }
 
@@ -77,7 +77,7 @@ fn restart_last(agents: &mut Vec<Agent>) {
     agents.push(Agent::start_with(&format!("n{}", agents.len()), &[&seed], NO_WILL));
     let alive = |agent: &Agent| agent.members().iter().filter(|m| m.1 == "alive").count();
     eventually("it is back", || agents.iter().all(|agent| alive(agent) == agents.len()));
-    std::thread::sleep(Duration::from_secs(6));
+    Agent::await_probes(agents, 6);
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_paused_agent_fails_only_after_the_detection_time() {
         paused.signal("STOP");
         std::thread::sleep(Duration::from_millis(3_500));
         paused.signal("CONT");
-        std::thread::sleep(Duration::from_secs(3));
+        Agent::await_probes(&agents, 3);
     }
     for agent in &agents {
         let failed = agent.events().into_iter().find(|(_, event, _)| event == "failed");

@@ -16,18 +16,12 @@ fn cluster<const N: usize>(flags: &[&str]) -> [Agent; N] {
     })
 }
 
-fn counter(agent: &Agent, name: &str) -> usize {
-    let (metrics, name) =
-        (request(&agent.http, "GET", "/metrics", "").1, format!("headcount_{name}_total "));
-    metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect("a counter")
-}
-
-/// Waits until each agent has taken this many wills, and has had time to try the ports of their processes.
+/// Waits until each agent has taken this many wills, and has had a period to try the ports of their processes.
 fn await_wills(agents: &[Agent], count: usize) {
     eventually("the wills are taken", || {
-        agents.iter().all(|it| counter(it, "wills_taken") >= count)
+        agents.iter().all(|it| it.counter("wills_taken") >= count)
     });
-    std::thread::sleep(Duration::from_secs(1));
+    Agent::await_probes(agents, 2);
 }
 
 fn await_failure(agents: &[Agent], name: &str) {
@@ -42,7 +36,7 @@ fn kill_with_proof(agents: &[Agent], victim: Agent) {
     await_wills(agents, agents.len());
     victim.kill();
     await_failure(agents, "victim");
-    eventually("there is a proof", || agents.iter().any(|it| counter(it, "failures_proven") == 1));
+    eventually("there is a proof", || agents.iter().any(|it| it.counter("failures_proven") == 1));
 }
 
 fn logged(agent: &Agent, name: &str) -> Vec<String> {
@@ -122,7 +116,7 @@ fn a_proxy_that_restarts_fails_nobody() {
         drop(proxy);
         let _proxy = start_proxy();
         await_wills(&executor, 2);
-        assert_eq!(counter(&executor[0], "failures_proven"), 0);
+        assert_eq!(executor[0].counter("failures_proven"), 0);
         assert_eq!(executor[0].get("/v1/members/n0")["status"], "alive");
     });
 }

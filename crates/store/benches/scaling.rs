@@ -1,5 +1,5 @@
 //! How the time for writes and deletions grows with the number of keys. A peer and its readers follow every change.
-//! Fails if ten times the operations take more than 12 times as long.
+//! The times depend on the CPU's caches, so this asserts nothing. The test `cost` bounds the work by counting it.
 //!
 //! ```text
 //! cargo bench -p headcount-store --bench scaling
@@ -9,14 +9,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it measures wall time")]
 
 use std::hint::black_box;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use headcount_state::{Instance, Name, Time};
 use headcount_store::{Limits, MapName, MapWatch, Message, Store, Update, Watch};
 
 const SIZES: [u64; 2] = [10_000, 100_000];
-const RATIO_MAX: f64 = 12.0;
 
 /// The fastest of this many runs counts, because other processes can only slow a run down.
 const RUNS: usize = 5;
@@ -102,20 +100,15 @@ fn expire_entries(count: u64) -> Duration {
     start.elapsed()
 }
 
-fn main() -> ExitCode {
-    let results = [
-        report("set keys", set_keys),
-        report("delete keys", delete_keys),
-        report("expire entries", expire_entries),
-    ];
-    if results.contains(&false) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+fn main() {
+    report("set keys", set_keys);
+    report("delete keys", delete_keys);
+    report("expire entries", expire_entries);
 }
 
-/// Prints the times of one operation. Returns whether their ratio is within the bound.
-fn report(name: &str, run: fn(u64) -> Duration) -> bool {
+fn report(name: &str, run: fn(u64) -> Duration) {
     let fastest = |count| (0..RUNS).map(|_| run(count)).min().unwrap_or_default();
     let [small, large] = SIZES.map(fastest);
     let (ratio, [few, many]) = (large.div_duration_f64(small), SIZES);
     println!("{name:<15} {few}: {small:>8.1?}   {many}: {large:>8.1?}   ratio {ratio:.1}");
-    ratio <= RATIO_MAX
 }

@@ -92,7 +92,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let locks: Vec<Lock> = locks.collect::<Result<_, _>>()?;
     let (signals, mut watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
     if cleanup {
-        // A guard removes its file when it exits in order.
+        // A guard removes its file when it exits cleanly.
         if matches!(paths.commands.try_exists(), Ok(false)) {
             locks.into_iter().for_each(Lock::remove);
             return Ok(());

@@ -61,17 +61,29 @@ impl Host {
         unit.replace("/usr/local/bin/headcount", &program().display().to_string())
     }
 
-    /// Starts a command of the unit.
-    fn command(&self, key: &str) -> Command {
+    /// The commands of the unit under this key. `settings` are the lines of `lead.env`.
+    fn commands(&self, key: &str, settings: &str) -> Vec<Command> {
         let unit = self.unit().replace("%i", "cache").replace("\\\n", " ");
-        let line = unit.lines().find_map(|line| line.strip_prefix(&format!("{key}=")));
         let variables = unit.lines().filter_map(|line| line.strip_prefix("Environment="));
         let variables = variables.collect::<Vec<_>>().join(" ");
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", &format!("export {variables}; exec {}", line.expect("the unit has it"))]);
-        command.env("HEADCOUNT_AGENT", self.agent.api()).stdin(Stdio::null());
-        command
+        let command = |line: &str| {
+            let (mut command, line) = (Command::new("sh"), line.trim_start_matches('-'));
+            command.args(["-c", &format!("export {variables} {settings}; exec {line}")]);
+            command.env("HEADCOUNT_AGENT", self.agent.api()).stdin(Stdio::null());
+            command
+        };
+        unit.lines().filter_map(|line| line.strip_prefix(&format!("{key}="))).map(command).collect()
+    }
+
+    fn start_unit(&self) -> Running {
+        Running::start(&mut self.commands("ExecStart", "")[0])
+    }
+
+    /// Runs what systemd runs after the main process has ended, and returns the exit codes.
+    fn finish_unit(&self, settings: &str) -> Vec<i32> {
+        let run =
+            |mut command: Command| command.status().expect("it runs").code().expect("it exits");
+        self.commands("ExecStopPost", settings).into_iter().map(run).collect()
     }
 }
 
@@ -130,21 +142,23 @@ fn systemd_accepts_the_unit_of_a_service() {
 #[test]
 fn a_service_is_demoted_however_systemd_ends_its_unit() {
     let host = Host::start();
-    let mut lead = Running::start(&mut host.command("ExecStart"));
-    eventually("the service leads", || host.role() == "primary\n");
-    // `systemctl kill` ends all processes at once.
-    signal("STOP", &[lead.0.id()]);
-    let rest = children(lead.0.id());
-    assert!(!rest.is_empty(), "it has a guard");
-    // These first, so that the guard has no time. A command among them may just have ended.
-    try_signal("KILL", &rest);
-    signal("KILL", &[lead.0.id()]);
-    lead.ended();
-    assert_eq!(host.role(), "primary\n", "nobody is left to demote it");
-    assert!(host.command("ExecStopPost").status().expect("it runs").success());
-    assert_eq!(host.role(), "replica\n");
+    for (settings, codes) in [("", [0, 0]), ("LEASE=15x", [2, 0])] {
+        let mut lead = host.start_unit();
+        eventually("the service leads", || host.role() == "primary\n");
+        // `systemctl kill` ends all processes at once.
+        signal("STOP", &[lead.0.id()]);
+        let rest = children(lead.0.id());
+        assert!(!rest.is_empty(), "it has a guard");
+        // These first, so that the guard has no time. A command among them may just have ended.
+        try_signal("KILL", &rest);
+        signal("KILL", &[lead.0.id()]);
+        lead.ended();
+        assert_eq!(host.role(), "primary\n", "nobody is left to demote it");
+        assert_eq!(host.finish_unit(settings), codes);
+        assert_eq!(host.role(), "replica\n");
+    }
 
-    let mut lead = Running::start(&mut host.command("ExecStart"));
+    let mut lead = host.start_unit();
     eventually("the service leads again", || host.role() == "primary\n");
     // `systemctl stop`.
     signal("TERM", &[lead.0.id()]);
@@ -152,7 +166,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
     assert_eq!(host.role(), "replica\n");
     let log = || fs::read_to_string(host.path().join("log")).expect("a log");
     let before = log();
-    assert!(host.command("ExecStopPost").status().expect("it runs").success());
+    assert_eq!(host.finish_unit(""), [0, 0]);
     assert_eq!(log(), before, "nothing is left to clean up");
 }
 
@@ -161,7 +175,7 @@ fn doctor_reports_a_fence_hook_that_does_not_exist() {
     let host = Host::start();
     let fence = host.path().join("cache/fence");
     fs::remove_file(&fence).expect("a file");
-    let _lead = Running::start(&mut host.command("ExecStart"));
+    let _lead = host.start_unit();
     let warning = format!("--fence {}: no such executable file", fence.display());
     eventually("doctor warns", || {
         let doctor =
@@ -215,13 +229,13 @@ fn a_paused_service_stays_primary_while_systemd_restarts_its_unit() {
         done.expect("it runs").status.success()
     };
     let log = || fs::read_to_string(host.path().join("log")).expect("a log");
-    let lead = Running::start(&mut host.command("ExecStart"));
+    let lead = host.start_unit();
     eventually("the service leads", || host.role() == "primary\n");
     eventually("it is paused", || order("pause"));
     let before = log();
     drop(lead);
-    assert!(host.command("ExecStopPost").status().expect("it runs").success());
-    let _lead = Running::start(&mut host.command("ExecStart"));
+    assert_eq!(host.finish_unit(""), [0, 0]);
+    let _lead = host.start_unit();
     eventually("it is resumed", || order("resume"));
     assert_eq!(log(), before);
 }

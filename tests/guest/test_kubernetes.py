@@ -6,7 +6,7 @@ import control_plane
 import images
 import pytest
 from control_plane import KUBECTL, kubectl
-from machines import RELEASE, TIMEOUT_S, WORK, Peer, eventually, shell
+from machines import RELEASE, TIMEOUT_S, WORK, Peer, Process, eventually, shell
 from manual import blocks
 
 _, BUILD, APPLY = blocks("deploy/README.md", "Kubernetes")
@@ -31,6 +31,8 @@ def applied(guest):
     images.load_busybox(guest)
     guest.run(f"cd release\n{DOCKER}{IMAGE}{BUILD}docker push {images.BUSYBOX}")
     control_plane.start(guest)
+    state = '{.metadata.name},{.status.podIP},{.status.containerStatuses[0].state.waiting.reason}{"\\n"}'
+    Process("pods", "bash", "-c", f"{KUBECTL}kubectl get pods --watch -o jsonpath='{state}'")
     return shell(KUBECTL + IMAGE + APPLY, cwd=RELEASE)
 
 
@@ -53,7 +55,11 @@ def wait_for_rollout(name):
 
 def test_a_cold_start_does_not_wait_for_the_cache_of_the_name_server(applied, peer):
     assert "this node" in applied
+    updates = [line.split(",") for line in (WORK / "pods.log").read_text().splitlines()]
     for pod in PODS:
+        # An emulated agent starts slowly, and may find the name in any case. On real hardware this order decides.
+        waits = next(waiting for name, address, waiting in updates if name == pod and address)
+        assert waits, f"the agent of {pod} has started before its address was published"
         assert "does not resolve" not in kubectl(f"logs {pod}")
 
 

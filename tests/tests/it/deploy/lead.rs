@@ -26,7 +26,7 @@ impl Host {
         let commands = path.join("cache");
         fs::create_dir(&commands).expect("a folder");
         for (name, command) in [
-            ("check", "[ -z \"$HEADCOUNT_TOKEN\" ] || [ \"$(cat role)\" = primary ]"),
+            ("check", "[ -z \"${HEADCOUNT_TOKEN-}\" ] || [ \"$(cat role)\" = primary ]"),
             ("fitness", "echo 1"),
             ("promote", "echo primary | tee -a log > role"),
             ("demote", DEMOTE),

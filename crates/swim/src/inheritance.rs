@@ -8,23 +8,18 @@
 //! A list flows only from an older process to a younger one, by the uptimes in their heartbeats. So a process that
 //! returns with an outdated file never changes the list of a cluster that kept running.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use headcount_state::{ChangeKind, MemberId, Status, Time, Update};
+use headcount_state::{MemberId, Status, Time, Update};
 use headcount_wire::Heartbeat;
 
 use crate::ground::context::Context;
 use crate::ground::lost::LOST_MAX;
-use crate::lifecycle::{LifeCycle, MemberChange};
 use crate::member::Member;
 use crate::transport::StreamId;
 
 /// Heartbeats round uptimes down to this.
 const UPTIME_STEP: Duration = Duration::from_secs(1);
-
-/// The uptimes of at most this many members that the source did not know are awaited.
-const UNCHECKED_MAX: usize = 64;
 
 /// A request for a list is repeated after this many periods. The pause doubles, at most this many times.
 const RETRY_PERIODS: u32 = 2;
@@ -39,8 +34,6 @@ pub(crate) struct Inheritance {
     started: Time,
     /// By how much the process whose list this node has taken is older. `None`: it has taken none.
     source_lead: Option<Duration>,
-    /// The latest members that have appeared since. One may belong to an older cluster that the source did not know.
-    unchecked: VecDeque<MemberId>,
     /// The members of the state file, until they count or a peer's list replaces them.
     recalled: Option<Vec<Member>>,
     /// Whether any peer has told its uptime.
@@ -96,7 +89,8 @@ impl Inheritance {
         Some(members)
     }
 
-    /// A member has answered a ping. Asks for its list if it is older than the source of this node's.
+    /// A member has answered a ping. Asks for its list if it is older than the source of this node's, which may
+    /// not have had that list yet.
     pub(crate) fn follow_uptime(&mut self, cx: &mut Context<'_>, heartbeat: &Heartbeat) {
         let peer = heartbeat.sender.id;
         let (Some(vitals), Some(address)) = (heartbeat.vitals, cx.table.peer_address(peer)) else {
@@ -104,10 +98,9 @@ impl Inheritance {
         };
         self.has_compared = true;
         self.wanted.take_if(|(wanted, _)| !cx.peers.contains(*wanted));
-        let is_unchecked = self.source_lead.is_none() || self.unchecked.contains(&peer);
-        if !is_unchecked || !self.is_older_than_source(cx.now, vitals.uptime) {
+        if !self.is_older_than_source(cx.now, vitals.uptime) {
             self.wanted.take_if(|(wanted, _)| *wanted == peer);
-            return self.unchecked.retain(|id| *id != peer);
+            return;
         }
         if cx.now >= self.next_request && !cx.leaving {
             let periods = RETRY_PERIODS << self.requests.min(RETRY_DOUBLINGS_MAX);
@@ -178,18 +171,5 @@ impl Inheritance {
     /// All streams have ended early.
     pub(crate) fn abandon(&mut self) {
         self.incoming = None;
-    }
-}
-
-impl LifeCycle for Inheritance {
-    fn member_changed(&mut self, change: &MemberChange) {
-        if change.kind == ChangeKind::Joined
-            && self.source_lead.is_some_and(|it| it < Duration::MAX)
-        {
-            if self.unchecked.len() == UNCHECKED_MAX {
-                self.unchecked.pop_front();
-            }
-            self.unchecked.push_back(change.id);
-        }
     }
 }

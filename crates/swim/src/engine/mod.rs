@@ -105,7 +105,7 @@ pub struct Engine {
     calibration: Calibration,
 }
 
-life_cycle_of!(Engine: ground, detector, spread, inheritance, view, wills);
+life_cycle_of!(Engine: ground, detector, spread, view, wills);
 
 impl Engine {
     /// An engine that knows no other member. `seed` determines all its random choices. Several

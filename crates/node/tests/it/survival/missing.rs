@@ -148,6 +148,16 @@ async fn start(network: &Network, host: u8, state: Option<&Path>) -> Node {
 
 #[tokio::test(start_paused = true)]
 async fn members_that_first_meet_each_other_take_the_list_of_one_that_kept_running() {
+    restart_two_of_three_survivors(false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_gets_the_list_although_its_seed_had_not_taken_it_yet() {
+    restart_two_of_three_survivors(true).await;
+}
+
+/// n4 fails, and n1 and n2 restart. If `n3_comes_first`, the seed n1 has just met n3 when n2 joins.
+async fn restart_two_of_three_survivors(n3_comes_first: bool) {
     let network = Network::new(0);
     let mut nodes = Vec::new();
     for host in 1..=4 {
@@ -161,7 +171,11 @@ async fn members_that_first_meet_each_other_take_the_list_of_one_that_kept_runni
         node.shutdown().await;
     }
     sleep(SETTLE).await;
-    let restarted = [start(&network, 1, None).await, start(&network, 2, None).await];
+    let seed = start(&network, 1, None).await;
+    if n3_comes_first {
+        let _ = nodes[2].join([address(1)], SETTLE).await;
+    }
+    let restarted = [seed, start(&network, 2, None).await];
     sleep(SETTLE).await;
     for node in restarted.iter().chain([&nodes[2]]) {
         assert_eq!(missing(node), names(["n4"]), "{}", node.name());

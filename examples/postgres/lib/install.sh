@@ -70,7 +70,7 @@ StartLimitIntervalSec=0
 RestartSec=250ms
 END
     # The Debian package creates a configuration, but no ticket.
-    if [[ -e $toml ]] && { [[ -e /etc/headcount/ticket ]] || ! cmp -s $toml $PACKAGED_CONFIG; }; then
+    if [[ -e $toml ]] && { [[ -e /etc/headcount/ticket ]] || ! cmp -s $toml "$PACKAGED_CONFIG"; }; then
         grep -q '^voter' $toml || refuse "$toml names no voters: add them as docs/leaders.md says"
         return
     fi

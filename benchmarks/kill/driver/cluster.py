@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -76,6 +77,8 @@ class Cluster:
             if self.cut_off in (name, member.name):
                 continue
             if name in self.live:
+                if name not in self.falsely_failed:
+                    print(f"false failure: {member.name} reports {name}, which is running", file=sys.stderr)
                 self.falsely_failed.add(name)
             else:
                 member.told_at.setdefault(name, time.monotonic())

@@ -19,6 +19,16 @@ fn event(agent: &Agent, kind: &str, member: &str) -> Option<Value> {
 }
 
 #[test]
+fn a_line_about_the_history_file_names_the_node() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let history = folder.path().join("history");
+    let a = Agent::start("a", &["--log-format", "json", "--history", &history.to_string_lossy()]);
+    let read = || lines(&a).into_iter().find(|line| line["message"] == "history file read");
+    eventually("the file is read", || read().is_some());
+    assert_eq!(read().expect("logged")["span"]["node"], "a");
+}
+
+#[test]
 fn a_log_has_sentences_with_stable_fields() {
     let json = ["--log-format", "json"];
     let a = Agent::start("a", &json);

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use headcount_analytics::{History, HistoryReport};
-use tokio::task::spawn_blocking;
+use tokio::task::JoinHandle;
 
 use crate::error::NodeError;
 use file::HistoryFile;
@@ -19,6 +19,12 @@ use line::ObserverEvent;
 use timeline::Timeline;
 
 pub(crate) use recorder::Recorder;
+
+/// Runs file operations on a blocking thread. Their log lines keep the span that names the node.
+fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let span = tracing::Span::current();
+    tokio::task::spawn_blocking(move || span.in_scope(work))
+}
 
 /// A node's history, shared by its recorder and its readers. The lock is held only to add an event
 /// or to copy the history.

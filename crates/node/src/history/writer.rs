@@ -1,8 +1,8 @@
 use headcount_analytics::History;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
-use super::SharedHistory;
 use super::file::HistoryFile;
+use super::{SharedHistory, spawn_blocking};
 use crate::problem::{Problem, ProblemReporter};
 
 /// At most this many bytes of lines wait while the disk is busy. Beyond that they are dropped, and

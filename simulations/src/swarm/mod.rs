@@ -237,6 +237,12 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
 
 fn choose_detector(scenario: &mut Scenario, drawn: usize) {
     scenario.expect.no_false_failures = drawn > 1 && excludes_false_failures(scenario);
+    // A node that loses most packets may miss a refutation. Its verdict must not convince a healthy node.
+    if scenario.expect.no_false_failures && scenario.faults.iter().any(loses_most_packets) {
+        scenario.expect.no_false_failures = false;
+        let name = "false_failures_at_healthy".to_owned();
+        scenario.expect.metrics.push(MetricRule { name, at_least: None, at_most: Some(0.0) });
+    }
     if drawn > 1 {
         return;
     }
@@ -244,6 +250,10 @@ fn choose_detector(scenario: &mut Scenario, drawn: usize) {
     // there is always a refutation on its way, so tables are never equal.
     scenario.engine.detector = Some([Detector::Swim, Detector::Lifeguard][drawn]);
     scenario.network.loss = 0.0;
+}
+
+fn loses_most_packets(fault: &Fault) -> bool {
+    matches!(fault, Fault::Loss(lossy) | Fault::Corrupt(lossy) if lossy.rate > 0.5)
 }
 
 /// Whether `docs/detection.md` promises that no running and reachable member is declared failed.
@@ -256,10 +266,9 @@ fn excludes_false_failures(scenario: &Scenario) -> bool {
     // Without datagrams, a fault of all streams cuts every node off. A node that loses most packets is cut off too,
     // because its streams stall for longer than a verification takes.
     let breaks_all_streams = |fault: &Fault| match fault {
-        Fault::Loss(lossy) | Fault::Corrupt(lossy) => lossy.rate > 0.5,
         Fault::Block(block) => block.protocol == Protocol::Tcp && block.nodes.is_empty(),
         Fault::Streams(streams) => streams.nodes.is_empty(),
-        _ => false,
+        _ => loses_most_packets(fault),
     };
     if liveness::blocks_all_datagrams(scenario) && scenario.faults.iter().any(breaks_all_streams) {
         return false;
@@ -329,6 +338,22 @@ mod tests {
             assert_eq!(last.kind(), "crash", "seed {seed}");
             assert!(scenario.duration > last.at() + scenario.engine.config().detection_time * 12);
             assert_eq!(scenario.completeness, scenario.most_nodes() <= 100);
+        }
+    }
+
+    #[test]
+    fn with_a_node_that_loses_most_packets_only_healthy_nodes_must_be_accurate() {
+        for (rate, of_all, of_healthy) in [(0.5, true, false), (0.6, false, true)] {
+            let fault =
+                format!("{{ kind = 'corrupt', at = '20s', nodes = ['n1'], rate = {rate} }}");
+            let text = format!("name = 'x'\nnodes = 5\nduration = '60s'\nfaults = [{fault}]");
+            let mut scenario = Scenario::from_toml(&text).expect("valid");
+            choose_detector(&mut scenario, usize::MAX);
+            let is_of_healthy = |rule: &MetricRule| {
+                rule.name == "false_failures_at_healthy" && rule.at_most == Some(0.0)
+            };
+            assert_eq!(scenario.expect.no_false_failures, of_all);
+            assert_eq!(scenario.expect.metrics.iter().any(is_of_healthy), of_healthy);
         }
     }
 

@@ -21,7 +21,7 @@ ROWS = (
     ("kills_s", "a process is killed, s", 3),
     ("dead_hosts_s", "a host dies, s", 1),
     ("outages_s", "a third of the hosts die, s", 1),
-    ("returns_s", "a partition heals, s", 1),
+    ("returns_s", "return from a partition, s", 1),
     ("load", "load average while idle", 1),
 )
 

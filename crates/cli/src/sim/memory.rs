@@ -13,7 +13,7 @@ const NODE_BYTES: f64 = 9_600.0;
 /// For each pair of nodes, measured in idle clusters of 1,000 and 2,000 nodes.
 const PAIR_BYTES: f64 = 66.0;
 /// Faults take up to this multiple of the memory of an idle cluster.
-const PEAK_FACTOR: f64 = 2.0;
+const PEAK_FACTOR: f64 = 2.5;
 
 /// The most memory that this process can get, if that is known.
 static LIMIT_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
@@ -81,4 +81,21 @@ fn cgroup_bytes() -> Option<u64> {
         fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()
     };
     Path::new(own).ancestors().filter_map(limit).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn parallel_runs_leave_room_for_the_crash_of_a_tenth_of_the_nodes() {
+        // Peak resident memory of `crash-1000-of-10000`, and of the same scenario with a fifth of the nodes.
+        for (nodes, peak_mib) in [(10_000, 13_262.0), (2_000, 628.0)] {
+            let scenario = Scenario::new("any", nodes, Duration::from_secs(30));
+            let reserved_mib = needed_bytes(&scenario) * PEAK_FACTOR / f64::from(1 << 20);
+            assert!(reserved_mib >= peak_mib, "{nodes} nodes get {reserved_mib:.0} MiB");
+        }
+    }
 }

@@ -12,7 +12,7 @@ use rustix::process::{Resource, getrlimit};
 const NODE_BYTES: f64 = 9_600.0;
 /// For each pair of nodes, measured in idle clusters of 1,000 and 2,000 nodes.
 const PAIR_BYTES: f64 = 66.0;
-/// Faults take up to this multiple of the memory of an idle cluster.
+/// The memory reserved for a run, as a multiple of an idle cluster's. The crash of a tenth of the nodes takes 2.3.
 const PEAK_FACTOR: f64 = 2.5;
 
 /// The most memory that this process can get, if that is known.
@@ -43,9 +43,14 @@ pub(super) fn jobs<'a>(
     processors: usize,
     scenarios: impl IntoIterator<Item = &'a Scenario>,
 ) -> usize {
-    let peak = scenarios.into_iter().map(needed_bytes).fold(1.0, f64::max) * PEAK_FACTOR;
-    let fitting = LIMIT_BYTES.map_or(usize::MAX, |limit| (limit as f64 / peak) as usize);
+    let fitting = LIMIT_BYTES.map_or(usize::MAX, |limit| fitting_runs(limit, scenarios));
     requested.unwrap_or(fitting.clamp(1, processors))
+}
+
+/// How many runs of the largest scenario fit into this memory at once.
+fn fitting_runs<'a>(limit_bytes: u64, scenarios: impl IntoIterator<Item = &'a Scenario>) -> usize {
+    let peak = scenarios.into_iter().map(needed_bytes).fold(1.0, f64::max) * PEAK_FACTOR;
+    (limit_bytes as f64 / peak) as usize
 }
 
 /// The nodes at the start, and those that join later.
@@ -92,10 +97,11 @@ mod tests {
     #[test]
     fn parallel_runs_leave_room_for_the_crash_of_a_tenth_of_the_nodes() {
         // Peak resident memory of `crash-1000-of-10000`, and of the same scenario with a fifth of the nodes.
-        for (nodes, peak_mib) in [(10_000, 13_262.0), (2_000, 628.0)] {
+        for (nodes, peak_mib) in [(10_000, 13_262), (2_000, 628)] {
             let scenario = Scenario::new("any", nodes, Duration::from_secs(30));
-            let reserved_mib = needed_bytes(&scenario) * PEAK_FACTOR / f64::from(1 << 20);
-            assert!(reserved_mib >= peak_mib, "{nodes} nodes get {reserved_mib:.0} MiB");
+            let runs = |limit_mib: u64| fitting_runs(limit_mib << 20, [&scenario]);
+            assert_eq!(runs(2 * peak_mib - 1), 1, "{nodes} nodes");
+            assert_eq!(runs(3 * peak_mib - 1), 2, "{nodes} nodes");
         }
     }
 }

@@ -147,8 +147,8 @@ mod tests {
         assert!(record.is_some_and(|(l, a)| l == life && a.name == name && a.address == address));
     }
 
-    /// Ten thousand engines with ten thousand members each must fit into 12 GiB. That is 128 bytes
-    /// per member and engine, and the driver needs some of them.
+    /// A simulation of ten thousand nodes holds ten thousand members in each engine, so each byte
+    /// per member costs it 100 MB.
     #[test]
     fn a_member_takes_little_memory_even_after_a_tenth_of_all_has_crashed() {
         let all: Vec<Update> = (0..MEMBERS).map(member).collect();

@@ -17,10 +17,12 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::builder::Builder;
-use crate::connection::{Connection, ConnectionError, KeyMismatch, StreamKeys, key_names};
 use crate::error::NodeError;
-use crate::remote_view::RemoteView;
-use crate::request::{Reply, read_reply};
+use crate::rpc::request::{Reply, read_reply};
+use crate::shared::remote_view::RemoteView;
+use crate::transport::connection::{
+    Connection, ConnectionError, KeyMismatch, StreamKeys, key_names,
+};
 use crate::transport::udp::without_delay;
 use crate::view::details::{BanDocument, Details};
 use crate::view::{HealthView, RemoteDocument, View};

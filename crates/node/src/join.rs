@@ -8,9 +8,9 @@ pub use headcount_wire::RefuseCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::command::Command;
+use crate::discovery::seeds::resolve;
 use crate::discovery::with_port;
-use crate::seeds::resolve;
+use crate::shared::command::Command;
 
 /// The outcome of [`crate::Node::join`], seed by seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,10 +24,10 @@ pub use headcount_seal::{Key, KeyError, KeyList, KeyListError, Ticket, TicketErr
 pub use headcount_state::{KeyId, KeyIds};
 use tokio::sync::mpsc;
 
-use crate::command::Command;
 use crate::error::NodeError;
 use crate::problem::{Problem, ProblemReporter};
 use crate::random::random;
+use crate::shared::command::Command;
 use crate::text;
 
 /// How often the key file is read, to notice a change.

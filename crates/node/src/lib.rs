@@ -58,86 +58,55 @@
 //! name), `address`, `status` (alive, suspect, failed, left), `peer` (an address), `direction`
 //! (send, receive, accept), `error` and `problem` (its kind in [`Node::problems`]).
 
-mod address_watch;
-mod advertise;
-mod answers;
 mod builder;
-mod call_all;
-mod capacity;
 mod clock;
-mod command;
-mod connection;
-mod contact;
-mod contacts;
-mod diagnosis;
+mod compat;
 pub mod discovery;
 mod driver;
-mod earlier_names;
-mod endpoint;
 mod error;
-mod event_log;
-mod events;
 mod history;
-mod inspections;
 #[doc(hidden)]
 pub mod inspector;
 pub mod join;
-mod join_attempts;
-mod kept;
 pub mod keys;
-mod listing;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;
-mod outgoing;
 pub mod ownership;
 mod problem;
-mod publisher;
 pub mod quorum;
 mod random;
-mod remote_view;
-mod request;
-mod requester;
-mod restarts;
-mod running_calls;
-mod saved;
-mod sealing;
-mod seeds;
-mod serve;
-mod service;
+mod rpc;
 mod shared;
-mod slots;
 mod start;
+mod state_file;
 pub mod stats;
 pub mod store;
-mod stream_faults;
 mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[doc(hidden)]
 pub mod text;
 pub mod transport;
-mod unproven;
 pub mod view;
-mod wills;
 
 pub use builder::Builder;
-pub use earlier_names::*;
+pub use compat::*;
 pub use error::{CallError, NodeError};
-pub use events::Events;
 pub use headcount_analytics as analytics;
 pub use headcount_state::{Name, Serving, Status};
 pub use headcount_swim::{Event, Member, Members};
 pub use headcount_wire::CallFailure;
 pub use node::{Leave, Node, WeakNode};
 pub use problem::{Problem, ProblemReporter};
-pub use remote_view::{RemoteLink, RemoteView};
-pub use service::{Call, CallScope};
+pub use rpc::service::{Call, CallScope};
+pub use shared::events::Events;
+pub use shared::remote_view::{RemoteLink, RemoteView};
 
 /// What a [`Member`] consists of, and what this node knows of it besides.
 pub mod member {
-    pub use crate::contact::Contact;
-    pub use crate::contacts::Contacts;
+    pub use crate::shared::contact::Contact;
+    pub use crate::shared::contacts::Contacts;
     pub use headcount_heartbeat::LinkCondition;
     pub use headcount_state::{
         Evidence, Instance, Life, MemberId, NameError, Reason, Tags, Time, Witnesses,

@@ -28,8 +28,8 @@ use headcount_state::{MemberId, Name, Serving};
 use headcount_swim::{Event, Member};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::events::Events;
 use crate::node::Node;
+use crate::shared::events::Events;
 
 /// Seed of the key hash, so that a key and a member's name of the same text have different hashes.
 const KEY_SEED: u64 = 0x68ea_dc07;

@@ -164,7 +164,7 @@ impl fmt::Display for Quorum {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::publisher::tests::engine;
+    use crate::driver::publisher::tests::engine;
     use std::time::Duration;
 
     fn snapshot(lease: Option<Time>) -> QuorumSnapshot {

@@ -8,9 +8,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use super::line::{Line, ObserverEvent};
 use super::writer::Writer;
 use super::{OpenedHistory, SharedHistory};
-use crate::events::Events;
 use crate::problem::ProblemReporter;
-use crate::restarts::Restarts;
+use crate::shared::events::Events;
+use crate::shared::restarts::Restarts;
 
 /// The recorder wakes at this interval even without events.
 const WAKE_INTERVAL: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::events::Events;
+use crate::shared::events::Events;
 
 type Label = [(&'static str, &'static str); 1];
 

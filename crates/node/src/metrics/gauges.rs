@@ -9,10 +9,10 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::{describe, family};
-use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
 use crate::quorum::Quorum;
+use crate::shared::listing::Listing;
 use crate::stats::Condition;
 
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::Result {

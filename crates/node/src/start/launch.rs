@@ -11,37 +11,38 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::prepare::Prepared;
-use crate::address_watch::AddressWatch;
-use crate::answers::{Answers, Room};
 use crate::clock::WallSteps;
-use crate::command::Command;
-use crate::diagnosis;
+use crate::discovery::address_watch::AddressWatch;
+use crate::discovery::seeds::Seeds;
+use crate::driver::encryption::Sealing;
+use crate::driver::endpoint::Endpoint;
+use crate::driver::event_log::EventLog;
+use crate::driver::join_attempts::JoinAttempts;
+use crate::driver::publisher::Publisher;
+use crate::driver::wills::Wills;
 use crate::driver::{Departure, Driver, report, report_interval};
-use crate::endpoint::Endpoint;
-use crate::event_log::EventLog;
-use crate::events::Events;
 use crate::history::Recorder;
-use crate::inspections::Inspections;
-use crate::join_attempts::JoinAttempts;
-use crate::kept::Kept;
 use crate::keys;
 use crate::node::{Inner, Node};
 use crate::problem::ReportedProblems;
-use crate::publisher::Publisher;
+use crate::problem::diagnosis;
 use crate::quorum::QuorumSnapshot;
-use crate::request::StreamLimits;
-use crate::requester::Requester;
-use crate::saved;
-use crate::sealing::Sealing;
-use crate::seeds::Seeds;
-use crate::service::Services;
+use crate::rpc::CallState;
+use crate::rpc::client::Requester;
+use crate::rpc::pool::Kept;
+use crate::rpc::request::StreamLimits;
+use crate::rpc::service::Services;
 use crate::shared::Shared;
+use crate::shared::command::Command;
+use crate::shared::events::Events;
+use crate::state_file;
 use crate::stats::SocketStats;
 use crate::store::{Link, Store, StoreTask};
-use crate::stream_faults::StreamFaults;
 use crate::streams::Streams;
+use crate::streams::faults::StreamFaults;
+use crate::streams::incoming::{Answers, Room};
+use crate::streams::inspections::Inspections;
 use crate::transport::{Transport, is_tcp_only};
-use crate::wills::Wills;
 
 /// A node without seeds looks for the peers of its last run for this many periods.
 const OLD_PEERS_PERIODS: u32 = 5;
@@ -69,8 +70,15 @@ impl Prepared {
         let written = self.spawn_file_tasks(&shared, &commands);
         let Prepared { settings, name, instance, clock, .. } = self;
         let (limits, kept) = (StreamLimits::for_period(period), Kept::default());
-        let (requester, dials) =
-            Requester::new(cluster, name.clone(), Arc::clone(&shared), limits, kept.clone());
+        let calls = Arc::new(CallState::new(&shared.problems));
+        let (requester, dials) = Requester::new(
+            cluster,
+            name.clone(),
+            Arc::clone(&shared),
+            Arc::clone(&calls),
+            limits,
+            kept.clone(),
+        );
         let requester = Arc::new(requester);
         let link = Link { requester: Arc::clone(&requester), commands: commands.downgrade() };
         let store = Store::new(self.store, instance, clock, Arc::clone(&shared), link);
@@ -83,6 +91,7 @@ impl Prepared {
                 _ => Vec::new(),
             },
             shared: Arc::clone(&shared),
+            calls,
             store: store.clone(),
             services: services.clone(),
             room: Room::default(),
@@ -210,7 +219,7 @@ impl Prepared {
         let (writing, written) = watch::channel(());
         if let Some(file) = self.state_file.take() {
             let (saved, ttl) = (self.saved.clone(), self.engine.config().missing_ttl);
-            let keep = saved::keep(file, saved, Arc::clone(shared), commands.downgrade(), ttl);
+            let keep = state_file::keep(file, saved, Arc::clone(shared), commands.downgrade(), ttl);
             tokio::spawn(while_open(writing.clone(), keep).in_current_span());
         }
         let recorder = Recorder::new(&mut self.history, self.name.id(), shared.problems.reporter());

@@ -8,14 +8,14 @@ use headcount_swim::{Electorate, Engine, Identity};
 use headcount_wire::{MIN_BUDGET, Will, store_room};
 
 use super::NewProcess;
-use crate::advertise::{self, Origin};
 use crate::builder::Builder;
 use crate::clock::{Clock, WallClock};
+use crate::discovery::advertise::{self, Origin};
+use crate::discovery::seeds::SeedSettings;
 use crate::discovery::with_ports;
 use crate::error::NodeError;
 use crate::history::OpenedHistory;
-use crate::saved::{Saved, StateFile};
-use crate::seeds::SeedSettings;
+use crate::state_file::{Saved, StateFile};
 use crate::store::Limits;
 use crate::transport::Transport;
 

@@ -7,8 +7,8 @@ use headcount_store::Message;
 use headcount_wire::{Request, decode_store_message, encode_store_message};
 use tokio::sync::mpsc;
 
-use crate::command::Command;
-use crate::requester::{Delivery, Requester};
+use crate::rpc::client::{Delivery, Requester};
+use crate::shared::command::Command;
 
 /// The way from the store to its peers. It does not keep the node running.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::events::Events;
 use crate::problem::Problem;
 use crate::shared::Shared;
+use crate::shared::events::Events;
 use crate::store::Store;
 
 /// The timer when nothing is due. A timer cannot wait for ever.

@@ -35,8 +35,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::builder::Builder;
 use crate::clock::WallClock;
-use crate::command::Command;
 use crate::node::Node;
+use crate::shared::command::Command;
 use crate::start::NewProcess;
 use network::Link;
 pub use network::{Memory, Network};

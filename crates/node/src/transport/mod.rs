@@ -4,6 +4,7 @@
 //! [`Builder::start_on`](crate::Builder::start_on). `docs/transports.md` says what the protocol expects
 //! of one, and has an example over QUIC.
 
+pub(crate) mod connection;
 mod inbox;
 mod port_probe;
 mod sockets;

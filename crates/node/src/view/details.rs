@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{HealthView, View};
 use crate::node::Node;
 use crate::problem::Problem;
-use crate::remote_view;
+use crate::shared::remote_view;
 
 /// The JSON document in a reply to an inspector. It may only gain fields.
 #[derive(Debug, Serialize, Deserialize)]

@@ -26,9 +26,9 @@ use headcount_state::{Evidence, MemberId, Name, Time};
 use headcount_swim::{Census, Event, Member, Members};
 use serde::{Deserialize, Serialize};
 
-use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
+use crate::shared::listing::Listing;
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};
 pub use quorum::QuorumView;

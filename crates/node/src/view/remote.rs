@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ContactView, LinkView, MemberView, Names, show_id};
 use crate::node::Node;
-use crate::remote_view::{RemoteLink, RemoteView};
+use crate::shared::remote_view::{RemoteLink, RemoteView};
 
 /// What another member sees, as it told this node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

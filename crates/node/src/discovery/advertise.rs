@@ -1,0 +1,263 @@
+//! Chooses the address that a node advertises to other members.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::discovery::seeds::resolve;
+use crate::error::NodeError;
+use crate::problem::Problem;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::advertise";
+
+/// Timeout for resolving names during a start.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// At most this many seeds are examined for the local address that reaches them.
+const SEEDS_MAX: usize = 32;
+
+/// Where the advertised address came from. That decides whether it may change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A configured IP address, or the bound address.
+    Fixed,
+    /// A configured host name, with its port if it has one.
+    Name(String),
+    /// The routes of the host.
+    Route,
+    /// Loopback, because the host had no route to other hosts.
+    NoRoute,
+}
+
+/// Returns the configured address, or one detected from the bound address and the routes to the
+/// seeds. A fresh host always gets an address. The log says which was chosen and why.
+///
+/// # Errors
+/// Only if the configured address is invalid.
+pub(crate) async fn choose(
+    setting: Option<&str>,
+    bound: SocketAddr,
+    seeds: &[String],
+) -> Result<(SocketAddr, Origin), NodeError> {
+    let listens_on_all = bound.ip().is_unspecified();
+    let (address, origin, reason) = match setting {
+        Some(text) => {
+            let is_ip = text.parse::<IpAddr>().is_ok() || text.parse::<SocketAddr>().is_ok();
+            let may_change = listens_on_all && !is_ip;
+            let origin = if may_change { Origin::Name(text.to_owned()) } else { Origin::Fixed };
+            (configured(text, bound).await?, origin, "it is configured".to_owned())
+        }
+        None if listens_on_all => detected(bound, seeds).await,
+        None => (bound, Origin::Fixed, "it is the bound address".to_owned()),
+    };
+    tracing::info!(target: LOG_TARGET, %address, "this node advertises the address {address}: {reason}");
+    Ok((address, origin))
+}
+
+/// The problem of a node that listens to other hosts, and tells them an address that they cannot reach.
+pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem> {
+    if matches!(address.ip(), IpAddr::V6(ip) if ip.is_unicast_link_local()) {
+        let message = format!(
+            "other members cannot reach this node at the link-local address {address}, because they do not know its \
+             interface"
+        );
+        let remedy = "advertise a global or a unique local address";
+        return Some(Problem::public("local_address", message, remedy));
+    }
+    (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
+        let message = format!("other hosts cannot reach this node at {address}");
+let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
+Problem::public("local_address", message, remedy)
+    })
+}
+
+/// Parses an address written as `ip`, `ip:port`, `host` or `host:port`. Without a port, or with
+/// port 0, it takes the bound port.
+pub(crate) async fn configured(text: &str, bound: SocketAddr) -> Result<SocketAddr, NodeError> {
+    let problem = |problem: String| NodeError::setting("advertise", text, problem);
+    let found: Vec<SocketAddr> = if let Ok(ip) = text.parse::<IpAddr>() {
+        vec![SocketAddr::new(ip, bound.port())]
+    } else {
+        let port = if text.contains(':') { "" } else { ":0" };
+        let lookup = timeout(LOOKUP_TIMEOUT, lookup_host(format!("{text}{port}")));
+        match lookup.await {
+            Ok(Ok(found)) => found.collect(),
+            Ok(Err(error)) => {
+                return Err(problem(format!(
+                    "does not resolve: {error}; use an IP address and a port"
+                )));
+            }
+            Err(_) => {
+                return Err(problem(
+                    "does not resolve in time; use an IP address and a port".into(),
+                ));
+            }
+        }
+    };
+    let same_family = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
+    let Some(mut address) = same_family.or(found.first()).copied() else {
+        return Err(problem("resolves to no address; use an IP address and a port".into()));
+    };
+    if address.port() == 0 {
+        address.set_port(bound.port());
+    }
+    if address.ip().is_unspecified() || address.ip().is_multicast() {
+        return Err(problem(
+            "is not the address of one host; use an address that other members reach".into(),
+        ));
+    }
+    Ok(address)
+}
+
+async fn detected(bound: SocketAddr, seeds: &[String]) -> (SocketAddr, Origin, String) {
+    let mut local = None;
+    for (seed, source) in source_addresses(bound, seeds).await {
+        let found = (SocketAddr::new(source, bound.port()), seed);
+        if !source.is_loopback() {
+            return (found.0, Origin::Route, format!("it reaches the seed {}", found.1));
+        }
+        local.get_or_insert(found);
+    }
+    if let Some((address, seed)) = local
+        && seeds.iter().all(|seed| is_local(seed))
+    {
+        return (address, Origin::Route, format!("all seeds are on this host, for example {seed}"));
+    }
+    for outside in outside_addresses(bound) {
+        if let Some(source) = usable_source(bound, outside) {
+            let address = SocketAddr::new(source, bound.port());
+            return (address, Origin::Route, "it reaches other networks".to_owned());
+        }
+    }
+    let reason = "this host has no route to other hosts; set `advertise` if it has one";
+    (SocketAddr::from((Ipv4Addr::LOCALHOST, bound.port())), Origin::NoRoute, reason.to_owned())
+}
+
+/// Finds the local address from which each seed is reached, in the order of the seeds. Seeds that
+/// are unreachable or not resolved in time are left out. All are resolved at once.
+async fn source_addresses(bound: SocketAddr, seeds: &[String]) -> Vec<(&str, IpAddr)> {
+    let mut lookups = JoinSet::new();
+    for (index, seed) in seeds.iter().take(SEEDS_MAX).cloned().enumerate() {
+        lookups.spawn(async move {
+            let mut source_addresses = Vec::new();
+            for to in resolve(&seed).await.unwrap_or_default() {
+                source_addresses.extend(usable_source(bound, to));
+            }
+            let best = source_addresses
+                .iter()
+                .find(|source| !source.is_loopback())
+                .or(source_addresses.first());
+            (index, best.copied())
+        });
+    }
+    let until = Instant::now() + LOOKUP_TIMEOUT;
+    let mut found = Vec::new();
+    while let Ok(Some(done)) = timeout_at(until, lookups.join_next()).await {
+        if let Ok((index, Some(source))) = done {
+            found.push((index, source));
+        }
+    }
+    found.sort_unstable();
+    found.into_iter().map(|(index, source)| (seeds[index].as_str(), source)).collect()
+}
+
+/// The local address from which `to` is reached, if a socket bound to all addresses of `bound`'s
+/// family can use it. No datagram is sent.
+pub(crate) fn usable_source(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(to).ok()?;
+    let source = socket.local_addr().ok()?.ip();
+    (!source.is_unspecified() && (bound.is_ipv6() || source.is_ipv4())).then_some(source)
+}
+
+/// Whether a seed's text shows that it is on this host.
+pub(crate) fn is_local(seed: &str) -> bool {
+    let literal =
+        seed.parse::<SocketAddr>().is_ok_and(|seed| seed.ip().to_canonical().is_loopback());
+    literal || seed.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
+}
+
+/// Addresses reserved for documentation (RFC 5737, RFC 3849). They lie behind the default route,
+/// and no host has them.
+pub(crate) fn outside_addresses(bound: SocketAddr) -> Vec<SocketAddr> {
+    let v4 = SocketAddr::from((Ipv4Addr::new(192, 0, 2, 1), 9));
+    let v6 = SocketAddr::from((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9));
+    if bound.is_ipv4() { vec![v4] } else { vec![v4, v6] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    async fn chosen(setting: Option<&str>, bound: &str, seeds: &[&str]) -> SocketAddr {
+        let seeds: Vec<String> = seeds.iter().map(|seed| (*seed).to_owned()).collect();
+        choose(setting, at(bound), &seeds).await.expect("an address").0
+    }
+
+    #[tokio::test]
+    async fn a_concrete_bound_address_is_advertised() {
+        assert_eq!(chosen(None, "127.0.0.9:77", &[]).await, at("127.0.0.9:77"));
+    }
+
+    #[tokio::test]
+    async fn a_configured_address_without_a_port_takes_the_bound_port() {
+        assert_eq!(chosen(Some("10.9.8.7"), "0.0.0.0:77", &[]).await, at("10.9.8.7:77"));
+        assert_eq!(chosen(Some("10.9.8.7:0"), "0.0.0.0:77", &[]).await, at("10.9.8.7:77"));
+        assert_eq!(chosen(Some("10.9.8.7:5"), "0.0.0.0:77", &[]).await, at("10.9.8.7:5"));
+        assert_eq!(chosen(Some("localhost"), "0.0.0.0:77", &[]).await, at("127.0.0.1:77"));
+    }
+
+    #[tokio::test]
+    async fn loopback_is_advertised_if_all_seeds_are_on_this_host() {
+        for seeds in [["127.0.0.1:5", "127.0.0.1:6"], ["localhost:5", "127.0.0.1:6"]] {
+            assert_eq!(chosen(None, "0.0.0.0:77", &seeds).await, at("127.0.0.1:77"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_seed_on_another_host_takes_precedence_over_a_local_one() {
+        // The address detected without seeds; loopback on a host without a network.
+        let outside_addresses = chosen(None, "0.0.0.0:77", &[]).await;
+        for seed in ["192.0.2.7:5", "no-such-host.invalid:5"] {
+            let address = chosen(None, "0.0.0.0:77", &["127.0.0.1:5", seed]).await;
+            assert_eq!(address, outside_addresses, "{seed}");
+        }
+    }
+
+    #[test]
+    fn loopback_and_localhost_seeds_are_local() {
+        for local in ["127.0.0.1:5", "127.9.9.9:5", "[::1]:5", "localhost:5", "LocalHost:5"] {
+            assert!(is_local(local), "{local}");
+        }
+        for other in ["10.0.0.1:5", "[fe80::1]:5", "orders-1:5", "localhost.example.com:5"] {
+            assert!(!is_local(other), "{other}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_fresh_host_always_gets_an_address() {
+        for bound in ["0.0.0.0:77", "[::]:77"] {
+            let address = chosen(None, bound, &["no-such-host.invalid:5"]).await;
+            assert!(!address.ip().is_unspecified());
+            assert_eq!(address.port(), 77);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_error_about_an_invalid_address_names_the_setting() {
+        for text in ["0.0.0.0", "[::]:5", "224.0.0.1", "no-such-host.invalid"] {
+            let error = choose(Some(text), at("0.0.0.0:77"), &[]).await.expect_err("refused");
+            assert!(error.to_string().starts_with("advertise: "), "{error}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Encrypts and decrypts the datagrams of the driver, and counts refused ones.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use headcount_seal::{KeyList, Keyring, Refused, Sealer};
+use headcount_state::{Instance, MemberId, Table, Time};
+use headcount_wire::{ClusterId, MAGIC};
+
+use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
+use crate::stats::SealStats;
+use crate::transport::connection::KeyMismatch;
+use crate::transport::udp::canonical;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::sealing";
+
+#[derive(Debug)]
+pub(crate) struct Sealing {
+    sealer: Sealer,
+    stats: SealStats,
+    refusals: RecurringFault,
+}
+
+impl Sealing {
+    pub(crate) fn new(
+        cluster: ClusterId,
+        keys: &KeyList,
+        member: MemberId,
+        problems: &ReportedProblems,
+    ) -> Sealing {
+        Sealing {
+            sealer: Sealer::new(Keyring::new(cluster, keys), member),
+            stats: SealStats::default(),
+            refusals: RecurringFault::new(problems),
+        }
+    }
+
+    pub(crate) fn stats(&self) -> SealStats {
+        self.stats
+    }
+
+    /// The sealer, whose keys serve the streams too.
+    pub(crate) fn sealer(&self) -> &Sealer {
+        &self.sealer
+    }
+
+    /// Seals a datagram. `None`: do not send it.
+    pub(crate) fn seal<'a>(
+        &'a mut self,
+        instance: Instance,
+        datagram: &'a [u8],
+    ) -> Option<&'a [u8]> {
+        let sealed = self.sealer.seal(instance, datagram)?;
+        self.stats.overhead_sent += (sealed.len() - datagram.len()) as u64;
+        Some(sealed)
+    }
+
+    /// Opens a datagram. `None`: ignore it.
+    pub(crate) fn open<'a>(&'a mut self, from: SocketAddr, datagram: &'a [u8]) -> Option<&'a [u8]> {
+        match self.sealer.open(datagram) {
+            Ok(opened) => {
+                self.stats.overhead_received += (datagram.len() - opened.len()) as u64;
+                Some(opened)
+            }
+            Err(refused) => {
+                *match refused {
+                    Refused::Plain => &mut self.stats.refused_plain,
+                    Refused::Key(_) => &mut self.stats.refused_key,
+                    Refused::Altered(_) => &mut self.stats.refused_altered,
+                    Refused::Replayed => &mut self.stats.refused_replayed,
+                } += 1;
+                let reason: &dyn fmt::Display = match &refused {
+                    Refused::Replayed => return None,
+                    // No key would help a sender that is no node.
+                    Refused::Plain if datagram.first() != Some(&MAGIC) => return None,
+                    Refused::Plain => &"it is not encrypted",
+                    other => other,
+                };
+                let remedy = "give both the same keys, or stop that process";
+                report(&mut self.refusals, from, reason, remedy);
+                None
+            }
+        }
+    }
+
+    /// A peer opened a stream and did not prove that it has a key.
+    pub(crate) fn refused_stream(&mut self, from: SocketAddr, keys: KeyMismatch) {
+        self.stats.streams_without_key += 1;
+        report(&mut self.refusals, from, &keys.message(), keys.remedy());
+    }
+
+    /// Takes new keys.
+    pub(crate) fn replace(&mut self, now: Time, keys: &KeyList) {
+        self.sealer.replace_keys(now, keys);
+    }
+
+    /// Seals with the first key that all live members have, and drops keys that were removed long
+    /// ago. If they have none in common, the preferred key is used.
+    pub(crate) fn choose_key(&mut self, now: Time, table: &Table) {
+        self.sealer.expire_keys(now);
+        let own = self.sealer.keyring().ids();
+        let key = match own.as_slice() {
+            [only] => *only,
+            _ => {
+                let live = table.live().map(|record| record.attributes.keys);
+                own.first_common(live).unwrap_or(own.preferred())
+            }
+        };
+        if key != self.sealer.key() {
+            let before = self.sealer.key();
+            tracing::info!(target: LOG_TARGET, %key, %before, "this node encrypts with key {key}, and no longer with {before}");
+            self.sealer.seal_with(key);
+        }
+    }
+}
+
+fn report(
+    refusals: &mut RecurringFault,
+    from: SocketAddr,
+    reason: &dyn fmt::Display,
+    remedy: &str,
+) {
+    let from = canonical(from);
+    refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
+        Problem::public("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
+    });
+}

@@ -1,0 +1,356 @@
+//! Writes the events of the engine to the log.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use headcount_health::{Basis, QuorumVerdict};
+use headcount_state::MemberId;
+use headcount_swim::Event;
+use tokio::time::Instant;
+use tracing::Level;
+use tracing::field::display;
+
+use crate::problem::diagnosis::no_datagrams_over_tcp;
+use crate::shared::restarts::Restarts;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::event_log";
+
+/// A burst of equal events ends when there was none for this long.
+const QUIET: Duration = Duration::from_millis(500);
+
+/// An event waits at most this long for the end of its burst.
+const LONGEST: Duration = Duration::from_secs(5);
+
+/// Up to this many members of a burst have a line each. More share one line, which names the first of them.
+const LINES_MAX: usize = 3;
+
+/// Writes events to the log. If a thousand members join at once, the first has a line at once, and the others
+/// share one when all are there.
+#[derive(Debug)]
+pub(crate) struct EventLog {
+    /// Events about members are logged at debug level only.
+    quiet: bool,
+    tcp_only: bool,
+    bursts: Vec<Burst>,
+    restarts: Restarts,
+}
+
+/// Events of one kind that follow each other closely. The first is already written.
+#[derive(Debug)]
+struct Burst {
+    kind: &'static str,
+    since: Instant,
+    last: Instant,
+    /// The members of the events that wait.
+    members: BTreeSet<MemberId>,
+    /// One event each of the first [`LINES_MAX`] of them.
+    first: Vec<Event>,
+}
+
+/// Logs at a level that is known only when the program runs. A warning names its problem, if it has one: [`problem_kind`].
+macro_rules! log {
+    ($level:expr, $($line:tt)*) => {
+        match $level {
+            Level::WARN => tracing::event!(target: LOG_TARGET, Level::WARN, $($line)*),
+            Level::INFO => tracing::info!(target: LOG_TARGET, $($line)*),
+            _ => tracing::debug!(target: LOG_TARGET, $($line)*),
+        }
+    };
+}
+
+impl EventLog {
+    /// `quiet`: all events about members are logged at debug level.
+    pub(crate) fn new(quiet: bool, tcp_only: bool) -> EventLog {
+        EventLog { quiet, tcp_only, bursts: Vec::new(), restarts: Restarts::default() }
+    }
+
+    pub(crate) fn log(&mut self, now: Instant, event: &Event) {
+        // The texts of these events speak of UDP.
+        match event {
+            Event::DatagramsLost { member, .. } if self.tcp_only && !self.quiet => {
+                let problem = no_datagrams_over_tcp(member);
+                let (event, member) = (event.name(), member.name());
+                return log!(Level::WARN, %event, %member, problem = %problem.kind, "{problem}");
+            }
+            Event::DatagramsPass(member) if self.tcp_only && !self.quiet => {
+                let (event, member) = (event.name(), member.name());
+                return tracing::info!(target: LOG_TARGET, %event, %member, "{member} answers pings again");
+            }
+            _ => {}
+        }
+        self.log_due_failures(now);
+        self.restarts.filter(now, event.clone()).for_each(|event| self.add(now, &event));
+    }
+
+    fn log_due_failures(&mut self, now: Instant) {
+        while self.restarts.due().is_some_and(|due| due <= now)
+            && let Some(failure) = self.restarts.pop()
+        {
+            self.add(now, &failure);
+        }
+    }
+
+    fn add(&mut self, now: Instant, event: &Event) {
+        let Some(member) = event.member().filter(|_| plural(event).is_some()) else {
+            if level(event) <= Level::INFO {
+                // Keeps the order in which things happened.
+                self.bursts.iter_mut().for_each(Burst::write);
+            }
+            return write(level(event), event);
+        };
+        if self.quiet {
+            return write(Level::DEBUG, event);
+        }
+        let kind = event.name();
+        // What happened to one member is logged in its order.
+        let precedes =
+            |burst: &&mut Burst| burst.kind != kind && burst.members.contains(&member.id());
+        self.bursts.iter_mut().filter(precedes).for_each(Burst::write);
+        let Some(burst) = self.bursts.iter_mut().find(|burst| burst.kind == kind) else {
+            let (members, first) = (BTreeSet::new(), Vec::new());
+            self.bursts.push(Burst { kind, since: now, last: now, members, first });
+            return write(level(event), event);
+        };
+        burst.last = now;
+        match burst.members.insert(member.id()) && burst.first.len() < LINES_MAX {
+            true => burst.first.push(event.clone()),
+            false => write(Level::DEBUG, event),
+        }
+    }
+
+    /// When the next event that waits is due.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.bursts.iter().map(Burst::due).chain(self.restarts.due()).min()
+    }
+
+    /// Writes the events of bursts that have ended.
+    pub(crate) fn flush_due(&mut self, now: Instant) {
+        self.log_due_failures(now);
+        self.bursts.retain_mut(|burst| {
+            let lasts = burst.due() > now;
+            if !lasts {
+                burst.write();
+            }
+            lasts
+        });
+    }
+
+    /// Writes all events that wait.
+    pub(crate) fn flush(&mut self) {
+        while let Some(failure) = self.restarts.pop() {
+            self.add(Instant::now(), &failure);
+        }
+        self.bursts.iter_mut().for_each(Burst::write);
+    }
+}
+
+impl Burst {
+    fn due(&self) -> Instant {
+        (self.last + QUIET).min(self.since + LONGEST)
+    }
+
+    fn write(&mut self) {
+        let (members, first) =
+            (std::mem::take(&mut self.members).len(), std::mem::take(&mut self.first));
+        let shares_line = members > LINES_MAX;
+        for event in &first {
+            write(if shares_line { Level::DEBUG } else { level(event) }, event);
+        }
+        let Some(event) = first.first().filter(|_| shares_line) else { return };
+        let names = first.iter().filter_map(Event::member).map(|member| member.name().as_str());
+        let names = names.collect::<Vec<_>>().join(", ");
+        let others = match members - first.len() {
+            1 => "1 other".to_owned(),
+            others => format!("{others} others"),
+        };
+        let what = plural(event).unwrap_or_default();
+        log!(
+            level(event),
+            event = %self.kind,
+            members,
+            "{members} more members {what}: {names} and {others}"
+        );
+    }
+}
+
+/// Writes one event: a sentence, and fields for programs.
+fn write(level: Level, event: &Event) {
+    let member = event.member();
+    let address = member.map(|member| display(member.address()));
+    let evidence = match event {
+        Event::Suspected(member) | Event::Failed(member) => member.evidence(),
+        _ => None,
+    };
+    let reason = evidence.map(|evidence| display(evidence.reason.as_str()));
+    let last_ack_age_ms = evidence.map(|evidence| evidence.last_ack_age.as_millis() as u64);
+    let member = member.map(|member| display(member.name()));
+    let problem = problem_kind(event).map(display);
+    log!(level, event = %event.name(), member, address, reason, last_ack_age_ms, problem, "{event}");
+}
+
+/// The kind of the [`Problem`](crate::Problem) that begins with this event.
+fn problem_kind(event: &Event) -> Option<&'static str> {
+    Some(match event {
+        Event::Failed(_) | Event::CutOff { .. } => "failed",
+        Event::NameWanted { .. } => "name_conflict",
+        Event::StillHeard { .. } => "failed_but_heard",
+        Event::Displaced(_) => "displaced",
+        Event::DatagramsLost { .. } => "no_datagrams",
+        Event::Isolated => "isolated",
+        Event::NotReached { .. } => "not_reached",
+        Event::LargeDatagramsLost { .. } => "mtu",
+        Event::ClockDiffers { .. } => "clock",
+        Event::BackingOff { .. } => "backing_off",
+        Event::Evicted => "evicted",
+        Event::QuorumChanged { verdict, quorum }
+            if quorum.basis != Basis::Learned
+                && (quorum.excess > 0 || *verdict != QuorumVerdict::Majority) =>
+        {
+            "no_quorum"
+        }
+        // The other parts are queues and limits, which an ordinary start can fill for a moment.
+        Event::NearlyFull { what: "records", .. } => "table_full",
+        _ => return None,
+    })
+}
+
+fn level(event: &Event) -> Level {
+    match event {
+        _ if problem_kind(event).is_some() => Level::WARN,
+        Event::NameTaken { .. } => Level::WARN,
+        Event::HealthChanged { from, health } if health.level > *from => Level::WARN,
+        // Without a configured quorum, a majority is only a hint.
+        Event::QuorumChanged { quorum, .. } if quorum.basis == Basis::Learned => Level::DEBUG,
+        Event::NearlyFull { .. }
+        // The driver logs it as a problem.
+        | Event::WillUsed
+        // `JoinAttempts` logs repeated failures only once.
+        | Event::Seed { .. }
+        | Event::Forgotten(_)
+        | Event::Agreed { .. }
+        | Event::Diverged { .. }
+        | Event::Census(_)
+        | Event::Departed { .. } => Level::DEBUG,
+        _ => Level::INFO,
+    }
+}
+
+/// What happened to several members. `None`: such events are logged one by one and at once.
+fn plural(event: &Event) -> Option<&'static str> {
+    Some(match event {
+        Event::Joined(_) => "joined",
+        Event::Updated(_) => "changed their address, tags, zone or serving state",
+        Event::Suspected(_) => "are suspect",
+        Event::Refuted(_) => "refuted the suspicion",
+        Event::Failed(_) => "failed",
+        Event::Recovered(_) => "are back after a failure",
+        Event::Restarted(_) => "restarted as new processes",
+        Event::RecoveryEnded(_) => "are stable again and may receive work",
+        Event::Unreachable(_) => "cannot be reached from this node",
+        Event::Reachable(_) => "are reached by this node again",
+        Event::ReachabilityChanged(_) => "are reached by more or fewer members than before",
+        Event::Left(_) => "left",
+        Event::Degrading { .. } => "are degrading",
+        Event::Steady(_) => "are no longer degrading",
+        Event::DatagramsLost { .. } => "have TCP and no UDP with this node; open the ports for UDP",
+        Event::DatagramsPass(_) => "have UDP with this node again",
+        Event::StillHeard { .. } => "failed but are still sending",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{self, Write};
+    use std::sync::{Arc, Mutex};
+
+    use headcount_state::Time;
+    use headcount_swim::Member;
+
+    use super::*;
+    use crate::driver::publisher::tests::engine_of;
+
+    /// What was logged.
+    #[derive(Clone, Default)]
+    struct Lines(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Lines {
+        fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+            self.0.lock().expect("no panic").write(line)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn logged(work: impl FnOnce(&mut EventLog, Instant)) -> Vec<String> {
+        let lines = Lines::default();
+        let writer = lines.clone();
+        let log = tracing_subscriber::fmt()
+            .with_writer(move || writer.clone())
+            .without_time()
+            .with_ansi(false)
+            .with_target(false)
+            .finish();
+        tracing::subscriber::with_default(log, || {
+            work(&mut EventLog::new(false, false), Instant::now());
+        });
+        let text = String::from_utf8(lines.0.lock().expect("no panic").clone()).expect("text");
+        text.lines().map(|line| line.trim().to_owned()).collect()
+    }
+
+    fn member(name: &str) -> Member {
+        let members = engine_of(name).snapshot(Time::ZERO);
+        members.iter().next().expect("the node itself").clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_thousand_joins_share_a_line() {
+        let lines = logged(|log, now| {
+            for index in 0..1_000 {
+                let now = now + Duration::from_millis(index);
+                log.log(now, &Event::Joined(member(&format!("m{index}"))));
+                log.flush_due(now);
+            }
+            log.log(now + Duration::from_secs(1), &Event::Failed(member("a")));
+            log.flush_due(now + Duration::from_secs(2));
+        });
+        assert_eq!(lines.len(), 3, "{lines:?}");
+        assert!(lines[0].starts_with("INFO m0 joined at "), "{lines:?}");
+        assert!(lines[1].starts_with("WARN a failed event=failed member=a"), "{lines:?}");
+        let expected =
+            "INFO 999 more members joined: m1, m2, m3 and 996 others event=joined members=999";
+        assert_eq!(lines[2], expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_event_waits_long() {
+        let joined = Event::Joined(member("a"));
+        let lines = logged(|log, now| {
+            for tenth in 0..=50 {
+                let now = now + Duration::from_millis(100) * tenth;
+                log.flush_due(now);
+                log.log(now, &joined);
+                assert!(log.due().is_some_and(|due| due <= now + QUIET));
+            }
+        });
+        assert_eq!(lines.len(), 3, "the first, one after {LONGEST:?}, and the next: {lines:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn events_are_logged_in_order_and_full_queues_are_not_logged() {
+        let lines = logged(|log, now| {
+            log.log(now, &Event::Joined(member("a")));
+            log.log(now, &Event::Joined(member("b")));
+            log.log(now, &Event::NearlyFull { what: "sketches", len: 7, bound: 10 });
+            log.log(now, &Event::Isolated);
+        });
+        let kind = |line: &String| {
+            line.split([' ', '=']).skip_while(|word| *word != "event").nth(1).map(str::to_owned)
+        };
+        let kinds: Vec<String> = lines.iter().filter_map(kind).collect();
+        assert_eq!(kinds, ["joined", "joined", "isolated"]);
+    }
+}

@@ -1,0 +1,394 @@
+//! Join attempts under way, one per seed address, and the callers waiting for their outcome.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_swim::SeedError;
+use headcount_wire::RefuseCode;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
+
+use crate::problem::diagnosis::{SeedProblems, failing_seed, seed_is_itself};
+use crate::problem::{LogFields, Problem, ProblemReporter};
+use crate::shared::command::SeedAnswer;
+use crate::transport::udp::canonical;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::join_attempts";
+
+/// At most this many failing seeds are remembered. Failures of further seeds are logged at debug
+/// level only.
+const FAILING_MAX: usize = 1_024;
+
+/// A seed counts as this node itself once this many connections in a row have led here. A load balancer with one other
+/// member behind it does that once in 256 times.
+const SELF_ANSWERS: u32 = 8;
+
+#[derive(Debug)]
+pub(crate) struct JoinAttempts {
+    /// This node's own addresses: bound and advertised.
+    own: [SocketAddr; 2],
+    /// An attempt without an answer ends after this time.
+    attempt_timeout: Duration,
+    open: BTreeMap<SocketAddr, Attempt>,
+    /// The seeds that fail, and why. The first failure of each is logged.
+    problems: SeedProblems,
+    /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
+    /// load balancer's address, another member may answer next time.
+    reached_self: BTreeMap<SocketAddr, u32>,
+    joined: bool,
+    /// Not ready before it sees this many members.
+    expected: usize,
+    /// It has seen so many.
+    complete: bool,
+    /// A seed has let this node in, or it began the cluster.
+    let_in: bool,
+    /// When this node first knew another member.
+    first_peer: Option<Instant>,
+    /// A seed has refused this node.
+    refused: bool,
+    /// This node begins a cluster if its seeds all lead to itself.
+    may_found: bool,
+    /// For how long it looks for the peers of its last run before that. `None`: it knows of none.
+    old_peers_time: Option<Duration>,
+    /// When this node begins a cluster, unless it finds the peers of its last run before.
+    alone_at: Option<Instant>,
+    /// Reports that it found none of them.
+    alone: Option<ProblemReporter>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    until: Instant,
+    /// The seed has accepted the connection, so its table may be on the way.
+    is_connected: bool,
+    waiting: Vec<UnboundedSender<SeedAnswer>>,
+}
+
+impl JoinAttempts {
+    pub(crate) fn new(
+        bound: SocketAddr,
+        advertised: SocketAddr,
+        attempt_timeout: Duration,
+    ) -> JoinAttempts {
+        JoinAttempts {
+            own: [bound, advertised],
+            attempt_timeout,
+            open: BTreeMap::new(),
+            problems: SeedProblems::default(),
+            reached_self: BTreeMap::new(),
+            joined: false,
+            expected: 0,
+            complete: true,
+            let_in: false,
+            first_peer: None,
+            refused: false,
+            may_found: false,
+            old_peers_time: None,
+            alone_at: None,
+            alone: None,
+        }
+    }
+
+    pub(crate) fn set_may_found(&mut self, may_found: bool) {
+        self.may_found = may_found;
+    }
+
+    /// This node looks for the peers of its last run for this time, before it begins a cluster.
+    pub(crate) fn look_for_old_peers(&mut self, time: Duration, reporter: ProblemReporter) {
+        (self.old_peers_time, self.alone) = (Some(time), Some(reporter));
+    }
+
+    /// No seed leads to another node, so this node begins a cluster.
+    pub(crate) fn has_no_other_seeds(&mut self) {
+        match self.old_peers_time {
+            Some(time) => _ = self.alone_at.get_or_insert(Instant::now() + time),
+            None => {
+                tracing::info!(target: LOG_TARGET, "this node has no other seeds, so it starts a cluster of one");
+                self.set_founder();
+            }
+        }
+    }
+
+    /// Begins a cluster if no peer of the last run was found in time.
+    pub(crate) fn begin_alone(&mut self, now: Instant) {
+        if self.alone_at.is_some_and(|at| at <= now) {
+            self.alone_at = None;
+            if !self.joined {
+                let message = "no peer of the last run answers, and there are no other seeds, so this node is a cluster of \
+                               one until they do";
+                let remedy =
+                    "start them, or stop this node and delete its state file if they are gone";
+                if let Some(alone) = &self.alone {
+                    alone.set(Some(Problem::public("old_peers_silent", message, remedy)));
+                }
+                self.set_founder();
+            }
+        }
+    }
+
+    /// The seeds that do not let this node in.
+    pub(crate) fn problems(&self) -> &SeedProblems {
+        &self.problems
+    }
+
+    /// Takes the seeds whose names do not resolve.
+    pub(crate) fn set_unresolved(&mut self, unresolved: Vec<String>) {
+        self.problems.unresolved = unresolved;
+    }
+
+    /// This node begins a cluster.
+    fn set_founder(&mut self) {
+        (self.joined, self.let_in) = (true, true);
+    }
+
+    /// The node is part of a new cluster only when it sees this many members.
+    pub(crate) fn expect_members(&mut self, expected: usize) {
+        (self.expected, self.complete) = (expected, expected <= 1);
+    }
+
+    /// This node sees so many live members, itself included. They do not know it if its seeds refuse it.
+    pub(crate) fn sees_members(&mut self, live: usize) {
+        if live > 1 && !self.joined && (self.let_in || !self.refused) {
+            // A seed names itself before it sends its table.
+            let since = *self.first_peer.get_or_insert_with(Instant::now);
+            let awaits_table = self.open.values().any(|attempt| attempt.is_connected);
+            self.joined = !awaits_table || since.elapsed() >= self.attempt_timeout;
+        }
+        self.complete |= live >= self.expected;
+        if let Some(alone) = self.alone.take_if(|_| live > 1) {
+            alone.set(None);
+        }
+    }
+
+    /// Whether this node has ever been part of its cluster.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.joined && self.complete
+    }
+
+    pub(crate) fn set_advertised(&mut self, address: SocketAddr) {
+        self.own[1] = address;
+    }
+
+    /// Whether `seed` is an address of this node.
+    pub(crate) fn is_self(&self, seed: SocketAddr) -> bool {
+        let (seed, [bound, _]) = (canonical(seed), self.own);
+        let is_loopback = bound.ip().is_unspecified() && seed.ip().is_loopback();
+        self.own.contains(&seed) || is_loopback && seed.port() == bound.port()
+    }
+
+    /// Forgets the problems of all addresses but these.
+    pub(crate) fn retain_problems(&mut self, addresses: &[SocketAddr]) {
+        self.problems.failing.retain(|seed, _| addresses.contains(seed));
+    }
+
+    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the last run. Logs one
+    /// warning if they all lead to this node.
+    pub(crate) fn check_seeds(&mut self, seeds: &[SocketAddr]) {
+        let is_self = |seed: &SocketAddr| {
+            self.is_self(*seed) || self.reached_self.get(seed) == Some(&SELF_ANSWERS)
+        };
+        let resolved = self.problems.unresolved.is_empty();
+        let alone = !self.joined && resolved && !seeds.is_empty() && seeds.iter().all(is_self);
+        if alone && self.may_found {
+            return self.has_no_other_seeds();
+        }
+        let alone = alone && self.old_peers_time.is_none();
+        if alone && !self.problems.only_self {
+            seed_is_itself().log(LogFields::default());
+        }
+        self.problems.only_self = alone;
+    }
+
+    /// Adds a caller to the attempt with `seed`. Returns true if the attempt is new, so that the
+    /// engine must start it.
+    pub(crate) fn begin(
+        &mut self,
+        seed: SocketAddr,
+        waiting: Option<UnboundedSender<SeedAnswer>>,
+    ) -> bool {
+        if self.is_self(seed) {
+            reply(waiting, seed, &Err(SeedError::Myself));
+            return false;
+        }
+        let new = !self.open.contains_key(&seed);
+        let until = Instant::now() + self.attempt_timeout;
+        let attempt = self.open.entry(seed).or_insert_with(|| Attempt {
+            until,
+            is_connected: false,
+            waiting: Vec::new(),
+        });
+        attempt.waiting.retain(|waiting| !waiting.is_closed());
+        attempt.waiting.extend(waiting);
+        new
+    }
+
+    /// A stream to this address has opened.
+    pub(crate) fn connected(&mut self, to: SocketAddr) {
+        if let Some(attempt) = self.open.get_mut(&to) {
+            attempt.is_connected = true;
+        }
+    }
+
+    /// A connection to `seed` has led to this node. Returns true if the attempt goes on with a new connection.
+    pub(crate) fn retries_after_reaching_self(&mut self, seed: SocketAddr) -> bool {
+        if self.reached_self.len() >= FAILING_MAX && !self.reached_self.contains_key(&seed) {
+            return false;
+        }
+        let answers = self.reached_self.entry(seed).or_default();
+        *answers = (*answers + 1).min(SELF_ANSWERS);
+        *answers < SELF_ANSWERS
+    }
+
+    /// Ends an attempt and replies to its callers.
+    pub(crate) fn end(&mut self, seed: SocketAddr, result: &Result<usize, SeedError>) {
+        if is_refusal(result) && !self.let_in {
+            // Members that it has learned of do not count: they do not know this node.
+            (self.joined, self.refused) = (false, true);
+        }
+        match result {
+            Ok(members) => {
+                let again = self.problems.failing.remove(&seed).is_none() && self.let_in;
+                (self.joined, self.let_in) = (true, true);
+                self.reached_self.remove(&seed);
+                if again {
+                    tracing::debug!(target: LOG_TARGET, peer = %seed, members, "joined through {seed} again");
+                } else {
+                    tracing::info!(target: LOG_TARGET, peer = %seed, members, "joined the cluster through {seed}");
+                }
+            }
+            Err(SeedError::Myself) => {
+                tracing::debug!(target: LOG_TARGET, peer = %seed, "seed is this node itself; trying others");
+            }
+            Err(error) => {
+                let failing = &mut self.problems.failing;
+                let (known, room) = (failing.contains_key(&seed), failing.len() < FAILING_MAX);
+                if known || room {
+                    failing.insert(seed, error.clone());
+                }
+                if known || !room {
+                    tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
+                } else if self.has_joined() {
+                    tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {error}");
+                } else {
+                    // In the log, the address alone would not say what it is about.
+                    failing_seed(seed, error)
+                        .about(format!("cannot join through {seed}, and tries again"))
+                        .log(LogFields { peer: Some(seed), ..LogFields::default() });
+                }
+            }
+        }
+        if let Some(attempt) = self.open.remove(&seed) {
+            reply(attempt.waiting, seed, result);
+        }
+    }
+
+    /// Ends attempts that have timed out.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        let expired: Vec<SocketAddr> =
+            self.open.iter().filter(|(_, a)| a.until <= now).map(|(seed, _)| *seed).collect();
+        for seed in expired {
+            self.end(seed, &Err(SeedError::Unreachable("the attempt timed out".to_owned())));
+        }
+    }
+}
+
+/// Whether a seed refused this node for good: its clock or its protocol version is wrong.
+fn is_refusal(result: &Result<usize, SeedError>) -> bool {
+    let Err(SeedError::Rejected { code, .. }) = result else { return false };
+    matches!(code, RefuseCode::Protocol | RefuseCode::Other)
+}
+
+fn reply(
+    waiting: impl IntoIterator<Item = UnboundedSender<SeedAnswer>>,
+    seed: SocketAddr,
+    result: &Result<usize, SeedError>,
+) {
+    for waiting in waiting {
+        // The caller may have stopped waiting.
+        let _ = waiting.send((seed, result.clone()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::mpsc::unbounded_channel;
+
+    fn at(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    fn join_attempts() -> JoinAttempts {
+        JoinAttempts::new(at("0.0.0.0:7"), at("10.0.0.1:7"), Duration::from_secs(5))
+    }
+
+    #[tokio::test]
+    async fn callers_for_one_seed_share_one_attempt() {
+        let (first, mut first_reply) = unbounded_channel();
+        let (second, mut second_reply) = unbounded_channel();
+        let mut join_attempts = join_attempts();
+        assert!(join_attempts.begin(at("10.0.0.2:7"), Some(first)));
+        assert!(!join_attempts.begin(at("10.0.0.2:7"), Some(second)));
+        join_attempts.end(at("10.0.0.2:7"), &Ok(3));
+        assert_eq!(first_reply.recv().await, Some((at("10.0.0.2:7"), Ok(3))));
+        assert_eq!(second_reply.recv().await, Some((at("10.0.0.2:7"), Ok(3))));
+        assert!(join_attempts.has_joined());
+        assert!(join_attempts.begin(at("10.0.0.2:7"), None), "the next one is another attempt");
+    }
+
+    #[test]
+    fn a_refused_node_has_not_joined_although_it_knows_members() {
+        let mut join_attempts = join_attempts();
+        let refused =
+            SeedError::Rejected { code: RefuseCode::Other, detail: "a wrong clock".to_owned() };
+        join_attempts.sees_members(2);
+        join_attempts.end(at("10.0.0.2:7"), &Err(refused.clone()));
+        join_attempts.sees_members(2);
+        assert!(!join_attempts.has_joined());
+        join_attempts.end(at("10.0.0.3:7"), &Ok(3));
+        join_attempts.end(at("10.0.0.2:7"), &Err(refused));
+        assert!(join_attempts.has_joined(), "the clock of that seed is wrong");
+    }
+
+    #[tokio::test]
+    async fn a_node_does_not_join_through_itself() {
+        let mut join_attempts = join_attempts();
+        for own in ["10.0.0.1:7", "127.0.0.1:7", "[::1]:7", "[::ffff:10.0.0.1]:7"] {
+            let (sender, mut replies) = unbounded_channel();
+            assert!(!join_attempts.begin(at(own), Some(sender)));
+            assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Myself)))));
+        }
+        assert!(join_attempts.begin(at("127.0.0.1:8"), None));
+        assert!(!join_attempts.has_joined());
+    }
+
+    #[test]
+    fn a_warning_is_logged_once_all_seeds_are_known_to_be_this_node() {
+        let mut join_attempts = join_attempts();
+        let (balancer, other) = (at("10.0.0.9:7"), at("10.0.0.2:7"));
+        join_attempts.check_seeds(&[]);
+        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
+        assert!(!join_attempts.problems.only_self);
+        while join_attempts.retries_after_reaching_self(balancer) {}
+        join_attempts.end(balancer, &Err(SeedError::Myself));
+        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer, other]);
+        assert!(!join_attempts.problems.only_self);
+        assert!(join_attempts.begin(balancer, None), "another member may answer there next time");
+        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
+        assert!(join_attempts.problems.only_self);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_without_an_answer_times_out() {
+        let (sender, mut replies) = unbounded_channel();
+        let mut join_attempts = join_attempts();
+        join_attempts.begin(at("10.0.0.2:7"), Some(sender));
+        join_attempts.expire(Instant::now());
+        assert!(replies.try_recv().is_err());
+        tokio::time::advance(Duration::from_secs(5)).await;
+        join_attempts.expire(Instant::now());
+        assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Unreachable(_))))));
+    }
+}

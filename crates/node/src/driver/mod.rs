@@ -1,0 +1,605 @@
+//! The driver: the one task that owns the engine and the sockets, and the parts of that task.
+//!
+//! It passes input to the engine, ticks the engine when a timer is due, and carries out the
+//! engine's requests. All protocol decisions are the engine's.
+
+pub(crate) mod encryption;
+pub(crate) mod endpoint;
+pub(crate) mod event_log;
+pub(crate) mod join_attempts;
+pub(crate) mod publisher;
+pub(crate) mod wills;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use headcount_seal::KeyList;
+use headcount_state::{OwnAttributes, Standing, Time};
+use headcount_swim::{Census, Engine, Event, SeedError, StoreInput, StreamEnd, Transmit};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
+
+use self::encryption::Sealing;
+use self::endpoint::{Endpoint, lacks_descriptors};
+use self::event_log::EventLog;
+use self::join_attempts::JoinAttempts;
+use self::publisher::Publisher;
+use self::wills::{WillInput, Wills};
+use crate::clock::{Clock, WallSteps};
+use crate::discovery::address_watch::AddressWatch;
+use crate::discovery::seeds::{ResolvedSeeds, Seeds};
+use crate::problem::Problem;
+use crate::rpc::client::Dial;
+use crate::rpc::pool::Kept;
+use crate::rpc::service::ServicesOwner;
+use crate::shared::DriverReport;
+use crate::shared::command::{Command, SeedAnswer};
+use crate::stats::{NodeStats, Parameters, SocketStats};
+use crate::streams::faults::StreamFaults;
+use crate::streams::incoming::Answers;
+use crate::streams::{StreamInput, Streams};
+use crate::transport::Transport;
+use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
+
+/// At most this many datagrams are handled per wake-up, so that other inputs get their turn.
+const DATAGRAMS_PER_WAKE_MAX: usize = 64;
+
+/// At most this many datagrams are handled before a tick that is due.
+const DATAGRAMS_BEFORE_TICK_MAX: usize = 4_096;
+
+/// Twice the largest datagram. From this size on, allocators usually map fresh pages instead of clearing used ones, so
+/// only the pages that datagrams reach become resident.
+const RECEIVE_BUFFER_BYTES: usize = 128 << 10;
+
+/// At most this many lives that ended are kept for the next start.
+const ENDED_LIVES_MAX: usize = 256;
+
+/// Everything the task owns.
+///
+/// Fields drop in this order. Sockets close first; dropping the publisher last tells readers that
+/// the node has stopped and its port is free.
+#[derive(Debug)]
+pub(crate) struct Driver<T: Transport> {
+    pub(crate) endpoint: Endpoint<T>,
+    pub(crate) sealing: Sealing,
+    pub(crate) streams: Streams<T::Stream>,
+    pub(crate) stream_faults: StreamFaults,
+    pub(crate) address_watch: AddressWatch,
+    pub(crate) wills: Wills,
+    pub(crate) seeds: Seeds,
+    pub(crate) commands: mpsc::Receiver<Command>,
+    pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
+    pub(crate) kept: Kept,
+    pub(crate) _services: ServicesOwner,
+    pub(crate) engine: Box<Engine>,
+    pub(crate) clock: Clock,
+    pub(crate) wall_steps: WallSteps,
+    pub(crate) join_attempts: JoinAttempts,
+    pub(crate) departure: Departure,
+    /// Callers waiting for the census result.
+    pub(crate) census_replies: Vec<oneshot::Sender<Census>>,
+    pub(crate) event_log: EventLog,
+    pub(crate) next_report: Instant,
+    pub(crate) answers: Arc<Answers>,
+    /// To the task that spreads keys. What does not fit is dropped, and found by later comparisons.
+    pub(crate) store_inputs: mpsc::Sender<StoreInput>,
+    pub(crate) publisher: Publisher,
+}
+
+/// State of this node's departure from the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Departure {
+    started: bool,
+    /// Enough peers have acknowledged.
+    acknowledged: bool,
+    /// Callers waiting for enough acknowledgements.
+    waiting: Vec<oneshot::Sender<usize>>,
+}
+
+/// Why the task woke up.
+enum Wake<T: Transport> {
+    Datagrams,
+    Connection(io::Result<(T::Incoming, SocketAddr)>),
+    Stream(StreamInput<T::Stream>),
+    Will(WillInput),
+    Seeds(ResolvedSeeds),
+    Command(Option<Command>),
+    Dial(Dial),
+    Timer,
+}
+
+impl<T: Transport> Driver<T> {
+    /// Runs until [`Command::Shutdown`] arrives or every handle is dropped.
+    pub(crate) async fn run(mut self: Box<Self>) {
+        let mut buffer = vec![0; RECEIVE_BUFFER_BYTES];
+        let timer = sleep_until(Instant::now());
+        tokio::pin!(timer);
+        loop {
+            let next = self.next_wake();
+            if timer.deadline() != next {
+                // `reset` to a later time would leave the old one in the runtime, which wakes the thread then.
+                timer.set(sleep_until(next));
+            }
+            let full_until = self.streams.full_until();
+            let accept = async {
+                if let Some(until) = full_until {
+                    sleep_until(until).await;
+                }
+                self.endpoint.accept().await
+            };
+            // The order never depends on chance, so that tests repeat themselves. The timer comes last,
+            // because what is due fires after each of the others, too.
+            let wake: Wake<T> = tokio::select! {
+                biased;
+                command = self.commands.recv() => Wake::Command(command),
+                Some(resolved) = self.seeds.next() => Wake::Seeds(resolved),
+                Some(input) = self.streams.next() => Wake::Stream(input),
+                Some(input) = self.wills.next() => Wake::Will(input),
+                Some(dial) = self.dials.recv() => Wake::Dial(dial),
+                accepted = accept => Wake::Connection(accepted),
+                () = self.endpoint.readable() => Wake::Datagrams,
+                () = timer.as_mut() => Wake::Timer,
+            };
+            match wake {
+                Wake::Datagrams => self.receive_datagrams(&mut buffer),
+                Wake::Connection(accepted) => self.handle_connection(accepted),
+                Wake::Stream(input) => self.handle_stream_input(input),
+                Wake::Will(input) => self.handle_will_input(input, &mut buffer),
+                Wake::Seeds(resolved) => self.handle_resolved_seeds(resolved),
+                Wake::Command(None | Some(Command::Shutdown)) => break,
+                #[cfg(feature = "testing")]
+                Wake::Command(Some(Command::Freeze(thawed))) => {
+                    // Ends with an error when the sender is dropped.
+                    let _ = thawed.await;
+                }
+                Wake::Command(Some(command)) => self.handle_command(command),
+                Wake::Dial(dial) => {
+                    let keys = StreamKeys::of(self.sealing.sealer());
+                    self.streams.ask(dial, keys, &self.endpoint.transport);
+                }
+                Wake::Timer => {}
+            }
+            let due = self.tick_is_due();
+            if due {
+                // After a pause of this process, acks to earlier probes are still in the socket.
+                // Reading them before the tick avoids false suspicions.
+                self.drain_datagrams(&mut buffer);
+            }
+            self.drive_engine(due);
+        }
+        let instant = Instant::now();
+        self.publisher.flush(&self.engine, instant, self.clock.at(instant));
+        self.event_log.flush();
+        tracing::info!("this node has stopped");
+    }
+
+    fn next_wake(&self) -> Instant {
+        let engine = self.engine.poll_timeout().map(|time| self.clock.instant(time));
+        // A report usually comes with something else, so that the task does not wake for it alone.
+        let report = self.next_report + report_interval(self.engine.config().period);
+        let due = [engine, self.publisher.due(), self.event_log.due()];
+        due.into_iter().flatten().fold(report, Instant::min)
+    }
+
+    fn tick_is_due(&self) -> bool {
+        self.engine.poll_timeout().is_some_and(|due| due <= self.clock.now())
+    }
+
+    /// Handles datagrams that tokio has reported as readable.
+    fn receive_datagrams(&mut self, buffer: &mut [u8]) {
+        for _ in 0..DATAGRAMS_PER_WAKE_MAX {
+            let Some((length, from)) = self.endpoint.receive(buffer) else { return };
+            self.handle_datagram(from, &buffer[..length]);
+        }
+    }
+
+    /// Handles all datagrams in the socket, including those tokio has not polled for yet.
+    fn drain_datagrams(&mut self, buffer: &mut [u8]) {
+        for _ in 0..DATAGRAMS_BEFORE_TICK_MAX {
+            let Some((length, from)) = self.endpoint.receive(buffer) else { return };
+            self.handle_datagram(from, &buffer[..length]);
+        }
+    }
+
+    fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
+        // An empty one is the knock of an executor.
+        if !datagram.is_empty()
+            && let Some(datagram) = self.sealing.open(from, datagram)
+        {
+            let now = self.clock.now();
+            self.engine.receive(now, from, datagram);
+            self.transmit(now);
+            // A burst of datagrams would overflow the engine's queue, which does not count what it drops.
+            self.feed_store();
+        }
+    }
+
+    fn feed_store(&mut self) {
+        while let Some(input) = self.engine.poll_store() {
+            if self.store_inputs.try_send(input).is_err() {
+                self.answers.store.count_dropped();
+            }
+        }
+    }
+
+    fn handle_connection(&mut self, accepted: io::Result<(T::Incoming, SocketAddr)>) {
+        match accepted {
+            Ok((stream, from)) => {
+                self.endpoint.accept_succeeded();
+                if self.streams.accept(from, stream, StreamKeys::of(self.sealing.sealer())) {
+                    self.endpoint.stats.streams_refused += 1;
+                }
+            }
+            Err(error) => {
+                self.endpoint.accept_failed(&error);
+                if lacks_descriptors(&error) {
+                    self.engine.suspend_wills(self.clock.now());
+                }
+            }
+        }
+    }
+
+    fn serve(&mut self, now: Time, from: SocketAddr, connection: Connection<T::Stream>) {
+        // The engine counts refused streams itself.
+        let Some(id) = self.engine.stream_accepted(now, from) else { return };
+        if self.streams.serve(id, connection) {
+            self.endpoint.stats.streams_accepted += 1;
+        } else {
+            self.endpoint.stats.streams_refused += 1;
+            self.engine.stream_closed(now, id, too_many_streams());
+        }
+    }
+
+    fn handle_stream_input(&mut self, input: StreamInput<T::Stream>) {
+        let now = self.clock.now();
+        let (id, reply) = match input {
+            StreamInput::Opened(to) => {
+                self.join_attempts.connected(to);
+                return self.endpoint.stats.streams_opened += 1;
+            }
+            StreamInput::Dialled(dialled) => {
+                return self.stream_faults.record(dialled, &self.engine, self.clock);
+            }
+            StreamInput::Accepted { from, connection } => return self.serve(now, from, connection),
+            StreamInput::Requested(connection) => {
+                return self.streams.answer(connection, Arc::clone(&self.answers));
+            }
+            StreamInput::Will(will, connection) => {
+                if let Some(id) = self.engine.will_received(now, will) {
+                    self.wills.keep(id, connection);
+                }
+                return;
+            }
+            StreamInput::Rejected { from, error: ConnectionError::Keys(keys) } => {
+                return self.sealing.refused_stream(from, keys);
+            }
+            StreamInput::Rejected { from, error: ConnectionError::OtherProtocol } => {
+                return self.count_foreign_stream(from);
+            }
+            StreamInput::Rejected { .. } => return self.endpoint.stats.streams_failed += 1,
+            StreamInput::Next { id, reply } => (id, reply),
+            StreamInput::Frame { id, frame, reply } => {
+                self.engine.stream_frame(now, id, &frame);
+                (id, reply)
+            }
+            StreamInput::Ended { id, end } => {
+                self.endpoint.stats.streams_failed += u64::from(end != StreamEnd::Finished);
+                return self.engine.stream_closed(now, id, end);
+            }
+        };
+        // A stream task that has ended no longer waits for this reply.
+        let _ = reply.send(self.engine.stream_next(now, id));
+    }
+
+    /// Not a `Problem`: scanners and monitoring probes do no harm, and only their owners can stop them.
+    fn count_foreign_stream(&mut self, from: SocketAddr) {
+        let stats = &mut self.endpoint.stats;
+        stats.streams_failed += 1;
+        stats.streams_foreign += 1;
+        if stats.streams_foreign.is_power_of_two() {
+            tracing::info!(
+                peer = %from,
+                "{from} speaks another protocol, such as HTTP, to the gossip port; an agent serves HTTP on the ports of \
+                 --http (7947 by default) and --observe"
+            );
+        }
+    }
+
+    fn handle_will_input(&mut self, input: WillInput, buffer: &mut [u8]) {
+        // An ack or a goodbye may wait in the socket.
+        self.drain_datagrams(buffer);
+        let now = self.clock.now();
+        match input {
+            WillInput::Ended { id, in_order } => self.engine.will_stream_ended(now, id, in_order),
+            WillInput::KnockRefused(id) => self.engine.knock_refused(now, id),
+        }
+    }
+
+    fn handle_resolved_seeds(&mut self, mut resolved: ResolvedSeeds) {
+        if self.departure.started {
+            return;
+        }
+        self.join_attempts.set_unresolved(resolved.unresolved);
+        if resolved.complete {
+            self.join_attempts.retain_problems(&resolved.all);
+            self.join_attempts.check_seeds(&resolved.configured);
+        }
+        resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
+        self.address_watch.set_seeds(&resolved.all);
+        self.engine.set_seeds(resolved.all);
+        if self.publisher.is_ready() {
+            return;
+        }
+        for seed in resolved.fresh {
+            if !self.join_attempts.is_self(seed) && self.join_attempts.begin(seed, None) {
+                self.engine.join(self.clock.now(), seed);
+            }
+        }
+    }
+
+    fn handle_command(&mut self, command: Command) {
+        let now = self.clock.now();
+        match command {
+            Command::Join { seed, reply } => self.join(now, seed, reply),
+            Command::SetSeeds(seeds) => self.seeds.replace(seeds),
+            Command::SetAttributes(change, reply) => {
+                // The caller may have stopped waiting.
+                let _ = reply.send(self.engine.set_own(now, change));
+            }
+            Command::SetLoad(percent) => self.engine.set_load(percent),
+            Command::SetParameters { detector, detection_time, reply } => {
+                let result = self.engine.set_parameters(now, detector, detection_time);
+                let parameters = result.map(|()| Parameters::of(self.engine.config()));
+                let _ = reply.send(parameters.map_err(headcount_swim::Error::from));
+            }
+            // The callers may have stopped waiting.
+            Command::Evict { name, duration, reason, reply } => {
+                let seconds = duration.as_secs();
+                tracing::info!(
+                    member = %name, seconds, reason,
+                    "an operator evicts {name} through this node, for {seconds} s"
+                );
+                let _ = reply.send(self.engine.evict(now, name, duration, reason));
+            }
+            Command::Unban(name, reply) => {
+                tracing::info!(member = %name, "an operator lets {name} return through this node");
+                let _ = reply.send(self.engine.unban(now, &name));
+            }
+            Command::EndedLives(reply) => {
+                let ended = self.engine.table().ended_lives().take(ENDED_LIVES_MAX);
+                let _ = reply.send(ended.collect());
+            }
+            Command::SetKeys(keys) => self.set_keys(now, &keys),
+            Command::Census(reply) => {
+                self.census_replies.push(reply);
+                self.engine.take_census(now);
+            }
+            Command::SendStoreNews(to, news) => self.engine.send_store_news(to, news),
+            Command::Leave(reply) => {
+                self.departure.started = true;
+                self.departure.waiting.push(reply);
+                self.engine.leave(now);
+                self.reply_to_leave_calls();
+            }
+            Command::Barrier(reply) => _ = reply.send(()),
+            // Handled where the task waits.
+            Command::Shutdown => {}
+            #[cfg(feature = "testing")]
+            Command::Freeze(_) => {}
+        }
+    }
+
+    fn join(&mut self, now: Time, seed: SocketAddr, reply: mpsc::UnboundedSender<SeedAnswer>) {
+        if self.departure.started {
+            let leaving = SeedError::Unreachable("this node is leaving".to_owned());
+            // The caller may have stopped waiting.
+            let _ = reply.send((seed, Err(leaving)));
+        } else if self.join_attempts.begin(seed, Some(reply)) {
+            self.engine.join(now, seed);
+        }
+    }
+
+    fn set_keys(&mut self, now: Time, keys: &KeyList) {
+        let ids = keys.ids();
+        tracing::info!(keys = %ids, "this node has other keys now: {ids}");
+        self.sealing.replace(now, keys);
+        self.kept.clear();
+        // The record has room for the keys.
+        let _ = self.engine.set_own(now, OwnAttributes::Keys(keys.ids()));
+        self.sealing.choose_key(now, self.engine.table());
+    }
+
+    /// Runs after every input: ticks the engine if a timer is due, carries out its requests, and
+    /// publishes what changed.
+    fn drive_engine(&mut self, tick: bool) {
+        let instant = Instant::now();
+        let now = self.clock.at(instant);
+        self.publisher.ticked(now);
+        if tick {
+            self.engine.tick(now);
+        }
+        if instant >= self.next_report {
+            self.follow_address(instant);
+        }
+        // Packing a datagram may open a stream, and a stream that cannot open may cause a datagram.
+        self.transmit(now);
+        self.open_streams(now);
+        self.transmit(now);
+        while let Some(step) = self.engine.poll_will() {
+            self.wills.carry_out(
+                step,
+                StreamKeys::of(self.sealing.sealer()),
+                &self.endpoint.transport,
+            );
+        }
+        self.publisher.set_departed_acks(self.engine.departed_acks());
+        let instance = self.engine.table().own_attributes().version.life.instance;
+        self.engine.set_store_hash(self.answers.store.exchange(instance));
+        if self.answers.shared.set_unix_time(now, self.engine.table().unix_millis(now)) {
+            self.answers.store.wake_task();
+        }
+        self.feed_store();
+        while let Some(event) = self.engine.poll_event() {
+            match event {
+                Event::QuorumChanged { .. } => self.publisher.publish_quorum(&self.engine, now),
+                // A reader of these events must find what they say in the report, so publish it now.
+                Event::HealthChanged { .. } | Event::ParametersChanged { .. } => {
+                    self.next_report = instant;
+                }
+                _ => {}
+            }
+            self.handle_event(event);
+        }
+        self.event_log.flush_due(instant);
+        if instant >= self.next_report {
+            self.next_report = instant + report_interval(self.engine.config().period);
+            if let Some(unix_ms) = self.wall_steps.take(&self.answers.shared.wall, self.clock) {
+                self.engine.set_wall_clock(now, unix_ms);
+            }
+            self.join_attempts.expire(instant);
+            self.join_attempts.begin_alone(instant);
+            self.stream_faults.report(instant, &self.engine);
+            self.sealing.choose_key(now, self.engine.table());
+            let report = report(&self.engine, self.endpoint.current_stats(), &self.sealing, now);
+            self.publisher.publish_report(&self.engine, now, report);
+            self.publisher.publish_problems(self.join_attempts.problems());
+        }
+        self.publisher.publish_changes(&self.engine, instant, now);
+        self.update_readiness(instant, now);
+    }
+
+    fn open_streams(&mut self, now: Time) {
+        while let Some(open) = self.engine.poll_stream() {
+            let keys = StreamKeys::of(self.sealing.sealer());
+            if !self.streams.open(open, keys, &self.endpoint.transport) {
+                self.endpoint.stats.streams_refused += 1;
+                self.engine.stream_closed(now, open.id, too_many_streams());
+            }
+        }
+    }
+
+    fn follow_address(&mut self, instant: Instant) {
+        let Some(address) = self.address_watch.check(instant, &self.engine) else { return };
+        let old = self.engine.table().own_attributes().address;
+        match self.engine.set_address(self.clock.at(instant), address) {
+            Ok(()) => {
+                tracing::info!(%address, %old, "this node has moved from {old} to {address}");
+                self.join_attempts.set_advertised(address);
+                self.kept.clear();
+            }
+            // The members' pings to the old address fail, which is reported as `not_reached`.
+            Err(error) => tracing::info!(%address, "this node cannot move to {address}: {error}"),
+        }
+    }
+
+    fn update_readiness(&mut self, instant: Instant, now: Time) {
+        let live = self.engine.table().live_len();
+        self.join_attempts.sees_members(live);
+        let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
+        let ready = is_member && self.join_attempts.has_joined();
+        if ready != self.publisher.is_ready() {
+            // Publish the members first, so that `members()` is complete once `ready()` returns.
+            if ready && self.publisher.due().is_some() {
+                self.publisher.flush(&self.engine, instant, now);
+            }
+            self.publisher.set_ready(ready);
+            match ready {
+                true => tracing::info!(
+                    ready,
+                    members = live,
+                    "this node is ready; it sees {live} members"
+                ),
+                false => tracing::info!(ready, "this node is no longer ready"),
+            }
+        }
+    }
+
+    fn transmit(&mut self, now: Time) {
+        while let Some(Transmit { to, bytes }) = self.engine.poll_transmit(now) {
+            let instance = self.engine.table().own_life().instance;
+            if let Some(datagram) = self.sealing.seal(instance, &bytes) {
+                self.endpoint.send(to, datagram);
+            }
+        }
+    }
+
+    fn handle_event(&mut self, event: Event) {
+        self.event_log.log(Instant::now(), &event);
+        match &event {
+            Event::Seed { address, result: Err(SeedError::Myself) }
+                if self.join_attempts.retries_after_reaching_self(*address) =>
+            {
+                let now = self.clock.now();
+                self.engine.join(now, *address);
+                return self.open_streams(now);
+            }
+            Event::Seed { address, result } => self.join_attempts.end(*address, result),
+            Event::Census(census) => {
+                for waiting in self.census_replies.drain(..) {
+                    // The caller may have stopped waiting.
+                    let _ = waiting.send(census.clone());
+                }
+            }
+            Event::WillUsed => {
+                let remedy = "if a proxy carries the traffic between members, set --will off";
+                let problem = Problem::ending_in("will_used", &event.to_string(), &[remedy])
+                    .without_secrets();
+                self.answers.shared.problems.report_until_restart(problem);
+            }
+            Event::Departed { .. } => {
+                self.departure.acknowledged = true;
+                self.reply_to_leave_calls();
+            }
+            _ => {}
+        }
+        self.publisher.add_event(event);
+    }
+
+    fn reply_to_leave_calls(&mut self) {
+        let acknowledged = self.engine.departed_acks();
+        if self.departure.acknowledged {
+            for waiting in self.departure.waiting.drain(..) {
+                // The caller may have stopped waiting.
+                let _ = waiting.send(acknowledged);
+            }
+        }
+    }
+}
+
+/// Shortest interval between [`DriverReport`]s: half a period, at most one second.
+pub(crate) fn report_interval(period: Duration) -> Duration {
+    (period / 2).min(Duration::from_secs(1))
+}
+
+pub(crate) fn report(
+    engine: &Engine,
+    sockets: SocketStats,
+    sealing: &Sealing,
+    now: Time,
+) -> DriverReport {
+    let (mut protocol, seal) = (*engine.stats(), sealing.stats());
+    // The engine counts datagrams without encryption.
+    protocol.bytes_sent += seal.overhead_sent;
+    protocol.bytes_received += seal.overhead_received;
+    DriverReport {
+        address: engine.table().own_attributes().address,
+        stats: NodeStats { protocol, sockets, seal, ..NodeStats::default() },
+        standing: engine.standing(),
+        rejoins_at: engine.rejoin_backoff().map(|(_, at)| at),
+        local_health: engine.local_health(),
+        isolated: engine.is_isolated(),
+        warning: engine.warning(engine.table().own_id(), now),
+        not_reached: engine.is_not_reached(),
+        late: engine.is_late(now),
+        loses_large_datagrams: engine.loses_large_datagrams(),
+        clock_difference_ms: engine.clock_difference_ms(),
+        health: engine.cluster_health(),
+        parameters: Parameters::of(engine.config()),
+    }
+}
+
+fn too_many_streams() -> StreamEnd {
+    StreamEnd::Failed("too many streams are open".to_owned())
+}

@@ -1,0 +1,256 @@
+//! Calls of one member to another, for what is built on the cluster: see [`Node::call`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headcount_state::Name;
+use headcount_swim::Member;
+use headcount_wire::{CallFailure, Request};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::error::{CallError, NodeError};
+use crate::node::Node;
+use crate::rpc::capacity::Class;
+use crate::rpc::client::{Delivery, too_late};
+use crate::rpc::service::{Call, CallScope, Service};
+
+impl Node {
+    /// Answers the calls of other members to a service. Another service of this name is replaced. The answer must come
+    /// within ten periods, and at least five seconds are left for it. The handler goes on after its caller has given up.
+    /// It is cancelled when that time is over, unless this node itself is the caller and still waits.
+    ///
+    /// The handler is dropped when the node stops. If it holds a [`Node`], the node runs until [`Node::shutdown`]; with a
+    /// [`WeakNode`](crate::WeakNode), dropping the last other handle stops it, too.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").start().await?;
+    /// node.serve("length", |text| async move { text.len().to_string().into() });
+    /// assert_eq!(node.call("a", "length", "four").await?, "4");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn serve<A>(
+        &self,
+        service: impl Into<String>,
+        answer: impl Fn(Bytes) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Bytes> + Send + 'static,
+    {
+        self.try_serve(service, move |call| {
+            let answer = answer(call.body);
+            async { Ok::<_, Infallible>(answer.await) }
+        });
+    }
+
+    /// As [`Node::serve`], for a service that needs the name of its caller or can fail. The caller gets the text of
+    /// the error as [`CallFailure::Failed`].
+    pub fn try_serve<A, E>(
+        &self,
+        service: impl Into<String>,
+        answer: impl Fn(Call) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Result<Bytes, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let answer: Service = Arc::new(move |call| {
+            let answer = answer(call);
+            Box::pin(async { answer.await.map_err(|error| CallFailure::Failed(error.to_string())) })
+        });
+        self.services().insert(service.into(), answer);
+    }
+
+    /// Calls a service of a member: see [`Node::serve`]. The call and its answer are as safe as all messages of this
+    /// cluster. It runs at most once, and [may have run](NodeError::may_have_run) even if no answer comes. It ends
+    /// early if the member is declared failed meanwhile. At most 4 MiB. Cancel safe.
+    ///
+    /// While too many calls are in flight, it waits for room, for up to ten periods. `docs/embedding.md` has the limits.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
+    pub async fn call(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, NodeError> {
+        Ok(self.try_call(member, service, body).await?)
+    }
+
+    /// As [`Node::call`], with an error from which a program can tell the causes apart.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn try_call(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, CallError> {
+        self.deliver(member, service, body.into(), Delivery::default()).await
+    }
+
+    /// As [`Node::try_call`], with a deadline for waiting and for the answer together. It does not extend the time that
+    /// the handler has.
+    ///
+    /// # Errors
+    /// At the deadline, [`CallError::Overloaded`] if the call is still waiting for room, and otherwise
+    /// [`NodeError::NoAnswer`].
+    pub async fn try_call_within(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, CallError> {
+        let delivery = Delivery { deadline: Some(deadline), ..Delivery::default() };
+        self.deliver(member, service, body.into(), delivery).await
+    }
+
+    /// As [`Node::call`], but if a connection that was kept open fails, the call is sent again over a new one. So the
+    /// service may get it twice: use this only for what may be repeated.
+    ///
+    /// # Errors
+    /// As [`Node::call`].
+    pub async fn call_repeatable(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, NodeError> {
+        Ok(self.try_call_repeatable(member, service, body).await?)
+    }
+
+    /// As [`Node::call_repeatable`], with the error of [`Node::try_call`].
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn try_call_repeatable(
+        &self,
+        member: &str,
+        service: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, CallError> {
+        let delivery = Delivery { is_repeatable: true, ..Delivery::default() };
+        self.deliver(member, service, body.into(), delivery).await
+    }
+
+    async fn deliver(
+        &self,
+        member: &str,
+        service: &str,
+        body: Bytes,
+        delivery: Delivery,
+    ) -> Result<Bytes, CallError> {
+        if member != self.name() {
+            let request = Request::Call { service: service.to_owned(), body };
+            // Leader election does not depend on the failure detector.
+            let ends_at_verdict = Class::of_service(service) == Class::Application;
+            return tokio::select! {
+                biased;
+                answer = self.requester().ask(member, request, delivery) => Ok(answer?.into()),
+                () = self.shared().new_verdict(member), if ends_at_verdict => {
+                    Err(CallError::no_answer(member, "it was declared failed during the call"))
+                }
+            };
+        }
+        // It needs no connection, and so no room.
+        let call = Call { caller: Name::new(member).ok(), body, scope: CallScope::current() };
+        let answer = self.spawn_handler(service.to_owned(), call);
+        let answer = match delivery.deadline {
+            None => answer.await,
+            Some(deadline) => tokio::select! {
+                biased;
+                answer = answer => answer,
+                () = self.requester().sleep(deadline) => return Err(too_late(member, deadline)),
+            },
+        };
+        answer.map_err(|_| NodeError::Stopped)?.map_err(|failure| CallError::Service {
+            member: member.to_owned(),
+            service: service.to_owned(),
+            failure,
+        })
+    }
+
+    /// Runs a handler in a task of its own, so that it outlives its caller as a remote one does.
+    fn spawn_handler(
+        &self,
+        service: String,
+        call: Call,
+    ) -> oneshot::Receiver<Result<Bytes, CallFailure>> {
+        let (mut reply, answer) = oneshot::channel();
+        let (services, shared) = (self.services().clone(), Arc::clone(self.shared()));
+        let (running, limit) =
+            (self.requester().calls.running.begin(), self.requester().handler_time());
+        self.spawn(async move {
+            let _running = running;
+            let answer = tokio::select! {
+                biased;
+                () = shared.stopped() => None,
+                answer = services.answer(&service, call) => answer,
+                _ = async { tokio::join!(sleep(limit), reply.closed()) } => None,
+            };
+            // The caller may have stopped waiting.
+            let _ = answer.map(|answer| reply.send(answer));
+        });
+        answer
+    }
+
+    /// Calls a service of each of `members` at the same time, as [`Node::try_call_within`] does, and returns one result
+    /// per member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not
+    /// answered by then gets [`NodeError::NoAnswer`], and its call may still have had an effect. A call
+    /// that found no room gets [`CallError::Overloaded`]. Cancel safe.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").tag("role", "cache").start().await?;
+    /// node.serve("flush", |_| async { "flushed".into() });
+    /// let members = node.members();
+    /// let results = node.call_all(members.with_tag("role", "cache"), "flush", "", Duration::from_secs(2)).await;
+    /// for (member, result) in &results {
+    ///     println!("{member}: {result:?}");
+    /// }
+    /// # assert!(results.len() == 1 && results.values().all(Result::is_ok));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn call_all<'a>(
+        &self,
+        members: impl IntoIterator<Item = &'a Member>,
+        service: &str,
+        body: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> impl Future<Output = BTreeMap<Name, Result<Bytes, CallError>>> + Send {
+        // Collected outside the future, so that the future is `Send` whatever the iterator is.
+        let (names, body): (BTreeSet<Name>, Bytes) =
+            (members.into_iter().map(|member| member.name().clone()).collect(), body.into());
+        async move {
+            let (mut calls, scope) = (JoinSet::new(), CallScope::current());
+            for name in names.iter().cloned() {
+                let (node, service, body) = (self.clone(), service.to_owned(), body.clone());
+                let call = scope.run(async move {
+                    let result =
+                        node.try_call_within(name.as_str(), &service, body, deadline).await;
+                    (name, result)
+                });
+                calls.spawn_on(call, self.runtime());
+            }
+            // A task has no result if the node's runtime has shut down.
+            let stopped = |name| (name, Err(NodeError::Stopped.into()));
+            let mut results: BTreeMap<_, _> = names.into_iter().map(stopped).collect();
+            while let Some(result) = calls.join_next().await {
+                results.extend(result.ok());
+            }
+            results
+        }
+    }
+}

@@ -1,0 +1,641 @@
+//! The user's handle to a running node.
+
+mod calls;
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use headcount_analytics::{History, HistoryReport};
+use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
+use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
+use headcount_wire::{Request, decode_view_reply_with};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+use crate::discovery::with_ports;
+use crate::error::NodeError;
+use crate::history::SharedHistory;
+use crate::join::{JoinReport, join};
+use crate::problem::diagnosis::Facts;
+use crate::problem::{Problem, ProblemReporter};
+use crate::quorum::Quorum;
+use crate::rpc::client::{Delivery, Requester};
+use crate::rpc::service::Services;
+use crate::shared::Shared;
+use crate::shared::command::Command;
+use crate::shared::contacts::Contacts;
+use crate::shared::events::Events;
+use crate::shared::remote_view::RemoteView;
+use crate::stats::{Condition, NodeStats, Parameters, Part};
+use crate::store::Store;
+
+/// Upper bound of a shutdown, even if the driver hangs.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One member of a cluster, running in this process.
+///
+/// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node
+/// down. Readers never wait for the protocol. All calls are safe inside a loop over [`Events`].
+///
+/// When a call returns, its effect is visible in [`Node::own`], [`Node::member`], [`Node::bans`],
+/// [`Node::parameters`] and [`Node::is_ready`]. [`Node::members`] may lag behind them.
+#[derive(Clone, Debug)]
+pub struct Node {
+    inner: Arc<Inner>,
+}
+
+/// A handle that does not keep its node running, for handlers and background tasks. See [`Node::downgrade`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct WeakNode {
+    inner: Weak<Inner>,
+}
+
+impl WeakNode {
+    /// The node, unless every [`Node`] handle has been dropped. It may have been shut down.
+    pub fn upgrade(&self) -> Option<Node> {
+        self.inner.upgrade().map(|inner| Node { inner })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Inner {
+    pub(crate) cluster: String,
+    pub(crate) name: Name,
+    pub(crate) tcp_only: bool,
+    pub(crate) bound: SocketAddr,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) store: Store,
+    pub(crate) services: Services,
+    pub(crate) requester: Arc<Requester>,
+    pub(crate) commands: mpsc::Sender<Command>,
+    pub(crate) runtime: Handle,
+    pub(crate) driver: AbortHandle,
+    pub(crate) history: SharedHistory,
+    /// Closes once the history and the state file are written.
+    pub(crate) written: watch::Receiver<()>,
+}
+
+/// The outcome of [`Node::leave`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leave {
+    /// Number of peers that acknowledged. They gossip the departure to the rest of the cluster.
+    pub acknowledged: usize,
+    /// Whether the departure is known widely enough: 8 peers acknowledged, or all peers in a
+    /// smaller cluster. Also true, with 0 acknowledged, for a cluster's only member. False if the
+    /// deadline passed first or the node has stopped.
+    pub complete: bool,
+    /// Whether the peers have confirmed all [messages](Store::publish) and writes to [shared maps](Store::map) of this
+    /// node and one peer has all other entries, or no peer is live. If not, some may be lost: the time was too short,
+    /// the node was no member any more, or it wrote during the leave.
+    pub writes_delivered: bool,
+}
+
+impl Node {
+    pub(crate) fn new(inner: Inner) -> Node {
+        Node { inner: Arc::new(inner) }
+    }
+
+    /// A handle that does not keep this node running.
+    pub fn downgrade(&self) -> WeakNode {
+        WeakNode { inner: Arc::downgrade(&self.inner) }
+    }
+
+    /// The cluster's name.
+    pub fn cluster(&self) -> &str {
+        &self.inner.cluster
+    }
+
+    /// This member's name.
+    pub fn name(&self) -> &str {
+        self.inner.name.as_str()
+    }
+
+    /// The advertised address, at which other members reach this node by UDP and TCP. It can change while the node
+    /// runs, unless an IP address is configured: see [`crate::Builder::advertise`].
+    pub fn address(&self) -> SocketAddr {
+        self.inner.shared.report.load().address
+    }
+
+    /// The bound address. Its port is the real one, even if the node was bound to port 0.
+    pub fn bound(&self) -> SocketAddr {
+        self.inner.bound
+    }
+
+    /// A snapshot of the members that this node sees. It follows a change within 20 µs per member,
+    /// plus a tick of the timer.
+    pub fn members(&self) -> Members {
+        self.inner.shared.members()
+    }
+
+    /// The member of this name, in any status. Unlike [`Node::members`], this never lags behind the
+    /// events.
+    pub fn member(&self, name: &str) -> Option<Member> {
+        self.inner.shared.member(name)
+    }
+
+    /// The members as a [`tokio::sync::watch`] channel, for code that needs only the present state. It
+    /// changes with every change of a member, and closes when the node stops. It does not keep the node
+    /// running, and its readers never slow the protocol.
+    pub fn watch(&self) -> watch::Receiver<Members> {
+        let (sender, receiver) = watch::channel(self.members());
+        let (shared, mut events) = (Arc::clone(&self.inner.shared), self.events());
+        self.spawn(async move {
+            loop {
+                let event = tokio::select! {
+                    event = events.next() => event,
+                    () = sender.closed() => None,
+                };
+                if event.is_none() {
+                    return;
+                }
+                let members = shared.members();
+                sender.send_if_modified(|shown| {
+                    let changed = !shown.iter().eq(members.iter());
+                    *shown = members;
+                    changed
+                });
+            }
+        });
+        receiver
+    }
+
+    /// Waits until this many members are live, this node included, and returns them. Cancel safe.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node stops first.
+    pub async fn wait_for(&self, members: usize) -> Result<Members, NodeError> {
+        let mut events = self.events();
+        loop {
+            // The effect of an event is visible before the event arrives.
+            let current = self.members();
+            if current.live_len() >= members {
+                return Ok(current);
+            }
+            events.next().await.ok_or(NodeError::Stopped)?;
+        }
+    }
+
+    /// This node as others see it; `None` while another process has its name.
+    pub fn own(&self) -> Option<Member> {
+        self.inner.shared.own(self.name())
+    }
+
+    /// The keys that members write for all others: see [`crate::store`].
+    pub fn store(&self) -> &Store {
+        &self.inner.store
+    }
+
+    /// A stream of future events. It starts with a snapshot of the members.
+    pub fn events(&self) -> Events {
+        Events::new(self.inner.shared.subscribe(), Arc::clone(&self.inner.shared))
+    }
+
+    /// Load, uptime and link measurements of the members heard directly. The handle stays up to
+    /// date and does not keep the node running.
+    pub fn contacts(&self) -> Contacts {
+        Contacts::new(Arc::clone(&self.inner.shared))
+    }
+
+    /// Cluster health: a level, and how many members are up and missing. Refreshed at least
+    /// once a period. [`crate::Event::HealthChanged`] reports a change of the level.
+    pub fn health(&self) -> ClusterHealth {
+        self.inner.shared.report.load().health
+    }
+
+    pub(crate) fn listing(&self) -> crate::shared::listing::Listing {
+        self.inner.shared.listing()
+    }
+
+    /// How long ago a time was, such as [`Member::since`]: `node.elapsed(member.since())`.
+    pub fn elapsed(&self, since: Time) -> Duration {
+        self.now().since(since)
+    }
+
+    /// The current time on this node's clock, which the times of its members refer to. Monotonic.
+    pub fn now(&self) -> Time {
+        self.inner.shared.now()
+    }
+
+    /// A copy of the other members' history: recent events one by one, older ones as sums. With
+    /// [`crate::Builder::history_file`] it includes earlier runs of this node. It is recorded from
+    /// [`Node::events`] and lags slightly behind them.
+    pub fn history(&self) -> History {
+        self.inner.history.history()
+    }
+
+    /// Reliability of the other members, each and all together: failures, mean times between
+    /// failures and to recovery, availability. Computed from [`Node::history`], in time
+    /// proportional to the number of members.
+    pub fn reliability(&self) -> HistoryReport {
+        self.inner.history.report()
+    }
+
+    /// Counters of the protocol and the sockets.
+    pub fn stats(&self) -> NodeStats {
+        let (shared, store_dropped) = (&self.inner.shared, self.inner.store.dropped());
+        NodeStats {
+            calls: self.requester().calls.overload.stats(),
+            store_dropped,
+            ..shared.report.load().stats
+        }
+    }
+
+    /// How full each bounded part of the protocol is: queues, tables, pending work. Refreshed once a period.
+    /// [`Event::NearlyFull`](crate::Event::NearlyFull) reports a part that fills up.
+    pub fn occupancy(&self) -> Vec<Part> {
+        Vec::clone(&self.inner.shared.parts.load())
+    }
+
+    /// Number of events that the slowest reader of [`Node::events`] has not read yet.
+    pub fn unread_events(&self) -> usize {
+        self.inner.shared.unread_events()
+    }
+
+    /// The condition of this node itself, including its protocol task.
+    pub fn condition(&self) -> Condition {
+        self.inner.shared.condition()
+    }
+
+    /// What is wrong at this node or in its cluster, as far as this node can tell, and what to do. Empty if all
+    /// is well. `headcount doctor` shows the same.
+    pub fn problems(&self) -> Vec<Problem> {
+        let (Inner { name, shared, .. }, members) = (&*self.inner, self.members());
+        let ban = self.bans().into_iter().find(|ban| ban.name == *name);
+        let facts = Facts {
+            name,
+            tcp_only: self.inner.tcp_only,
+            condition: self.condition(),
+            members: &members,
+            seeds: &shared.seed_problems.load(),
+            reported: &shared.problems.list(),
+            parts: &shared.parts.load(),
+            quorum: shared.settled_quorum(),
+            ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason)),
+            missing: &shared.missing.load(),
+            rejoins_at: shared.report.load().rejoins_at,
+            now: self.now(),
+        };
+        facts.problems()
+    }
+
+    /// Lets the application add a problem of its own to [`Node::problems`].
+    pub fn problem_reporter(&self) -> ProblemReporter {
+        self.inner.shared.problems.reporter()
+    }
+
+    /// Whether this node is on the majority side of a network partition. It guards work that must
+    /// not run on both sides: `if node.quorum().is_majority() { .. }`. Configure
+    /// [`crate::Builder::voters`] or [`crate::Builder::expected_size`] first; otherwise no majority is asserted.
+    /// [`Quorum`] lists the limits.
+    pub fn quorum(&self) -> Quorum {
+        self.inner.shared.quorum()
+    }
+
+    /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with
+    /// seeds is ready once a seed has let it in or another member has joined it. Not ready: a node
+    /// that is leaving, stopped, evicted, or displaced by another process of its name.
+    pub fn is_ready(&self) -> bool {
+        self.inner.shared.is_ready()
+    }
+
+    /// Waits until [`Node::is_ready`], without a time limit. Cancel safe.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node stops first.
+    pub async fn ready(&self) -> Result<(), NodeError> {
+        if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
+    }
+
+    /// What this node still waits for after its start, as a sentence. `None`: it has caught up, so a rolling restart may
+    /// stop the next member. It then has joined, knows the missing members, holds the shared maps of its peers, and hears
+    /// every live voter. A node that is alone has nothing to catch up with, so call [`Node::wait_for`] first.
+    ///
+    /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
+    pub async fn catching_up(&self) -> Option<String> {
+        if !self.is_ready() {
+            return Some("it has not joined its cluster".to_owned());
+        }
+        if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
+            return Some("it has not learned yet which members are missing".to_owned());
+        }
+        let quorum = self.quorum();
+        let is_live = |name: &&String| self.member(name).is_some_and(|member| member.is_live());
+        if let Some(voter) = quorum.silent().iter().find(is_live) {
+            return Some(format!("the voter {voter} does not vote yet"));
+        }
+        if !quorum.silent().is_empty() && quorum.heard() <= quorum.need() {
+            let silent = quorum.silent().join(", ");
+            return Some(format!("the quorum cannot spare a voter while these are down: {silent}"));
+        }
+        self.inner.store.lacks_entries().await
+    }
+
+    /// Tries once to join through `seeds` (`host` or `host:port`), all at the same time. Returns when one
+    /// seed lets this node in, when all have failed, or at the deadline. Dropping the future
+    /// cancels the join. On a node that is leaving, all seeds fail at once.
+    ///
+    /// Seeds passed to the builder need no call to this: the node tries them forever.
+    pub async fn join<S: ToString>(
+        &self,
+        seeds: impl IntoIterator<Item = S>,
+        deadline: Duration,
+    ) -> JoinReport {
+        let seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
+        let mut report = JoinReport::default();
+        let was_alone = self.members().live_len() <= 1;
+        let joined = async {
+            join(&self.inner.commands, seeds, &mut report).await;
+            self.published().await;
+        };
+        // At the deadline the report shows which seeds are still pending.
+        let _ = timeout(deadline, joined).await;
+        if was_alone && report.members() > 1 {
+            self.inner.store.catch_up();
+        }
+        report
+    }
+
+    /// Replaces the seeds of [`crate::Builder::seeds`], which the node tries forever. Those of a ticket and of other
+    /// sources remain. Known members remain, too.
+    ///
+    /// # Errors
+    /// [`NodeError::Setting`] if a seed is no address; the old seeds then remain. [`NodeError::Stopped`] if the
+    /// node has stopped.
+    pub async fn set_seeds<S: ToString>(
+        &self,
+        seeds: impl IntoIterator<Item = S>,
+    ) -> Result<(), NodeError> {
+        let seeds = with_ports(seeds.into_iter().map(|seed| seed.to_string()))?;
+        let sent = self.inner.commands.send(Command::SetSeeds(seeds)).await;
+        sent.map_err(|_| NodeError::Stopped)
+    }
+
+    /// Replaces this member's tags.
+    ///
+    /// # Errors
+    /// [`NodeError::Protocol`] if the tags take more than 256 bytes or a key is empty; the old tags
+    /// then remain. [`NodeError::Stopped`] if the node has stopped.
+    pub async fn set_tags<K: Into<String>, V: Into<String>>(
+        &self,
+        tags: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(), NodeError> {
+        let tags: Tags = tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        self.set_own(OwnAttributes::Tags(tags)).await
+    }
+
+    /// Sets one tag of this member and keeps the others.
+    ///
+    /// # Errors
+    /// As [`Node::set_tags`].
+    pub async fn set_tag(
+        &self,
+        key: impl Into<String>,
+        value: impl Into<String>,
+    ) -> Result<(), NodeError> {
+        self.change_tags([(key, Some(value))]).await
+    }
+
+    /// Removes one tag of this member, if it has it.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node has stopped.
+    pub async fn remove_tag(&self, key: impl Into<String>) -> Result<(), NodeError> {
+        self.change_tags([(key, None::<String>)]).await
+    }
+
+    /// Sets some tags of this member, removes those without a value, and keeps the others.
+    ///
+    /// # Errors
+    /// As [`Node::set_tags`].
+    pub async fn change_tags<K: Into<String>, V: Into<String>>(
+        &self,
+        changes: impl IntoIterator<Item = (K, Option<V>)>,
+    ) -> Result<(), NodeError> {
+        let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
+        self.set_own(OwnAttributes::SomeTags(changes.collect())).await
+    }
+
+    /// Sets whether the application is ready for work. This does not affect liveness: a member that
+    /// does not serve stays a member.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node has stopped.
+    pub async fn set_serving(&self, serving: Serving) -> Result<(), NodeError> {
+        self.set_own(OwnAttributes::Serving(serving)).await
+    }
+
+    /// Sets the load that this node reports with every heartbeat, in percent; values above 100
+    /// count as 100. `None` reports no load.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node has stopped.
+    pub async fn set_load(&self, percent: Option<u8>) -> Result<(), NodeError> {
+        self.command(Command::SetLoad(percent)).await
+    }
+
+    /// The detector settings of the cluster.
+    pub fn parameters(&self) -> Parameters {
+        self.inner.shared.report.load().parameters
+    }
+
+    /// Changes the failure detector and the detection time of the whole cluster.
+    ///
+    /// The detection time is the silence after which a member is declared failed, 1 s to 60 s. The
+    /// protocol period becomes a fifth of it, within 200 ms to 5 s.
+    ///
+    /// The change applies here at once and elsewhere within a few periods. Members that join later
+    /// adopt it. Running suspicions start over. A cluster that is restarted as a whole begins with
+    /// its configuration again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
+    ///
+    /// # Errors
+    /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
+    /// [`NodeError::Stopped`] if the node has stopped.
+    pub async fn set_parameters(
+        &self,
+        detector: Detector,
+        detection_time: Duration,
+    ) -> Result<Parameters, NodeError> {
+        Ok(self
+            .execute(|reply| Command::SetParameters { detector, detection_time, reply })
+            .await??)
+    }
+
+    /// Removes a member from the cluster, and keeps its name out for this time: all its processes, through
+    /// their restarts and through partitions. All members know the ban within a few periods, and members that
+    /// join later learn it. It is lost only if all processes of the cluster stop, and none has a state file.
+    ///
+    /// The member's own process goes on and shows [`Standing::Evicted`](crate::health::Standing::Evicted).
+    /// It is a member again when the time is over, or after [`Node::unban`]. A member that failed no longer
+    /// counts as missing.
+    ///
+    /// # Errors
+    /// [`NodeError::Name`] or [`NodeError::Ban`]: nothing has changed. [`NodeError::Stopped`] if the node has
+    /// stopped.
+    pub async fn evict(
+        &self,
+        name: &str,
+        duration: Duration,
+        reason: impl Into<String>,
+    ) -> Result<(), NodeError> {
+        let (name, reason) = (Name::new(name)?, reason.into());
+        Ok(self.execute(|reply| Command::Evict { name, duration, reason, reply }).await??)
+    }
+
+    /// Lets an evicted member return. Returns false if there is no ban of this name.
+    ///
+    /// # Errors
+    /// [`NodeError::Name`] or [`NodeError::Stopped`].
+    pub async fn unban(&self, name: &str) -> Result<bool, NodeError> {
+        let name = Name::new(name)?;
+        self.execute(|reply| Command::Unban(name, reply)).await
+    }
+
+    /// The members that operators keep out, as this node knows them.
+    pub fn bans(&self) -> Vec<Ban> {
+        self.inner.shared.bans.load().list.clone()
+    }
+
+    /// Asks every live member, itself included, for its view. [`Members::agreement`] only estimates
+    /// this. Takes one or two periods, and six with 10,000 members or more. Simultaneous callers
+    /// share one census. Cancel safe.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node has stopped.
+    pub async fn census(&self) -> Result<Census, NodeError> {
+        self.execute(Command::Census).await
+    }
+
+    /// Asks another member what it sees: its members and its links. So people compare views, and learn
+    /// the round trip between any two members. Takes a round trip or two; up to 15 periods if the member is
+    /// silent. Cancel safe.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has
+    /// stopped.
+    pub async fn view_of(&self, name: &str) -> Result<RemoteView, NodeError> {
+        if name == self.name() {
+            return Ok(RemoteView::own(&self.inner.name, &self.inner.shared));
+        }
+        let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
+        let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
+        let (reply, details) =
+            decode_view_reply_with(&reply).map_err(|error| no_answer(error.to_string()))?;
+        if reply.name.as_str() != name {
+            return Err(no_answer(format!("another member, {}, is at its address", reply.name)));
+        }
+        Ok(RemoteView::new(reply, details.as_deref(), self.now()))
+    }
+
+    /// Leaves the cluster, so that peers see this member as left, not failed. Returns at the latest at the deadline. The
+    /// node keeps answering until it is shut down.
+    ///
+    /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
+    /// 2. It delivers the [messages](Store::publish) and the entries of [shared maps](Store::map) that peers lack, for
+    ///    half the deadline at most.
+    /// 3. It announces the departure, and waits until enough peers have acknowledged.
+    /// 4. If it has ever been called, it waits until no handler runs and no call has come for 250 ms.
+    ///
+    /// Neither wait for handlers takes longer than the time limit of a handler.
+    pub async fn leave(&self, deadline: Duration) -> Leave {
+        let (Inner { shared, store, requester, .. }, start) =
+            (&*self.inner, tokio::time::Instant::now());
+        let (time_left, handler_time) =
+            (|| deadline.saturating_sub(start.elapsed()), requester.handler_time());
+        // Before the flush, because peers ignore what a handler writes after the departure.
+        let _ = timeout(handler_time.min(deadline / 4), self.requester().calls.running.finished())
+            .await;
+        let (writes, is_flushed) = (store.last_writes(), store.flush(deadline / 2).await);
+        let (acknowledged, complete) =
+            match timeout(time_left(), self.execute(Command::Leave)).await {
+                Ok(Ok(acknowledged)) => (acknowledged, true),
+                _ => (shared.departed_acks(), false),
+            };
+        let _ =
+            timeout(handler_time.min(time_left()), self.requester().calls.running.quiet()).await;
+        let writes_delivered = is_flushed && store.last_writes() == writes;
+        if !writes_delivered {
+            // Not a `Problem`: the node is about to stop.
+            tracing::event!(
+                tracing::Level::WARN,
+                "not all peers have confirmed this node's last messages and map entries, so some may be lost; stop \
+                 writing before the leave, wait until restarted members have caught up, and allow more time for the leave"
+            );
+        }
+        Leave { acknowledged, complete, writes_delivered }
+    }
+
+    /// Waits until the node has stopped for any reason and its port is free. Cancel safe.
+    pub async fn stopped(&self) {
+        self.inner.shared.stopped().await;
+    }
+
+    /// Stops the node, frees its port and writes its files, within 5 seconds in any case. Without
+    /// a [`Node::leave`] before it, peers see this member fail.
+    pub async fn shutdown(&self) {
+        let stopped = async {
+            // Fails only if the driver has already ended.
+            let _ = self.command(Command::Shutdown).await;
+            self.inner.shared.stopped().await;
+            let mut written = self.inner.written.clone();
+            while written.changed().await.is_ok() {}
+        };
+        if timeout(SHUTDOWN_TIMEOUT, stopped).await.is_err() {
+            self.inner.driver.abort();
+        }
+    }
+
+    /// Runs a task on the runtime of this node.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.inner.runtime.spawn(task);
+    }
+
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.inner.runtime
+    }
+
+    pub(crate) fn requester(&self) -> &Requester {
+        &self.inner.requester
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.inner.shared
+    }
+
+    pub(crate) fn services(&self) -> &Services {
+        &self.inner.services
+    }
+
+    async fn set_own(&self, change: OwnAttributes) -> Result<(), NodeError> {
+        Ok(self.execute(|reply| Command::SetAttributes(change, reply)).await??)
+    }
+
+    /// Returns the driver's reply to a command, once readers see its effect.
+    async fn execute<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command,
+    ) -> Result<T, NodeError> {
+        let (reply, answer) = oneshot::channel();
+        self.command(command(reply)).await?;
+        let answer = answer.await.map_err(|_| NodeError::Stopped)?;
+        self.published().await;
+        Ok(answer)
+    }
+
+    /// Waits until readers see all that the driver has done so far.
+    async fn published(&self) {
+        let (reply, answer) = oneshot::channel();
+        // Both fail only if the driver has ended, and it publishes everything first.
+        let _ = self.command(Command::Barrier(reply)).await;
+        let _ = answer.await;
+    }
+
+    pub(crate) async fn command(&self, command: Command) -> Result<(), NodeError> {
+        self.inner.commands.send(command).await.map_err(|_| NodeError::Stopped)
+    }
+}

@@ -1,0 +1,495 @@
+//! What is wrong at a node or in its cluster, as far as the node can tell, and what to do about it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
+use headcount_swim::{Member, Members, SeedError};
+
+use crate::problem::Problem;
+use crate::quorum::{Basis, Quorum};
+use crate::stats::{Condition, Part};
+use crate::text;
+use crate::transport::connection::KeyMismatch;
+
+/// At most this many members are named one by one.
+const MEMBERS_MAX: usize = 16;
+
+/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
+const SEED_REMEDIES: [&str; 6] = [
+    "check the address, or start the seed",
+    "use another member as a seed",
+    "use the member's gossip port, not its HTTP port",
+    "use the same --cluster",
+    KeyMismatch::SAME_IDS,
+    KeyMismatch::OTHER_IDS,
+];
+
+/// Names that have quotes or blanks around them, probably by accident. They stay as they are, because other members
+/// know them so.
+pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
+    let names = [("cluster", cluster, "all members"), ("member", member, "it")];
+    let quoted = names.into_iter().filter(|(_, name, _)| text::clean(name) != *name);
+    let problem = |(what, name, who)| {
+        let clean = text::clean(name);
+        let message =
+            format!("the name of this {what} is {name:?}, with quotes or blanks around it");
+        let remedy = format!("if that is an accident, restart {who} with {clean:?}");
+        Problem::public("quoted_name", message, remedy)
+    };
+    quoted.map(problem).collect()
+}
+
+/// Why a node has not joined its cluster: the state of its seeds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SeedProblems {
+    /// The latest error of each seed.
+    pub(crate) failing: BTreeMap<SocketAddr, SeedError>,
+    /// Names that do not resolve, with the reason.
+    pub(crate) unresolved: Vec<String>,
+    /// All seeds are this node itself.
+    pub(crate) only_self: bool,
+}
+
+impl SeedProblems {
+    /// A node that has joined needs no seed that answers. A wrong name matters at its next start.
+    fn list(&self, is_joining: bool) -> Vec<Problem> {
+        let failing = self.failing.iter().map(|(seed, error)| failing_seed(*seed, error));
+        let failing = failing.chain(self.only_self.then(seed_is_itself)).filter(|_| is_joining);
+        failing.chain(self.unresolved.iter().map(|error| unresolved_seed(error))).collect()
+    }
+}
+
+pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
+    let kind = match error {
+        SeedError::Refused => "seed_refused",
+        SeedError::NoCommonKey(_) => "seed_without_common_key",
+        SeedError::Foreign(_) => "seed_foreign",
+        SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
+        _ => "seed_silent",
+    };
+    Problem::ending_in(kind, &error.to_string(), &SEED_REMEDIES).without_secrets().about(seed)
+}
+
+pub(crate) fn unresolved_seed(error: &str) -> Problem {
+    Problem::new(
+        "seed_unresolved",
+        format!("the seed {error}"),
+        "check the name and the name server. If the name is new, wait: name servers cache \
+         \"no such name\", in Kubernetes usually for 30 s",
+    )
+}
+
+pub(crate) fn seed_is_itself() -> Problem {
+    let message = "all seeds are this node itself";
+    let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
+    Problem::public("seed_is_itself", message, remedy)
+}
+
+/// What a node knows when it is asked for its problems.
+pub(crate) struct Facts<'a> {
+    pub(crate) name: &'a Name,
+    pub(crate) tcp_only: bool,
+    pub(crate) condition: Condition,
+    pub(crate) members: &'a Members,
+    pub(crate) seeds: &'a SeedProblems,
+    /// What the parts of the node report.
+    pub(crate) reported: &'a [Problem],
+    pub(crate) parts: &'a [Part],
+    /// `None` until voters have had the time to answer.
+    pub(crate) quorum: Option<Quorum>,
+    /// The milliseconds that are left, and the reason, of this node's own ban.
+    pub(crate) ban: Option<(u64, String)>,
+    /// Failed members that have not returned, the latest first.
+    pub(crate) missing: &'a [Member],
+    /// When the rejoin back-off of this node ends, if its link stays as it is.
+    pub(crate) rejoins_at: Option<Time>,
+    pub(crate) now: Time,
+}
+
+impl Facts<'_> {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        problems.extend(self.of_process());
+        problems.extend(self.of_standing());
+        let is_joining = !self.condition.ready && self.condition.standing == Standing::Member;
+        problems.extend(self.seeds.list(is_joining));
+        problems.extend(self.of_host());
+        problems.extend_from_slice(self.reported);
+        problems.extend(self.parts.iter().filter_map(of_table));
+        if let Some(quorum) = self.quorum.as_ref().filter(|_| self.condition.ready) {
+            problems.extend(self.of_voters(quorum));
+            problems.extend(of_quorum(quorum));
+        }
+        let at = self.members_by_address();
+        let listed = self.members.iter().filter_map(|member| {
+            let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
+            problem.map(|it| it.about(member.name())).or_else(|| self.of_member(member))
+        });
+        let mut listed: Vec<Problem> = listed.chain(self.of_missing()).collect();
+        let more = listed.len().saturating_sub(MEMBERS_MAX);
+        listed.truncate(MEMBERS_MAX);
+        problems.extend(listed);
+        if more > 0 {
+            let message = format!("{more} more members have problems");
+            problems.push(Problem::public(
+                "more_members",
+                message,
+                "`headcount members` lists them",
+            ));
+        }
+        problems
+    }
+
+    fn of_process(&self) -> Option<Problem> {
+        let Condition { running, stalled, last_tick, .. } = self.condition;
+        if !running {
+            return Some(Problem::public("stopped", "the node has stopped", "restart its process"));
+        }
+        stalled.then(|| {
+            let message = format!("the protocol has not run for {:.1} s", last_tick.as_secs_f64());
+            let remedy = "do not block the async runtime, and give the process more CPU time";
+            Problem::public("stalled", message, remedy)
+        })
+    }
+
+    fn of_standing(&self) -> Option<Problem> {
+        let owner = self.members.get(self.name.as_str()).map(|owner| owner.address());
+        let name = self.name;
+        match self.condition.standing {
+            Standing::Displaced { .. } => {
+                let owner = owner.map_or_else(String::new, |address| format!(" at {address}"));
+                let message = format!("another live process{owner} has the name {name}");
+                Some(Problem::public("displaced", message, "stop one of the two, or rename it"))
+            }
+            Standing::Evicted => {
+                let (left_ms, why) = self.ban.clone().unwrap_or_default();
+                let left = rough_duration(Duration::from_millis(left_ms));
+                let why = if why.is_empty() { why } else { format!(" ({why})") };
+                let name = text::shell_operand(name.as_ref());
+                let message = format!("an operator evicted this node for another {left}{why}");
+                let remedy = format!("`headcount unban {name}` lets it return");
+                Some(Problem::public("evicted", message, remedy))
+            }
+            Standing::BackingOff if !self.condition.not_reached => {
+                let left = rough_duration(self.rejoins_at.unwrap_or(self.now).since(self.now));
+                let message = format!(
+                    "this node was declared failed because its link loses packets; if the link stays as it is, it rejoins in {left}"
+                );
+                let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
+                Some(Problem::public("backing_off", message, remedy))
+            }
+            _ => None,
+        }
+    }
+
+    fn of_host(&self) -> Vec<Problem> {
+        let Condition { not_reached, isolated, late, clock_difference_ms, .. } = self.condition;
+        let mut problems = Vec::new();
+        if not_reached {
+            let own = self.members.get(self.name.as_str()).map(|own| own.address().to_string());
+            let message = format!(
+                "no member reaches this node at its address {}, although it receives their packets",
+                own.unwrap_or_default()
+            );
+            let protocols = if self.tcp_only { "TCP" } else { "UDP and TCP" };
+            let remedy = format!("advertise another address, or open the port for {protocols}");
+            problems.push(Problem::public("not_reached", message, remedy));
+        }
+        if isolated {
+            let message = "this node has no contact with any other member";
+            problems.push(Problem::public("isolated", message, "check its network"));
+        }
+        if late {
+            let remedy = "give it or its machine more CPU time";
+            problems.push(Problem::public("late", "this process wakes up late", remedy));
+        }
+        if self.condition.loses_large_datagrams {
+            let message = "large datagrams get lost and small ones arrive";
+            let remedy =
+                "correct the MTU of the network, or start the agents with --datagram-budget 1200";
+            problems.push(Problem::public("mtu", message, remedy));
+        }
+        if clock_difference_ms != 0 {
+            let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
+            let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
+            let message = format!("the clock of this node is {by} {side} those of its peers");
+            problems.push(Problem::public("clock", message, "correct the one that is wrong"));
+        }
+        problems
+    }
+
+    /// Configured voters that match no member.
+    fn of_voters(&self, quorum: &Quorum) -> impl Iterator<Item = Problem> {
+        let unknown = quorum.silent().iter().filter(|voter| {
+            let is_missing = self.missing.iter().any(|member| member.name().as_str() == *voter);
+            quorum.basis() == Basis::Voters && self.members.get(voter).is_none() && !is_missing
+        });
+        unknown.take(MEMBERS_MAX).map(|voter| {
+            let mut names = self.members.iter().map(|member| member.name().as_str());
+            let remedy = match names.find(|name| is_same_host(name, voter)) {
+                Some(name) => format!("if it is the member {name:?}, write exactly that name"),
+                None => "start it, or correct its name".to_owned(),
+            };
+            let message = format!("the voter {voter:?} matches no member");
+            let remedy = format!("{remedy} in the voters of all members");
+            Problem::public("unknown_voter", message, remedy)
+        })
+    }
+
+    /// The members whose processes seem to run, by their addresses.
+    fn members_by_address(&self) -> BTreeMap<SocketAddr, Vec<&Name>> {
+        let mut names: BTreeMap<SocketAddr, Vec<&Name>> = BTreeMap::new();
+        for member in self.members.iter().filter(|member| seems_to_run(member)) {
+            names.entry(member.address()).or_default().push(member.name());
+        }
+        names
+    }
+
+    fn of_damped(&self, member: &Member) -> Option<Problem> {
+        let left = rough_duration(member.damped_until()?.since(self.now));
+        let message = format!(
+            "it has failed repeatedly, so it is damped and takes no work for another {left}"
+        );
+        Some(Problem::public("damped", message, "check its network and the load of its machine"))
+    }
+
+    fn of_member(&self, member: &Member) -> Option<Problem> {
+        if member.name() == self.name {
+            return None;
+        }
+        let problem = match member.status() {
+            Status::Failed => self.of_failed(member),
+            Status::Alive | Status::Suspect => of_live(member, self.tcp_only)?,
+            _ => return None,
+        };
+        Some(problem.about(member.name()))
+    }
+
+    /// Members that failed so long ago that their records are gone.
+    fn of_missing(&self) -> impl Iterator<Item = Problem> {
+        let gone = self.missing.iter().filter(|it| self.members.get(it.name().as_str()).is_none());
+        gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
+    }
+
+    fn of_failed(&self, member: &Member) -> Problem {
+        let (name, address) = (member.name(), member.address());
+        let ago = rough_duration(self.now.since(member.since()));
+        let forget = format!(
+            "`headcount forget {}` if it does not return",
+            text::shell_operand(name.as_str())
+        );
+        if let Some(host) = member.heard_from() {
+            let message = format!(
+                "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
+            );
+            return Problem::public(
+                "failed_but_heard",
+                message,
+                "`headcount doctor` there tells which",
+            );
+        }
+        let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
+            Some(Reason::Refused) if member.is_session() => {
+                ("its session expired, or its agent is gone".to_owned(), "renew the session")
+            }
+            Some(Reason::Refused) => ("its process is gone".to_owned(), "restart it"),
+            Some(Reason::Link) => ("its link loses too much".to_owned(), "check its network"),
+            None if self.members.live().any(|other| other.address() == address) => {
+                (format!("another process answers at {address}"), "restart it at another address")
+            }
+            _ => (format!("nothing answers at {address}"), "check its machine and its network"),
+        };
+        Problem::public(
+            "failed",
+            format!("failed {ago} ago: {why}"),
+            format!("{remedy}, or {forget}"),
+        )
+    }
+}
+
+fn seems_to_run(member: &Member) -> bool {
+    member.is_live() || member.heard_from().is_some()
+}
+
+fn of_shared_address(member: &Member, at: &BTreeMap<SocketAddr, Vec<&Name>>) -> Option<Problem> {
+    let (address, names) = at.get_key_value(&member.address()).filter(|_| seems_to_run(member))?;
+    let other = names.iter().find(|name| **name != member.name())?;
+    let message = format!(
+        "it has the same address as {other}, {address}, so another process answers there for some members"
+    );
+    Some(Problem::public("shared_address", message, "give each host an address of its own"))
+}
+
+/// Whether two names differ only in case, in quotes, or in the domain that one of them lacks.
+fn is_same_host(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|name| format!("{}.", text::clean(name).to_lowercase()));
+    one.starts_with(&other) || other.starts_with(&one)
+}
+
+fn of_quorum(quorum: &Quorum) -> Option<Problem> {
+    if quorum.basis() == Basis::Learned || quorum.is_majority() {
+        return None;
+    }
+    let (heard, of, need) = (quorum.heard(), quorum.of(), quorum.need());
+    let (message, remedy) = match quorum.excess() {
+        0 => (
+            format!("this node has no quorum: it reaches {heard} of {of} voters and needs {need}"),
+            "start the others, and check the network to them",
+        ),
+        excess => (
+            format!("no node has a quorum: the cluster exceeds its expected size by {excess}"),
+            "let members leave, or restart all with a larger expected size",
+        ),
+    };
+    Some(Problem::public("no_quorum", message, remedy))
+}
+
+/// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The other parts are queues,
+/// which empty by themselves.
+fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
+    (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
+        let message = format!("the member table holds {len} of at most {bound} records");
+        let remedy = "let restarted members keep their names, or shorten --tombstone-ttl";
+        Problem::public("table_full", message, remedy)
+    })
+}
+
+/// The problem of a TCP-only node with a member that answers streams and no datagrams.
+pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
+    let message = "it accepts streams, but does not answer the pings of this TCP-only node";
+    let remedy = "start all members with --tcp-only, and upgrade those that are behind a proxy";
+    Problem::public("no_datagrams", message, remedy).about(member.name())
+}
+
+fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
+    let port = member.address().port();
+    if let Some(host) = member.namesake() {
+        let message = format!("a process at {host} has the same name and waits for it");
+        return Some(Problem::public("name_conflict", message, "stop that process, or rename it"));
+    }
+    if member.is_unreachable() {
+        let message = "this node cannot reach it, and the cluster has not declared it failed";
+        let remedy = "check its machine, and the network between the two";
+        return Some(Problem::public("unreachable", message, remedy));
+    }
+    if member.has_lost_datagrams() && tcp_only {
+        return Some(no_datagrams_over_tcp(member));
+    }
+    if member.has_lost_datagrams() {
+        let message = "no UDP passes between it and this node, and TCP does";
+        let remedy =
+            format!("open port {port} for UDP in both directions, and use one family of addresses");
+        return Some(Problem::public("no_datagrams", message, remedy));
+    }
+    let reporters = member.unreachable_from().len();
+    (reporters > 0).then(|| {
+        let message = format!("{reporters} members do not reach it, though others do");
+        Problem::public("partially_reachable", message, "`headcount explain` names them")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headcount_state::Instance;
+
+    use crate::driver::publisher::tests::engine;
+
+    fn condition() -> Condition {
+        Condition {
+            running: true,
+            last_tick: Duration::ZERO,
+            stalled: false,
+            ready: true,
+            standing: Standing::Member,
+            local_health: 0,
+            isolated: false,
+            warning: 0,
+            not_reached: false,
+            late: false,
+            loses_large_datagrams: false,
+            clock_difference_ms: 0,
+        }
+    }
+
+    /// The kinds and texts of the problems in this condition.
+    fn problems(condition: Condition, seeds: &SeedProblems) -> Vec<Problem> {
+        let members = engine().snapshot(Time::ZERO);
+        let name = Name::new("a").expect("a name");
+        let ban = Some((u64::MAX, "too slow".to_owned()));
+        let (missing, now) = (&[][..], Time::ZERO);
+        let (reported, parts, quorum) = (&[][..], &[][..], None);
+        Facts {
+            reported,
+            parts,
+            quorum,
+            name: &name,
+            tcp_only: false,
+            condition,
+            members: &members,
+            seeds,
+            ban,
+            missing,
+            rejoins_at: None,
+            now,
+        }
+        .problems()
+    }
+
+    #[test]
+    fn each_condition_has_its_sentence() {
+        let (none, by) = (SeedProblems::default(), Instance::from_u64(1).expect("not zero"));
+        let standing = |standing| Condition { standing, ready: false, ..condition() };
+        let cases = [
+            (Condition { running: false, ..condition() }, "stopped", "restart"),
+            (Condition { stalled: true, ..condition() }, "stalled", "CPU time"),
+            (standing(Standing::Displaced { by }), "displaced", "at 127.0.0.1:7 has the name a"),
+            (standing(Standing::Evicted), "evicted", "(too slow)"),
+            (standing(Standing::BackingOff), "backing_off", "links"),
+            (Condition { not_reached: true, ..condition() }, "not_reached", "127.0.0.1:7"),
+            (Condition { isolated: true, ..condition() }, "isolated", "network"),
+            (Condition { late: true, ..condition() }, "late", "CPU time"),
+            (Condition { loses_large_datagrams: true, ..condition() }, "mtu", "MTU"),
+            (Condition { clock_difference_ms: 90_000, ..condition() }, "clock", "90 s behind"),
+            (
+                Condition { clock_difference_ms: -730 * 86_400_000, ..condition() },
+                "clock",
+                "730 days ahead",
+            ),
+        ];
+        for (condition, kind, text) in cases {
+            let found = problems(condition, &none);
+            assert_eq!(found.len(), 1, "{found:?}");
+            assert!(found[0].kind == kind && found[0].text.contains(text), "{found:?}");
+            assert!(found[0].remedy.is_some(), "{found:?}");
+        }
+        assert_eq!(problems(condition(), &none), []);
+    }
+
+    #[test]
+    fn names_with_quotes_or_blanks_are_reported_with_the_clean_form() {
+        assert_eq!(of_names("the shop", "o'neill"), []);
+        let texts: Vec<String> =
+            of_names(" shop", "\"a\"").iter().map(Problem::to_string).collect();
+        assert!(texts[0].contains("\" shop\"") && texts[0].ends_with("with \"shop\""), "{texts:?}");
+        assert!(texts[1].ends_with("restart it with \"a\""), "{texts:?}");
+    }
+
+    #[test]
+    fn only_the_names_of_seeds_matter_once_the_node_has_joined() {
+        let seed: SocketAddr = "127.0.0.1:9".parse().expect("an address");
+        let seeds = SeedProblems {
+            failing: [(seed, SeedError::Refused)].into(),
+            unresolved: vec!["\"x:1\" does not resolve".to_owned()],
+            only_self: false,
+        };
+        let found = problems(Condition { ready: false, ..condition() }, &seeds);
+        let kinds: Vec<&str> = found.iter().map(|problem| problem.kind.as_str()).collect();
+        assert_eq!(kinds, ["seed_refused", "seed_unresolved"]);
+        assert_eq!(found[0].about.as_deref(), Some("127.0.0.1:9"));
+        assert_eq!(found[0].remedy.as_deref(), Some("check the address, or start the seed"));
+        assert_eq!(problems(condition(), &seeds), found[1..]);
+    }
+}

@@ -1,0 +1,402 @@
+//! Problems, and how the parts of a node report them: to the log and to [`Node::problems`](crate::Node::problems) in
+//! one step.
+
+pub(crate) mod diagnosis;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use tracing::field::display;
+
+/// A fault that occurs again after this time is a problem. A single burst is none.
+const BURST: Duration = Duration::from_secs(1);
+
+/// A recurring fault is over when it has not occurred for this long.
+const QUIET: Duration = Duration::from_secs(30);
+
+/// A problem, and what to do about it.
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(from = "ProblemDocument")]
+#[non_exhaustive]
+pub struct Problem {
+    /// The kind, in lower case with underscores. Stable.
+    pub kind: String,
+    /// The member or the seed that it is about. `None`: the node itself.
+    pub about: Option<String>,
+    /// The message and the remedy in one sentence.
+    pub text: String,
+    /// What is wrong.
+    pub message: String,
+    /// What to do, if that is known apart from the message.
+    pub remedy: Option<String>,
+    /// See [`Problem::without_secrets`].
+    #[serde(skip)]
+    pub(crate) has_no_secrets: bool,
+}
+
+/// A problem equals its copy from JSON, which lacks the private mark.
+impl PartialEq for Problem {
+    fn eq(&self, other: &Problem) -> bool {
+        let Problem { kind, about, text, message, remedy, has_no_secrets: _ } = self;
+        (kind, about, text, message, remedy)
+            == (&other.kind, &other.about, &other.text, &other.message, &other.remedy)
+    }
+}
+
+/// A problem in the JSON of any release. The first two have only the text.
+#[derive(Deserialize)]
+struct ProblemDocument {
+    kind: String,
+    about: Option<String>,
+    text: String,
+    message: Option<String>,
+    remedy: Option<String>,
+}
+
+impl From<ProblemDocument> for Problem {
+    fn from(ProblemDocument { kind, about, text, message, remedy }: ProblemDocument) -> Problem {
+        let message = message.unwrap_or_else(|| text.clone());
+        Problem { kind, about, message, text, remedy, has_no_secrets: false }
+    }
+}
+
+impl Problem {
+    /// All kinds that a node or an agent reports.
+    pub const KINDS: &[&str] = &[
+        "seed_refused",
+        "seed_silent",
+        "seed_unresolved",
+        "seed_foreign",
+        "seed_without_common_key",
+        "seed_rejects",
+        "seed_is_itself",
+        "displaced",
+        "name_conflict",
+        "evicted",
+        "not_reached",
+        "failed_but_heard",
+        "backing_off",
+        "damped",
+        "shared_address",
+        "isolated",
+        "late",
+        "stalled",
+        "stopped",
+        "mtu",
+        "clock",
+        "quoted_name",
+        "no_datagrams",
+        "no_streams",
+        "keys_differ",
+        "overloaded",
+        "unreachable",
+        "partially_reachable",
+        "failed",
+        "missing",
+        "more_members",
+        "seed_source",
+        "old_peers_silent",
+        "local_address",
+        "address_lost",
+        "will_used",
+        "refused_peer",
+        "socket",
+        "key_file",
+        "state_file",
+        "history_file",
+        "table_full",
+        "maps_full",
+        "unknown_voter",
+        "no_quorum",
+        "voters",
+        "no_follower",
+        "no_failover",
+        "no_leader",
+        "cannot_lead",
+        "group_paused",
+        "hook_warning",
+        "setting_ignored",
+        "configuration",
+        "unknown_variables",
+        "check_failing",
+        "persistent_drain",
+    ];
+
+    /// A problem of what is built on the cluster. Write the kind in lower case with underscores. The text says what is
+    /// wrong, and [`Problem::with_remedy`] adds what to do. A [`ProblemReporter`] reports it.
+    pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
+        let text = text.into();
+        Problem {
+            kind: kind.to_owned(),
+            about: None,
+            message: text.clone(),
+            text,
+            remedy: None,
+            has_no_secrets: false,
+        }
+    }
+
+    /// Sets what to do about this problem.
+    #[must_use]
+    pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
+        let remedy = remedy.into();
+        let text = format!("{}; {remedy}", self.message);
+        Problem { text, remedy: Some(remedy), has_no_secrets: false, ..self }
+    }
+
+    /// Marks the texts as holding nothing but names, addresses and numbers. Inspectors get no other texts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_secrets(self) -> Problem {
+        Problem { has_no_secrets: true, ..self }
+    }
+
+    /// As [`Problem::new`], for texts [without secrets](Problem::without_secrets).
+    pub(crate) fn public(
+        kind: &str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Problem {
+        Problem::new(kind, message, remedy).without_secrets()
+    }
+
+    pub(crate) fn new(
+        kind: &str,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Problem {
+        debug_assert!(Problem::KINDS.contains(&kind), "{kind} is not in the list");
+        Problem::custom(kind, message).with_remedy(remedy)
+    }
+
+    /// For the text of an error or an event, which may end with one of these remedies.
+    pub(crate) fn ending_in(kind: &str, text: &str, remedies: &[&str]) -> Problem {
+        let with = |remedy: &&str| {
+            let message = text.strip_suffix(format!("; {remedy}").as_str())?;
+            Some(Problem::new(kind, message, *remedy))
+        };
+        remedies.iter().find_map(with).unwrap_or_else(|| Problem::custom(kind, text))
+    }
+
+    pub(crate) fn about(self, about: impl ToString) -> Problem {
+        Problem { about: Some(about.to_string()), ..self }
+    }
+
+    /// Writes the warning about this problem.
+    pub(crate) fn log(&self, fields: LogFields<'_>) {
+        let LogFields { peer, direction, error } = fields;
+        let (peer, error) = (peer.map(display), error.map(display));
+        tracing::event!(tracing::Level::WARN, problem = %self.kind, peer, direction, error, "{self}");
+    }
+}
+
+/// The subject and what is wrong with it, as one sentence.
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.about {
+            Some(about) => write!(f, "{about}: {}", self.text),
+            None => f.write_str(&self.text),
+        }
+    }
+}
+
+/// Fields of a log line, for programs.
+#[derive(Debug, Default)]
+pub(crate) struct LogFields<'a> {
+    pub(crate) peer: Option<SocketAddr>,
+    pub(crate) direction: Option<&'a str>,
+    pub(crate) error: Option<&'a std::io::Error>,
+}
+
+/// The problems that the parts of one node report. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReportedProblems(Arc<Mutex<Reports>>);
+
+#[derive(Debug, Default)]
+struct Reports {
+    until_restart: Vec<Problem>,
+    reporters: Vec<Weak<Mutex<Option<Report>>>>,
+}
+
+#[derive(Debug)]
+struct Report {
+    problem: Problem,
+    expires: Option<Instant>,
+}
+
+impl ReportedProblems {
+    pub(crate) fn reporter(&self) -> ProblemReporter {
+        let report = Arc::default();
+        let mut reports = lock(&self.0);
+        reports.reporters.retain(|reporter| reporter.strong_count() > 0);
+        reports.reporters.push(Arc::downgrade(&report));
+        ProblemReporter(report)
+    }
+
+    /// Logs a problem, and lists it for as long as the node runs.
+    pub(crate) fn report_until_restart(&self, problem: Problem) {
+        problem.log(LogFields::default());
+        lock(&self.0).until_restart.push(problem);
+    }
+
+    pub(crate) fn list(&self) -> Vec<Problem> {
+        let (reports, now) = (lock(&self.0), Instant::now());
+        let current = reports.reporters.iter().filter_map(Weak::upgrade).filter_map(|report| {
+            let report = lock(&report);
+            let Report { problem, expires } = report.as_ref()?;
+            expires.is_none_or(|at| now < at).then(|| problem.clone())
+        });
+        reports.until_restart.iter().cloned().chain(current).collect()
+    }
+}
+
+/// Reports one problem at a time: in the log, in [`Node::problems`](crate::Node::problems) and in the metrics. Dropping
+/// it ends the problem.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), headcount::NodeError> {
+/// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").start().await?;
+/// let index = node.problem_reporter();
+/// index.set(Some(headcount::Problem::custom("index", "the index is damaged").with_remedy("rebuild it")));
+/// assert_eq!(node.problems()[0].kind, "index");
+/// index.set(None);
+/// assert_eq!(node.problems(), []);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+#[must_use = "the problem ends when this is dropped"]
+pub struct ProblemReporter(Arc<Mutex<Option<Report>>>);
+
+impl ProblemReporter {
+    /// Says what is wrong at present. The log tells when a kind of problem begins and when it ends.
+    pub fn set(&self, problem: Option<Problem>) {
+        match (self.replace(problem.clone(), None), problem) {
+            (Some(old), Some(new)) if old.kind == new.kind => {}
+            (_, Some(new)) => new.log(LogFields::default()),
+            (Some(old), None) => tracing::info!(problem = %old.kind, "solved: {}", old.message),
+            (None, None) => {}
+        }
+    }
+
+    /// Like [`ProblemReporter::set`], for a problem that is logged elsewhere.
+    pub fn set_without_log(&self, problem: Option<Problem>) {
+        self.replace(problem, None);
+    }
+
+    fn replace(&self, problem: Option<Problem>, expires: Option<Instant>) -> Option<Problem> {
+        let report = problem.map(|problem| Report { problem, expires });
+        std::mem::replace(&mut *lock(&self.0), report).map(|old| old.problem)
+    }
+}
+
+/// A fault that shows only in single occurrences, such as a refused datagram. The first one is logged. It is a problem
+/// while more follow.
+#[derive(Debug)]
+pub(crate) struct RecurringFault {
+    reporter: ProblemReporter,
+    last_burst: Option<Instant>,
+}
+
+impl RecurringFault {
+    pub(crate) fn new(problems: &ReportedProblems) -> RecurringFault {
+        RecurringFault { reporter: problems.reporter(), last_burst: None }
+    }
+
+    /// Calls `problem` at most once per [`BURST`], so that a flood costs little.
+    pub(crate) fn occurred(&mut self, fields: LogFields<'_>, problem: impl FnOnce() -> Problem) {
+        let now = Instant::now();
+        match self.last_burst.map(|at| now.saturating_duration_since(at)) {
+            Some(ago) if ago < BURST => return,
+            Some(ago) if ago < QUIET => {
+                self.reporter.replace(Some(problem()), Some(now + QUIET));
+            }
+            _ => problem().log(fields),
+        }
+        self.last_burst = Some(now);
+    }
+
+    /// As [`RecurringFault::occurred`], for a fault that is a problem from its first occurrence on.
+    pub(crate) fn report(&mut self, problem: impl FnOnce() -> Problem) {
+        let now = Instant::now();
+        let ago = self.last_burst.map(|at| now.saturating_duration_since(at));
+        if ago.is_some_and(|ago| ago < BURST) {
+            return;
+        }
+        let problem = problem();
+        if ago.is_none_or(|ago| ago >= QUIET) {
+            problem.log(LogFields::default());
+        }
+        self.reporter.replace(Some(problem), Some(now + QUIET));
+        self.last_burst = Some(now);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code panics while it holds a lock.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[test]
+    fn a_problem_reads_as_a_sentence() {
+        let problem = Problem::new("failed", "failed 2 s ago", "restart it").about("orders-1");
+        assert_eq!(problem.to_string(), "orders-1: failed 2 s ago; restart it");
+        assert_eq!(Problem::custom("late", "it is late").to_string(), "it is late");
+    }
+
+    #[test]
+    fn json_has_the_message_and_the_remedy_beside_the_text() {
+        let problem = Problem::new("late", "a; b is late", "wake 'a; b'");
+        let json = serde_json::json!({
+            "kind": "late", "about": null, "text": "a; b is late; wake 'a; b'",
+            "message": "a; b is late", "remedy": "wake 'a; b'",
+        });
+        assert_eq!(serde_json::to_value(&problem).unwrap(), json);
+        assert_eq!(serde_json::from_value::<Problem>(json).unwrap(), problem);
+        let released = serde_json::from_str(r#"{"kind": "late", "about": null, "text": "a; b"}"#);
+        assert_eq!(released.ok(), Some(Problem::custom("late", "a; b")));
+    }
+
+    #[test]
+    fn a_problem_ends_with_its_reporter() {
+        let problems = ReportedProblems::default();
+        let [first, second] = ["first", "second"].map(|kind| {
+            let reporter = problems.reporter();
+            reporter.set(Some(Problem::custom(kind, "")));
+            reporter
+        });
+        drop(first);
+        assert_eq!(problems.list(), [Problem::custom("second", "")]);
+        second.set(None);
+        assert_eq!(problems.list(), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fault_is_a_problem_while_it_recurs() {
+        let problems = ReportedProblems::default();
+        let mut fault = RecurringFault::new(&problems);
+        let mut occur = || fault.occurred(LogFields::default(), || Problem::custom("socket", ""));
+        occur();
+        occur();
+        assert_eq!(problems.list(), [], "one burst");
+        advance(BURST).await;
+        occur();
+        advance(QUIET - BURST).await;
+        assert_eq!(problems.list().len(), 1);
+        advance(BURST).await;
+        occur();
+        assert_eq!(problems.list(), [], "it was over, and this is one burst");
+    }
+}

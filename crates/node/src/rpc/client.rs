@@ -1,0 +1,353 @@
+//! Sends this node's requests to other members: waits for room, chooses a connection, and repeats what did not run.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headcount_state::Name;
+use headcount_swim::{Member, StreamEnd};
+use headcount_wire::{
+    ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader,
+    encode_request_with,
+};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep};
+
+use crate::error::{CallError, NodeError};
+use crate::rpc::CallState;
+use crate::rpc::admission::{Lane, Slot, Slots};
+use crate::rpc::capacity::{Class, PerClass};
+use crate::rpc::pool::{Destination, Kept, Turn};
+use crate::rpc::request::{self, Reply, StreamLimits};
+use crate::rpc::service::CallScope;
+use crate::shared::Shared;
+
+/// The pause after a member's first refusal. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The pause of a call that waits for a kept connection, or for its turn to open one.
+const DIAL_PAUSE: Duration = Duration::from_millis(2);
+
+/// Waiting for room for this long is a problem, and a request that ends without an answer after this long was stuck.
+const LONG_WAIT: Duration = Duration::from_secs(1);
+
+/// How a request is sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Delivery {
+    /// The request may run twice.
+    pub(crate) is_repeatable: bool,
+    /// The time for all of it. By default, it waits for room for as long as a handler may take.
+    pub(crate) deadline: Option<Duration>,
+}
+
+/// A request that needs a new connection, which only the driver can open.
+#[derive(Debug)]
+pub(crate) struct Dial {
+    pub(crate) to: Destination,
+    pub(crate) turn: Turn,
+    /// A call's connection is kept. Other requests are rare, and the member answers them at once, so that a timeout is
+    /// the fault of the network.
+    pub(crate) is_call: bool,
+}
+
+/// It does not keep the node running.
+#[derive(Debug)]
+pub(crate) struct Requester {
+    cluster: ClusterId,
+    name: Name,
+    shared: Arc<Shared>,
+    pub(crate) calls: Arc<CallState>,
+    limits: StreamLimits,
+    slots: PerClass<Slots>,
+    kept: Kept,
+    /// Needs no bound, because each request in it has taken a slot.
+    dials: mpsc::UnboundedSender<Dial>,
+    runtime: Handle,
+}
+
+/// One request, from its start to its end. Dropping it while it waits for room counts as overload.
+struct Pending<'a> {
+    requester: &'a Requester,
+    member: &'a str,
+    service: &'a str,
+    start: Instant,
+    /// The time after the start for which it waits for room.
+    wait_limit: Duration,
+    /// The time after the start at which it ends in any case.
+    limit: Duration,
+    has_waited: bool,
+    is_waiting: bool,
+    /// It may take a kept connection.
+    may_reuse: bool,
+    /// Why its first attempt failed, if it is repeated although that attempt may have run.
+    first_error: &'a mut Option<CallError>,
+}
+
+impl Requester {
+    /// Also returns the driver's end.
+    pub(crate) fn new(
+        cluster: ClusterId,
+        name: Name,
+        shared: Arc<Shared>,
+        calls: Arc<CallState>,
+        limits: StreamLimits,
+        kept: Kept,
+    ) -> (Requester, mpsc::UnboundedReceiver<Dial>) {
+        let (dials, to_dial) = mpsc::unbounded_channel();
+        let (slots, runtime) = (PerClass::new(|it| Slots::new(it.slots())), Handle::current());
+        (Requester { cluster, name, shared, calls, limits, slots, kept, dials, runtime }, to_dial)
+    }
+
+    /// Sends a request to another member, and returns the body of its reply. Cancel safe.
+    pub(crate) async fn ask(
+        &self,
+        name: &str,
+        request: Request,
+        delivery: Delivery,
+    ) -> Result<Vec<u8>, CallError> {
+        let mut first_error = None;
+        let result = self.attempt(name, request, delivery, &mut first_error).await;
+        result.map_err(|error| first_error.filter(|_| !error.may_have_run()).unwrap_or(error))
+    }
+
+    /// The time that a handler has.
+    pub(crate) fn handler_time(&self) -> Duration {
+        self.limits.total
+    }
+
+    async fn attempt(
+        &self,
+        name: &str,
+        request: Request,
+        delivery: Delivery,
+        first_error: &mut Option<CallError>,
+    ) -> Result<Vec<u8>, CallError> {
+        let (member, depth) = (self.find(name)?, CallScope::current().depth());
+        let (class, service) = request::classify(&request);
+        let lane = Lane { service: service.into(), peer: Some(member.id()), depth };
+        let mut header = RequestHeader::default();
+        (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
+        header.depth = depth;
+        let too_long = || CallError::not_delivered(name, "the request exceeds 4 MiB; split it");
+        if matches!(&request, Request::Call { body, .. } if body.len() > MAX_REQUEST_BYTES) {
+            return Err(too_long());
+        }
+        let mut pending = Pending {
+            requester: self,
+            member: name,
+            service,
+            start: self.now(),
+            wait_limit: delivery.deadline.unwrap_or(self.limits.total),
+            limit: delivery.deadline.unwrap_or(self.limits.dial + self.limits.total),
+            has_waited: false,
+            is_waiting: false,
+            may_reuse: false,
+            first_error,
+        };
+        let mut slot = self.slots[class].request(lane, class.weight(&request));
+        if !slot.is_granted() {
+            pending.wait_for_room(slot.granted()).await?;
+            // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
+            if slot.is_stuck() {
+                let now = self.now();
+                pending.wait_for_room(self.sleep(slot.next_retry(now) - now)).await?;
+            }
+        }
+        // Only now, so that waiting calls hold no copy of their bodies.
+        let bytes = Bytes::from(encode_request_with(self.cluster, &header, &request));
+        if bytes.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
+            return Err(too_long());
+        }
+        let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
+        loop {
+            let sent = pending.elapsed();
+            // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
+            pending.may_reuse = is_call && !slot.is_stuck();
+            let reply = pending.send(&bytes, &slot, class, is_call, delivery.is_repeatable).await;
+            let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed | Reply::NotOpened(_)));
+            slot.set_stuck(is_unanswered && pending.elapsed() >= sent + LONG_WAIT);
+            match reply? {
+                Reply::Body(body) => return Ok(body),
+                Reply::Failure(failure) => {
+                    let (member, service) = (name.to_owned(), service.to_owned());
+                    return Err(CallError::Service { member, service, failure });
+                }
+                Reply::Refused(Refusal::OtherMember(other)) => return Err(is_other(name, &other)),
+                Reply::Refused(Refusal::Banned) => {
+                    return Err(CallError::not_delivered(name, "this node is banned"));
+                }
+                Reply::Refused(_) | Reply::NotSent => {}
+                Reply::NotOpened(end) => {
+                    return Err(CallError::not_delivered(name, &request::describe(end)));
+                }
+                Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
+            }
+            let now = self.now();
+            pending.wait_for_room(self.sleep(pause.max(slot.next_retry(now) - now))).await?;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// The member of this name, unless its address is known to be another one's. Older members do not check whom a
+    /// request is for.
+    fn find(&self, name: &str) -> Result<Member, CallError> {
+        let member = self.shared.member(name);
+        let member = member.ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
+        if !member.is_live() {
+            let members = self.shared.members();
+            let mut others = members.live().filter(|other| other.id() != member.id());
+            if let Some(other) = others.find(|other| other.address() == member.address()) {
+                return Err(is_other(name, other.name()));
+            }
+        }
+        Ok(member)
+    }
+
+    /// The time on the node's runtime. A caller may run on any executor.
+    fn now(&self) -> Instant {
+        let _runtime = self.runtime.enter();
+        Instant::now()
+    }
+
+    pub(crate) fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
+        let _runtime = self.runtime.enter();
+        sleep(duration)
+    }
+}
+
+impl Pending<'_> {
+    /// Waits for `room`, until the limit for that.
+    async fn wait_for_room(&mut self, room: impl Future<Output = ()>) -> Result<(), CallError> {
+        let (overload, mut room) = (&self.requester.calls.overload, pin!(room));
+        if !std::mem::replace(&mut self.has_waited, true) {
+            overload.waits();
+        }
+        self.is_waiting = true;
+        loop {
+            let next_report = (self.elapsed() + LONG_WAIT).min(self.wait_limit);
+            let has_room = self.until(next_report, room.as_mut()).await?.is_some();
+            if self.elapsed() >= self.wait_limit {
+                let (member, service) = (self.member.to_owned(), self.service.to_owned());
+                return Err(CallError::Overloaded { member, service });
+            }
+            if self.elapsed() >= LONG_WAIT {
+                overload.waits_long(self.member, self.service);
+            }
+            if has_room {
+                self.is_waiting = false;
+                return Ok(());
+            }
+        }
+    }
+
+    /// Sends the request over a kept connection if there is one, and otherwise over a new one.
+    async fn send(
+        &mut self,
+        request: &Bytes,
+        slot: &Slot,
+        class: Class,
+        is_call: bool,
+        is_repeatable: bool,
+    ) -> Result<Reply, CallError> {
+        // The member may have moved while the request waited.
+        let member = self.requester.find(self.member)?;
+        let to = Destination { address: member.address(), instance: member.life().instance, class };
+        let turn = || {
+            let (reply, answer) = oneshot::channel();
+            (Turn { request: request.clone(), reply }, answer)
+        };
+        // If the member's host is dead, a new connection fails sooner than a kept one.
+        let may_reuse = self.may_reuse && member.is_live();
+        // A frozen node sends nothing: its driver opens no connection.
+        #[cfg(feature = "testing")]
+        let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();
+        let mut last_try = None;
+        let _dial = loop {
+            let (first, answer) = turn();
+            if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
+                let error = match self.reply(answer).await {
+                    Ok(Reply::NotSent) => break None,
+                    Ok(Reply::Closed) => CallError::Closed { member: self.member.to_owned() },
+                    Err(error) => error,
+                    reply => return reply,
+                };
+                // The request may have run. Only one that may run twice gets another connection.
+                if !is_repeatable || self.elapsed() >= self.limit {
+                    return Err(error);
+                }
+                self.first_error.get_or_insert(error);
+                break None;
+            }
+            let now = self.requester.now();
+            let dial = slot.try_dial(last_try.replace(now), now);
+            if dial.is_some() || !may_reuse || class != Class::Application {
+                break dial;
+            }
+            if self.until(self.limit, self.requester.sleep(DIAL_PAUSE)).await?.is_none() {
+                return Err(CallError::not_delivered(
+                    self.member,
+                    "no connection became free in time",
+                ));
+            }
+        };
+        let (turn, answer) = turn();
+        self.requester.dials.send(Dial { to, turn, is_call }).map_err(|_| NodeError::Stopped)?;
+        self.reply(answer).await
+    }
+
+    async fn reply(
+        &self,
+        answer: oneshot::Receiver<Result<Reply, StreamEnd>>,
+    ) -> Result<Reply, CallError> {
+        let problem = match self.until(self.limit, answer).await? {
+            Some(Ok(Ok(reply))) => return Ok(reply),
+            Some(Ok(Err(end))) => request::describe(end),
+            Some(Err(_)) if self.requester.dials.is_closed() => {
+                return Err(NodeError::Stopped.into());
+            }
+            Some(Err(_)) => "the task of its connection has panicked".to_owned(),
+            None => return Err(too_late(self.member, self.limit)),
+        };
+        Err(CallError::no_answer(self.member, problem))
+    }
+
+    /// Awaits `future` until this time after the start.
+    async fn until<T>(
+        &self,
+        time: Duration,
+        future: impl Future<Output = T>,
+    ) -> Result<Option<T>, NodeError> {
+        let timer = self.requester.sleep(time.saturating_sub(self.elapsed()));
+        tokio::select! {
+            biased;
+            // First, because a timer panics once the node's runtime has shut down.
+            () = self.requester.dials.closed() => Err(NodeError::Stopped),
+            output = future => Ok(Some(output)),
+            () = timer => Ok(None),
+        }
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.requester.now().saturating_duration_since(self.start)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if self.is_waiting && !self.requester.dials.is_closed() {
+            self.requester.calls.overload.gave_up(self.member, self.service);
+        }
+    }
+}
+
+pub(crate) fn too_late(member: &str, limit: Duration) -> CallError {
+    CallError::no_answer(member, format!("no answer came within {limit:?}"))
+}
+
+fn is_other(member: &str, other: &Name) -> CallError {
+    CallError::not_delivered(member, &format!("another member, {other}, is at its address"))
+}

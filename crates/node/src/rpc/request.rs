@@ -1,0 +1,166 @@
+//! Requests of one member to another, and their replies.
+
+use std::io;
+use std::time::Duration;
+
+use headcount_swim::StreamEnd;
+use headcount_wire::{
+    CALL_FAILURE_BIT, CallFailure, MAX_REPLY_BYTES, Refusal, Request, STAYS_OPEN_BIT,
+    decode_call_failure, decode_refusal,
+};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::rpc::capacity::Class;
+use crate::transport::connection::{Connection, ConnectionError};
+
+/// A message is read in parts of this size, so that a false length reserves no memory.
+const PART_BYTES: usize = 64 * 1024;
+
+/// The bits before a reply that hold its length.
+const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
+
+/// Timeouts of a stream.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StreamLimits {
+    /// Timeout for opening a stream, and for the first frame of a peer that opened one.
+    pub(crate) dial: Duration,
+    /// Timeout for the whole stream, or for one request on it.
+    pub(crate) total: Duration,
+}
+
+impl StreamLimits {
+    /// Dial: 3 periods, within 1 to 5 seconds. Total: 10 periods, at least 5 seconds.
+    pub(crate) fn for_period(period: Duration) -> StreamLimits {
+        let second = Duration::from_secs(1);
+        StreamLimits {
+            dial: (period * 3).clamp(second, second * 5),
+            total: (period * 10).max(second * 5),
+        }
+    }
+}
+
+/// What became of a request.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Body(Vec<u8>),
+    Failure(CallFailure),
+    /// The member did not carry it out.
+    Refused(Refusal),
+    /// The member closed the connection without a reply.
+    Closed,
+    /// The kept connection that was to carry it ended before any byte of it was sent.
+    NotSent,
+    /// The new connection that was to carry it did not open.
+    NotOpened(StreamEnd),
+}
+
+/// The class of a request, and the service that it counts for.
+pub(crate) fn classify(request: &Request) -> (Class, &str) {
+    match request {
+        Request::View => (Class::Application, "(views)"),
+        Request::Store(_) => (Class::Internal, "(store)"),
+        Request::Call { service, .. } => (Class::of_service(service), service),
+    }
+}
+
+/// Sends an encoded request to the member at the other end. Returns its reply, and whether it has promised to read
+/// another request.
+pub(crate) async fn ask<S>(
+    connection: &mut Connection<S>,
+    request: &[u8],
+) -> Result<(Reply, bool), ConnectionError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let Err(error) = connection.write_all(request).await else {
+        return read_reply(connection).await;
+    };
+    // A member without room for a large request refuses it and closes the connection without reading it.
+    match read_reply(connection).await {
+        Ok((refused @ Reply::Refused(_), _)) => Ok((refused, false)),
+        _ => Err(error),
+    }
+}
+
+pub(crate) async fn read_reply<S>(
+    connection: &mut Connection<S>,
+) -> Result<(Reply, bool), ConnectionError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut word = [0; 4];
+    if !connection.read_exact(&mut word).await? {
+        return Ok((Reply::Closed, false));
+    }
+    let word = u32::from_be_bytes(word);
+    let length = usize::try_from(word & LENGTH_MASK).unwrap_or(usize::MAX);
+    let bytes = read(connection, length, MAX_REPLY_BYTES).await?;
+    let reply = if word & CALL_FAILURE_BIT == 0 {
+        Reply::Body(bytes)
+    } else if let Some(refusal) = decode_refusal(&bytes) {
+        Reply::Refused(refusal)
+    } else {
+        Reply::Failure(decode_call_failure(&bytes).map_err(io::Error::other)?)
+    };
+    Ok((reply, word & STAYS_OPEN_BIT != 0))
+}
+
+/// Sends a reply, with these bits set in its length.
+pub(crate) async fn write_reply<S>(
+    connection: &mut Connection<S>,
+    flags: u32,
+    reply: &[u8],
+) -> Result<(), ConnectionError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let word = flags | u32::try_from(reply.len()).unwrap_or(u32::MAX).min(LENGTH_MASK);
+    connection.write_all(&[&word.to_be_bytes()[..], reply].concat()).await
+}
+
+/// Reads a message of this length, unless it is longer than `max`.
+pub(crate) async fn read<S>(
+    connection: &mut Connection<S>,
+    length: usize,
+    max: usize,
+) -> Result<Vec<u8>, ConnectionError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    if length > max {
+        return Err(io::Error::other("its message is too long").into());
+    }
+    let mut message = Vec::new();
+    while message.len() < length {
+        let at = message.len();
+        message.resize(length.min(at + PART_BYTES), 0);
+        if !connection.read_exact(&mut message[at..]).await? {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+    }
+    Ok(message)
+}
+
+pub(crate) fn end_of_error(error: ConnectionError) -> StreamEnd {
+    match error {
+        ConnectionError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            StreamEnd::Refused
+        }
+        ConnectionError::Io(error) => StreamEnd::Failed(error.to_string()),
+        ConnectionError::OtherProtocol => StreamEnd::OtherProtocol,
+        ConnectionError::Keys(keys) => StreamEnd::NoCommonKey(keys.to_string()),
+    }
+}
+
+pub(crate) fn timed_out(what: &str, after: Duration) -> StreamEnd {
+    StreamEnd::Failed(format!("{what} within {after:?}"))
+}
+
+/// Why there is no answer.
+pub(crate) fn describe(end: StreamEnd) -> String {
+    match end {
+        StreamEnd::Refused => "nothing listens at its address".to_owned(),
+        StreamEnd::Finished | StreamEnd::OtherProtocol => "it closed the connection".to_owned(),
+        StreamEnd::NoCommonKey(problem) | StreamEnd::Failed(problem) => problem,
+    }
+}

@@ -1,0 +1,273 @@
+//! What passes between the driver and the handles of a node: published state, events and commands.
+
+pub(crate) mod command;
+pub(crate) mod contact;
+pub(crate) mod contacts;
+pub(crate) mod events;
+pub(crate) mod listing;
+pub(crate) mod remote_view;
+pub(crate) mod restarts;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use dashmap::DashMap;
+use headcount_state::{MemberId, Name, Standing, Status, Time};
+use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part};
+use tokio::sync::broadcast::{self, WeakSender};
+use tokio::sync::{Notify, watch};
+
+use self::contact::Contact;
+use self::listing::Listing;
+use crate::clock::{Clock, WallClock, WallSteps};
+use crate::problem::ReportedProblems;
+use crate::problem::diagnosis::SeedProblems;
+use crate::quorum::{Quorum, QuorumSnapshot};
+use crate::stats::{Condition, NodeStats, Parameters};
+
+/// An event on its way to the readers. The channel has room for the largest event in each place, so it holds
+/// pointers.
+pub(crate) type SharedEvent = Arc<Event>;
+
+/// Only the driver writes this, except for the problems. Readers never wait for it.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) directory: DashMap<MemberId, Member>,
+    pub(crate) snapshot: ArcSwap<Members>,
+    pub(crate) report: ArcSwap<DriverReport>,
+    pub(crate) contacts: ArcSwap<Vec<(MemberId, Contact)>>,
+    pub(crate) quorum: ArcSwap<QuorumSnapshot>,
+    pub(crate) bans: ArcSwap<Bans>,
+    pub(crate) seed_problems: ArcSwap<SeedProblems>,
+    /// Failed members that have not returned, the latest first.
+    pub(crate) missing: ArcSwap<Vec<Member>>,
+    /// Whether this node has learned which members were missing before it started.
+    pub(crate) knows_missing: AtomicBool,
+    /// Whether the members of the state file still have time to appear, and so are neither live nor missing.
+    pub(crate) awaits_restored: AtomicBool,
+    pub(crate) wall: WallClock,
+    pub(crate) problems: ReportedProblems,
+    /// Notified when the directory shows that a member has failed.
+    pub(crate) verdicts: Notify,
+    /// The node is frozen while this channel has a receiver.
+    #[cfg(feature = "testing")]
+    pub(crate) frozen: watch::Sender<()>,
+    /// How full the bounded parts of the engine are.
+    pub(crate) parts: ArcSwap<Vec<Part>>,
+    events: WeakSender<SharedEvent>,
+    /// Whether the node is ready. The channel closes once the driver and its sockets are gone.
+    ready: watch::Receiver<bool>,
+    clock: Clock,
+    /// The engine's Unix time at its time zero, in milliseconds. It may wrap around.
+    unix_origin_ms: AtomicU64,
+    period: Duration,
+    last_tick_us: AtomicU64,
+    departed_acks: AtomicUsize,
+}
+
+/// The members that operators keep out, the epoch of the list, and the parameters to store with that epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bans {
+    pub(crate) epoch: u32,
+    pub(crate) parameters: Option<headcount_swim::Parameters>,
+    pub(crate) list: Vec<Ban>,
+}
+
+/// State of the driver itself, refreshed at least once a period.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DriverReport {
+    pub(crate) rejoins_at: Option<Time>,
+    pub(crate) address: SocketAddr,
+    pub(crate) stats: NodeStats,
+    pub(crate) standing: Standing,
+    pub(crate) local_health: u8,
+    pub(crate) isolated: bool,
+    pub(crate) warning: u8,
+    pub(crate) not_reached: bool,
+    pub(crate) late: bool,
+    pub(crate) loses_large_datagrams: bool,
+    pub(crate) clock_difference_ms: i64,
+    pub(crate) health: ClusterHealth,
+    pub(crate) parameters: Parameters,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        (members, report, quorum): (Members, DriverReport, QuorumSnapshot),
+        events: &broadcast::Sender<SharedEvent>,
+        ready: watch::Receiver<bool>,
+        (clock, wall): (Clock, WallClock),
+        period: Duration,
+        problems: ReportedProblems,
+    ) -> Shared {
+        Shared {
+            directory: members.iter().map(|member| (member.id(), member.clone())).collect(),
+            snapshot: ArcSwap::from_pointee(members),
+            report: ArcSwap::from_pointee(report),
+            contacts: ArcSwap::default(),
+            quorum: ArcSwap::from_pointee(quorum),
+            bans: ArcSwap::default(),
+            seed_problems: ArcSwap::default(),
+            verdicts: Notify::new(),
+            #[cfg(feature = "testing")]
+            frozen: watch::Sender::new(()),
+            problems,
+            missing: ArcSwap::default(),
+            knows_missing: AtomicBool::new(false),
+            awaits_restored: AtomicBool::new(true),
+            wall,
+            unix_origin_ms: AtomicU64::new(0),
+            parts: ArcSwap::default(),
+            events: events.downgrade(),
+            ready,
+            clock,
+            period,
+            last_tick_us: AtomicU64::new(clock.now().as_micros()),
+            departed_acks: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.clock.now()
+    }
+
+    /// The Unix time in milliseconds that this node goes by: its host's, unless the engine has found that wrong or is
+    /// still checking a step.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        let origin_ms = self.unix_origin_ms.load(Ordering::Relaxed);
+        let (of_engine, of_host) =
+            (origin_ms.wrapping_add(self.now().as_millis()), self.wall.unix_ms());
+        // The host's clock is more exact, and the order of writes on different hosts depends on that.
+        if of_host.abs_diff(of_engine) < 2 * WallSteps::NOISE_MS { of_host } else { of_engine }
+    }
+
+    /// Takes the engine's Unix time. Returns whether it has stepped.
+    pub(crate) fn set_unix_time(&self, now: Time, unix_ms: u64) -> bool {
+        let origin_ms = unix_ms.wrapping_sub(now.as_millis());
+        self.unix_origin_ms.swap(origin_ms, Ordering::Relaxed) != origin_ms
+    }
+
+    pub(crate) fn members(&self) -> Members {
+        Members::clone(&self.snapshot.load())
+    }
+
+    /// The member with this node's name, if that is this process. The instance of a process changes when it finds
+    /// that it was cloned.
+    pub(crate) fn own(&self, name: &str) -> Option<Member> {
+        self.member(name).filter(|member| self.snapshot.load().is_own(member))
+    }
+
+    pub(crate) fn listing(&self) -> Listing {
+        Listing { recorded: self.members(), missing: self.missing.load_full() }
+    }
+
+    pub(crate) fn member(&self, name: &str) -> Option<Member> {
+        let member = self.directory.get(&MemberId::of(name))?.value().clone();
+        (member.name().as_str() == name).then_some(member)
+    }
+
+    pub(crate) fn is_banned(&self, name: &Name) -> bool {
+        self.bans.load().list.iter().any(|ban| ban.name == *name)
+    }
+
+    /// Waits until the process that has this name is declared failed. A verdict that is known already does not count.
+    pub(crate) async fn new_verdict(&self, name: &str) {
+        let failed_life =
+            |member: &Member| (member.status() == Status::Failed).then(|| member.life());
+        let Some(first) = self.member(name) else { return std::future::pending().await };
+        loop {
+            let verdict = self.verdicts.notified();
+            let life = self.member(name).as_ref().and_then(failed_life);
+            if life != failed_life(&first)
+                && life.is_some_and(|it| it.instance == first.life().instance)
+            {
+                return;
+            }
+            verdict.await;
+        }
+    }
+
+    /// Subscribes to future events. The channel is closed if the node has stopped.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<SharedEvent> {
+        match self.events.upgrade() {
+            Some(sender) => sender.subscribe(),
+            None => broadcast::channel(1).1,
+        }
+    }
+
+    /// Number of events that the slowest subscriber has not read yet.
+    pub(crate) fn unread_events(&self) -> usize {
+        self.events.upgrade().map_or(0, |sender| sender.len())
+    }
+
+    pub(crate) fn condition(&self) -> Condition {
+        let report = **self.report.load();
+        let running = self.is_running();
+        let ticked = Time::from_micros(self.last_tick_us.load(Ordering::Relaxed));
+        let last_tick = self.now().since(ticked);
+        Condition {
+            running,
+            last_tick,
+            // The cluster may have chosen a longer period since the start.
+            stalled: running && last_tick > self.period.max(report.parameters.period) * 2,
+            ready: self.is_ready(),
+            standing: report.standing,
+            local_health: report.local_health,
+            isolated: report.isolated,
+            warning: report.warning,
+            not_reached: report.not_reached,
+            late: report.late,
+            loses_large_datagrams: report.loses_large_datagrams,
+            clock_difference_ms: report.clock_difference_ms,
+        }
+    }
+
+    pub(crate) fn quorum(&self) -> Quorum {
+        Quorum::new(&self.quorum.load(), self.clock, self.is_running())
+    }
+
+    /// The quorum, once voters have had the time to answer: each votes a detection time after its start.
+    pub(crate) fn settled_quorum(&self) -> Option<Quorum> {
+        let detection_time = self.report.load().parameters.detection_time;
+        (self.clock.uptime() > detection_time * 2).then(|| self.quorum())
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.ready.has_changed().is_ok()
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_running() && *self.ready.borrow()
+    }
+
+    /// Whether the node has joined, and hears other members.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.is_ready() && self.snapshot.load().live_len() > 1 && !self.report.load().isolated
+    }
+
+    /// Waits until the node is ready. Returns false if it stops instead.
+    pub(crate) async fn ready(&self) -> bool {
+        self.ready.clone().wait_for(|ready| *ready).await.is_ok() && self.is_running()
+    }
+
+    /// Waits until the driver has ended.
+    pub(crate) async fn stopped(&self) {
+        let mut ready = self.ready.clone();
+        while ready.changed().await.is_ok() {}
+    }
+
+    pub(crate) fn ticked(&self, now: Time) {
+        self.last_tick_us.store(now.as_micros(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn departed_acks(&self) -> usize {
+        self.departed_acks.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_departed_acks(&self, count: usize) {
+        self.departed_acks.store(count, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,114 @@
+//! What another member sees: [`Node::view_of`](crate::Node::view_of).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headcount_heartbeat::LinkCondition;
+use headcount_state::{MemberId, Name, Time};
+use headcount_swim::Member;
+use headcount_wire::{LinkReport, ViewReply, encode_view_reply_with};
+use serde::{Deserialize, Serialize};
+
+use crate::shared::Shared;
+use crate::shared::contact::Contact;
+use crate::shared::listing::Listing;
+use crate::text::escape_controls;
+
+/// What another member sees.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RemoteView {
+    /// The member's name.
+    pub name: Name,
+    /// The hash of the live members in its view. Compare with [`Members::view_id`](crate::Members::view_id).
+    pub view_id: u64,
+    /// Whether the member is part of its cluster.
+    pub joined: bool,
+    /// The members in its table and those that it misses, sorted by name. Without what only that node observes,
+    /// such as [`Member::is_recovering`].
+    pub members: Vec<Member>,
+    /// Its links to the members that it heard lately.
+    pub links: Vec<RemoteLink>,
+    /// The release that the member runs, such as `0.1.3`. `None`: 0.1.2 or older.
+    pub release: Option<String>,
+}
+
+/// The release of this library.
+pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// The part of the details in a reply that members get, too.
+#[derive(Deserialize, Serialize)]
+struct Release {
+    release: String,
+}
+
+/// The link of another member to a third one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct RemoteLink {
+    /// The third member.
+    pub member: MemberId,
+    /// How long ago it was heard.
+    pub heard: Duration,
+    /// Quality of the link; `None` if the member does not ping the third one.
+    pub condition: Option<LinkCondition>,
+}
+
+/// What this node sees.
+pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewReply {
+    let now = shared.now();
+    let link = |(member, contact): &(MemberId, Contact)| {
+        let link = contact.link.unwrap_or_default();
+        LinkReport {
+            member: *member,
+            heard: now.since(contact.heard),
+            pings: link.samples,
+            lost: (link.loss * link.samples as f32).round() as u32,
+            latency: link.latency,
+            jitter: link.jitter,
+        }
+    };
+    ViewReply {
+        name: name.clone(),
+        view_id: listing.recorded.view_id(),
+        joined: shared.is_ready(),
+        links: shared.contacts.load().iter().map(link).collect(),
+        updates: listing.iter().map(|member| member.update(now)).collect(),
+    }
+}
+
+/// The encoded reply to another member.
+pub(crate) fn encoded_reply(name: &Name, shared: &Shared) -> Vec<u8> {
+    let details = serde_json::to_string(&Release { release: RELEASE.to_owned() }).ok();
+    encode_view_reply_with(&reply(name, shared, &shared.listing()), details)
+}
+
+impl RemoteView {
+    /// Converts a reply that arrived at `now`.
+    pub(crate) fn new(reply: ViewReply, details: Option<&str>, now: Time) -> RemoteView {
+        let ViewReply { name, view_id, joined, links, updates } = reply;
+        let mut members: Vec<Member> =
+            updates.iter().filter_map(|update| Member::reported(update, now)).collect();
+        members.sort_unstable_by(|a, b| a.name().cmp(b.name()));
+        let link = |link: LinkReport| RemoteLink {
+            member: link.member,
+            heard: link.heard,
+            condition: (link.pings > 0).then(|| LinkCondition {
+                latency: link.latency,
+                jitter: link.jitter,
+                loss: link.lost as f32 / link.pings as f32,
+                samples: link.pings,
+            }),
+        };
+        let release = details.and_then(|details| serde_json::from_str::<Release>(details).ok());
+        let release = release.map(|it| escape_controls(&it.release).to_string());
+        let links = links.into_iter().map(link).collect();
+        RemoteView { name, view_id, joined, members, links, release }
+    }
+
+    /// The view of this node itself.
+    pub(crate) fn own(name: &Name, shared: &Arc<Shared>) -> RemoteView {
+        let view = RemoteView::new(reply(name, shared, &shared.listing()), None, shared.now());
+        RemoteView { release: Some(RELEASE.to_owned()), ..view }
+    }
+}

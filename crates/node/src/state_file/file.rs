@@ -1,0 +1,229 @@
+//! Reads and replaces the state file, and refuses files that belong to somebody else.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Write};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use headcount_state::Name;
+use tempfile::NamedTempFile;
+use tokio::task::spawn_blocking;
+
+use super::{Saved, SavedPeer, VERSION};
+use crate::error::NodeError;
+use crate::problem::Problem;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::saved::file";
+
+/// No state file is this large.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The state file of a node.
+#[derive(Debug)]
+pub(crate) struct StateFile {
+    path: PathBuf,
+    /// The file at the path, with a shared lock that tells other processes that this node runs.
+    held: Option<File>,
+}
+
+impl StateFile {
+    pub(crate) fn new(path: PathBuf) -> StateFile {
+        StateFile { path, held: None }
+    }
+
+    /// Reads the file, if there is one. A damaged state file is reported and ignored. `is_host_name`: the name changes
+    /// with that of the host, so the file may have another one.
+    ///
+    /// # Errors
+    /// The file cannot be read, belongs to another node, or is not a state file. It must not be replaced then.
+    pub(crate) async fn read(
+        &mut self,
+        cluster: &str,
+        name: &Name,
+        is_host_name: bool,
+    ) -> Result<Saved, NodeError> {
+        let (cluster, name) = (cluster.to_owned(), name.to_string());
+        let fresh = Saved { version: VERSION, cluster, name, ..Saved::default() };
+        let path = self.path.display();
+        let problem = |problem: String| NodeError::setting("state_file", &path, problem);
+        let file = self.path.clone();
+        let read = spawn_blocking(move || read_bounded(&file)).await;
+        let (file, text, is_in_use) = match read.map_err(io::Error::other).flatten() {
+            Ok(read) => read,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(fresh),
+            Err(error) => return Err(problem(format!("cannot be read: {error}"))),
+        };
+        self.held = Some(file);
+        let is_own = |saved: &Saved| {
+            saved.cluster == fresh.cluster
+                && (saved.name == fresh.name || is_host_name && !is_in_use)
+        };
+        match serde_json::from_slice::<Saved>(&text) {
+            Ok(saved) if !is_own(&saved) => {
+                let Saved { cluster, name, .. } = saved;
+                Err(problem(format!(
+                    "belongs to the member {name} of the cluster {cluster}; give each node its own file"
+                )))
+            }
+            Ok(mut saved) if saved.version == VERSION => {
+                if saved.name != fresh.name {
+                    let (old, new) = (std::mem::replace(&mut saved.name, fresh.name), &saved.name);
+                    // Not a `Problem`: the next write has the new name.
+                    tracing::event!(
+                        target: LOG_TARGET,
+                        tracing::Level::WARN,
+                        %path,
+                        "the state file is that of {old:?}, and this host is now called {new:?}; this node takes the \
+                         file over, and joins under the new name"
+                    );
+                }
+                // An earlier release kept no names.
+                if saved.known.is_empty() {
+                    let peer = |address: &SocketAddr| SavedPeer {
+                        name: String::new(),
+                        address: *address,
+                        lost_ms: 0,
+                        zone: String::new(),
+                    };
+                    saved.known = saved.peers.iter().map(peer).collect();
+                }
+                Ok(saved)
+            }
+            Err(_) if !could_have_written(&fresh, &text) => Err(problem(
+                "is not a state file, and would be overwritten; choose another path, or remove the file".to_owned(),
+            )),
+            unreadable => {
+                let error = unreadable.err().map(|error| error.to_string());
+                // Not a `Problem`: the next write replaces the file.
+                tracing::event!(
+                    target: LOG_TARGET,
+                    tracing::Level::WARN,
+                    %path,
+                    error = error.as_deref().unwrap_or("another version wrote it"),
+                    "state file cannot be understood; this node starts without it"
+                );
+                Ok(fresh)
+            }
+        }
+    }
+
+    /// Returns the problem if the file could not be written.
+    pub(super) async fn check_writable(&self, saved: &Saved) -> Option<Problem> {
+        self.run(saved, write_draft).await.err()
+    }
+
+    /// Replaces the file. Returns the problem if that fails.
+    pub(super) async fn write(&mut self, saved: &Saved) -> Option<Problem> {
+        self.run(saved, replace).await.map(|file| self.held = Some(file)).err()
+    }
+
+    /// Runs `write` on a thread that may block.
+    async fn run<T: Send + 'static>(
+        &self,
+        saved: &Saved,
+        write: fn(&Saved, &Path) -> io::Result<T>,
+    ) -> Result<T, Problem> {
+        let (saved, path) = (saved.clone(), self.path.clone());
+        let result = spawn_blocking(move || write(&saved, &path)).await;
+        result.map_err(io::Error::other).flatten().map_err(|error| {
+            let message = format!(
+                "this node cannot write its state file {}, so it may not find its cluster after a restart: {error}",
+                self.path.display()
+            );
+            let remedy = "make sure that the folder exists, is writable and has room";
+            Problem::new("state_file", message, remedy)
+        })
+    }
+}
+
+/// Whether the text begins as a file of this node does, in any version. A crash may cut a file short or zero it.
+fn could_have_written(saved: &Saved, text: &[u8]) -> bool {
+    let Saved { cluster, name, .. } = saved;
+    let [cluster, name] = [cluster, name].map(|it| serde_json::Value::from(it.as_str()));
+    let header = format!(r#"{{"version":,"cluster":{cluster},"name":{name}"#);
+    let counts = |byte: &u8| !(byte.is_ascii_whitespace() || byte.is_ascii_digit() || *byte == 0);
+    let mut pairs = text.iter().copied().filter(counts).zip(header.bytes().filter(counts));
+    let is_blank = text.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace());
+    is_blank || text.starts_with(b"{") && pairs.all(|(found, expected)| found == expected)
+}
+
+/// Returns the file with its lock, its contents, and whether a running node had a lock on it.
+fn read_bounded(path: &Path) -> io::Result<(File, Vec<u8>, bool)> {
+    // Opening a pipe would block, and the next write would replace a device.
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other("it is not a state file; choose another path"));
+    }
+    let (file, mut text) = (File::open(path)?, Vec::new());
+    let is_in_use = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    // Not every file system has locks.
+    let _ = (file.unlock(), file.try_lock_shared());
+    (&file).take(FILE_BYTES_MAX).read_to_end(&mut text)?;
+    Ok((file, text, is_in_use))
+}
+
+/// Writes a temporary file beside `path`.
+fn write_draft(saved: &Saved, path: &Path) -> io::Result<NamedTempFile> {
+    let mut draft =
+        tempfile::Builder::new().prefix(".headcount-state-").tempfile_in(folder(path))?;
+    draft.write_all(&serde_json::to_vec_pretty(saved)?)?;
+    Ok(draft)
+}
+
+/// A crash leaves the old or the new file whole. Returns the new one with its lock.
+fn replace(saved: &Saved, path: &Path) -> io::Result<File> {
+    let draft = write_draft(saved, path)?;
+    draft.as_file().sync_all()?;
+    let _ = draft.as_file().try_lock_shared();
+    let file = draft.persist(path)?;
+    // Syncing the folder makes the new name durable. Not every system supports that.
+    let _ = File::open(folder(path)).and_then(|folder| folder.sync_all());
+    Ok(file)
+}
+
+fn folder(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn read(path: &Path, cluster: &str, name: &str, is_host: bool) -> Result<Saved, String> {
+        let (mut file, name) = (StateFile::new(path.to_owned()), Name::new(name).unwrap());
+        file.read(cluster, &name, is_host).await.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn a_damaged_file_is_ignored_and_that_of_another_node_is_refused() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("state");
+        let mut saved = read(&path, "c", "a", false).await.expect("none yet");
+        saved.generation = 7;
+        replace(&saved, &path).expect("written");
+        assert_eq!(read(&path, "c", "a", false).await.expect("readable"), saved);
+        let error = read(&path, "c", "b", false).await.expect_err("not its own");
+        assert!(error.contains("the member a of the cluster c"), "{error}");
+        let text = std::fs::read(&path).expect("readable");
+        std::fs::write(&path, &text[..text.len() / 2]).expect("written");
+        assert_eq!(read(&path, "c", "a", false).await.expect("ignored").generation, 0);
+    }
+
+    #[tokio::test]
+    async fn a_renamed_host_takes_its_file_unless_a_node_uses_it_or_the_cluster_differs() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("state");
+        let saved = Saved { generation: 7, ..read(&path, "c", "a", true).await.expect("none yet") };
+        let mut writer = StateFile::new(path.clone());
+        assert_eq!(writer.write(&saved).await, None);
+        assert!(read(&path, "c", "b", true).await.is_err(), "its writer runs");
+        let mut reader = StateFile::new(path.clone());
+        reader.read("c", &Name::new("a").unwrap(), true).await.expect("its own");
+        drop(writer);
+        assert!(read(&path, "c", "b", true).await.is_err(), "its reader runs");
+        drop(reader);
+        assert!(read(&path, "other", "b", true).await.is_err());
+        assert_eq!(read(&path, "c", "b", true).await, Ok(Saved { name: "b".to_owned(), ..saved }));
+    }
+}

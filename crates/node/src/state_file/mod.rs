@@ -1,0 +1,263 @@
+//! What a node keeps in a file for its next start: the members, its generation, the bans and the parameters, and which
+//! lives have ended.
+//!
+//! So it finds its cluster again without seeds, also at another address, and a cluster that was stopped as a
+//! whole still keeps out whom operators evicted, and misses the members that do not return.
+
+mod file;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use headcount_state::{Instance, Life, MemberId, Name, Status, Time};
+use headcount_swim::{Ban, Engine, Member, Members, Parameters};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::shared::command::Command;
+use crate::shared::{Bans, Shared};
+pub(crate) use file::StateFile;
+
+const VERSION: u32 = 1;
+
+/// How often the file is written, if something changed.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// At most this many live peers are kept, and as many lost ones.
+const PEERS_MAX: usize = 64;
+
+/// At most this many members are kept, the missing ones first. So the file stays below the size that any release reads.
+const MEMBERS_MAX: usize = 16_384;
+
+/// The time of a failure is computed anew for each write. A smaller difference is no reason to write.
+const NOISE_MS: u64 = 2_000;
+
+/// The contents of the file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Saved {
+    version: u32,
+    cluster: String,
+    name: String,
+    pub(crate) generation: u64,
+    /// The addresses of all `known` peers.
+    pub(crate) peers: Vec<SocketAddr>,
+    /// The epoch of the bans and the parameters.
+    epoch: u32,
+    bans: Vec<SavedBan>,
+    /// Lives of members that ended lately, so that a late claim does not bring one back.
+    #[serde(default)]
+    ended: Vec<SavedLife>,
+    /// Live peers and lost ones. The others of a cluster may have stopped first, and come back last.
+    #[serde(default)]
+    known: Vec<SavedPeer>,
+    /// The parameters of `epoch`. Absent while they are those of the configuration, and up to release 0.1.2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    parameters: Option<SavedParameters>,
+    /// The live and the missing members. Absent up to release 0.1.2, whose `known` has some of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    members: Option<Vec<SavedPeer>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedParameters {
+    /// The number of the detector in the protocol.
+    detector: u32,
+    detection_time_ms: u32,
+    period_ms: u32,
+    /// The id of a member, or 0.
+    changed_by: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedPeer {
+    name: String,
+    address: SocketAddr,
+    /// When this node missed it first, in Unix milliseconds. 0: it is live.
+    lost_ms: u64,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    zone: String,
+}
+
+impl SavedPeer {
+    fn new(member: &Member, lost_ms: u64) -> SavedPeer {
+        let (name, zone) = (member.name().to_string(), member.zone().to_owned());
+        SavedPeer { name, address: member.address(), lost_ms, zone }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedLife {
+    member: u64,
+    generation: u64,
+    instance: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedBan {
+    name: String,
+    until_ms: u64,
+    reason: String,
+}
+
+impl Saved {
+    /// Gives a new engine what the last run knew.
+    pub(crate) fn restore(&self, engine: &mut Engine, now: Time) {
+        let parameters = self.parameters.map(|saved| Parameters {
+            epoch: self.epoch,
+            detector: saved.detector,
+            detection_time: Duration::from_millis(saved.detection_time_ms.into()),
+            period: Duration::from_millis(saved.period_ms.into()),
+            changed_by: MemberId::from_u64(saved.changed_by),
+        });
+        engine.restore_settings(now, self.bans(), (self.epoch, parameters));
+        engine.restore_ended_lives(now, self.ended());
+        let now_ms = engine.table().unix_millis(now);
+        let member = |peer: &SavedPeer| {
+            let age_ms = if peer.lost_ms == 0 { 0 } else { now_ms.saturating_sub(peer.lost_ms) };
+            let name = Name::new(&peer.name).ok()?;
+            Some((name, peer.address, peer.zone.clone(), Duration::from_millis(age_ms)))
+        };
+        let members = self.members.as_ref().unwrap_or(&self.known);
+        engine.restore_members(now, members.iter().filter_map(member));
+    }
+
+    fn bans(&self) -> Vec<Ban> {
+        let ban = |ban: &SavedBan| {
+            let (until_ms, reason) = (ban.until_ms, ban.reason.clone());
+            Some(Ban { name: Name::new(&ban.name).ok()?, until_ms, reason })
+        };
+        self.bans.iter().filter_map(ban).collect()
+    }
+
+    fn ended(&self) -> Vec<(MemberId, Life)> {
+        let life = |ended: &SavedLife| {
+            let instance = Instance::from_u64(ended.instance)?;
+            let life = Life { generation: ended.generation, instance };
+            Some((MemberId::from_u64(ended.member)?, life))
+        };
+        self.ended.iter().filter_map(life).collect()
+    }
+
+    /// The state of a node now. A lost peer is kept for `missing_ttl`.
+    fn update(&mut self, shared: &Shared, missing_ttl: Duration) {
+        let awaits_restored = shared.awaits_restored.load(Ordering::Acquire);
+        let members = shared.members();
+        if let Some(own) = members.get(&self.name) {
+            self.generation = self.generation.max(own.life().generation);
+        }
+        let bans = shared.bans.load();
+        if awaits_restored {
+            self.members.get_or_insert_with(|| self.known.clone());
+        } else {
+            self.follow_members(&members, shared);
+        }
+        self.follow_peers(&members, &bans, shared.unix_ms(), missing_ttl);
+        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        self.parameters = bans.parameters.map(|parameters| SavedParameters {
+            detector: parameters.detector,
+            detection_time_ms: millis(parameters.detection_time),
+            period_ms: millis(parameters.period),
+            changed_by: parameters.changed_by.map_or(0, MemberId::as_u64),
+        });
+        let saved = |ban: &Ban| SavedBan {
+            name: ban.name.to_string(),
+            until_ms: ban.until_ms,
+            reason: ban.reason.clone(),
+        };
+        (self.epoch, self.bans) = (bans.epoch, bans.list.iter().map(saved).collect());
+    }
+
+    fn follow_members(&mut self, members: &Members, shared: &Shared) {
+        let before = self.members.take().unwrap_or_default();
+        let before: BTreeMap<&str, u64> = before.iter().map(|it| (&*it.name, it.lost_ms)).collect();
+        let (missing, now, now_ms) = (shared.missing.load(), shared.now(), shared.unix_ms());
+        let missing = missing.iter().map(|member| {
+            let lost_ms = now_ms.saturating_sub(now.since(member.since()).as_millis() as u64);
+            let written = before.get(member.name().as_str()).copied();
+            let written = written.filter(|written| written.abs_diff(lost_ms) < NOISE_MS);
+            SavedPeer::new(member, written.unwrap_or(lost_ms).max(1))
+        });
+        let live = members.others().filter(|it| it.is_live()).map(|it| SavedPeer::new(it, 0));
+        self.members = Some(missing.chain(live).take(MEMBERS_MAX).collect());
+    }
+
+    fn follow_peers(&mut self, members: &Members, bans: &Bans, now_ms: u64, missing_ttl: Duration) {
+        let peer = SavedPeer::new;
+        let live: Vec<&Member> = members.others().filter(|member| member.is_live()).collect();
+        let failed = members.others().filter(|member| member.status() == Status::Failed);
+        let mut lost: BTreeMap<SocketAddr, SavedPeer> =
+            failed.map(|member| (member.address(), peer(member, now_ms))).collect();
+        for known in std::mem::take(&mut self.known) {
+            let lost_ms = if known.lost_ms == 0 { now_ms } else { known.lost_ms };
+            lost.insert(known.address, SavedPeer { lost_ms, ..known });
+        }
+        for member in &live {
+            lost.remove(&member.address());
+        }
+        let ttl_ms = u64::try_from(missing_ttl.as_millis()).unwrap_or(u64::MAX);
+        lost.retain(|_, peer| {
+            // `headcount forget` bans a member for a moment.
+            let is_banned = bans.list.iter().any(|ban| ban.name.as_str() == peer.name);
+            let member = members.get(&peer.name);
+            let is_gone = member.is_some_and(|member| member.status() != Status::Failed);
+            // A node that is cut off keeps the addresses that it knew.
+            let is_over = !live.is_empty() && peer.lost_ms.saturating_add(ttl_ms) <= now_ms;
+            !is_banned && !is_gone && !is_over
+        });
+        let mut lost: Vec<SavedPeer> = lost.into_values().collect();
+        lost.sort_by_key(|peer| Reverse(peer.lost_ms));
+        lost.truncate(PEERS_MAX);
+        let step = live.len().div_ceil(PEERS_MAX).max(1);
+        self.known = live.into_iter().step_by(step).map(|member| peer(member, 0)).collect();
+        self.known.extend(lost);
+        self.peers = self.known.iter().map(|peer| peer.address).collect();
+    }
+}
+
+/// Keeps the file up to date until the node has stopped.
+pub(crate) async fn keep(
+    mut file: StateFile,
+    mut saved: Saved,
+    shared: Arc<Shared>,
+    commands: mpsc::WeakSender<Command>,
+    missing_ttl: Duration,
+) {
+    let reporter = shared.problems.reporter();
+    // A wrong folder shows at once, while the operator still looks.
+    reporter.set(file.check_writable(&saved).await);
+    let mut written = None;
+    loop {
+        let stopped = tokio::select! {
+            () = shared.stopped() => true,
+            () = tokio::time::sleep(SAVE_INTERVAL) => false,
+        };
+        saved.update(&shared, missing_ttl);
+        if let Some(ended) = ended_lives(&commands).await {
+            let life = |(member, Life { generation, instance }): (MemberId, Life)| SavedLife {
+                member: member.as_u64(),
+                generation,
+                instance: instance.as_u64(),
+            };
+            saved.ended = ended.into_iter().map(life).collect();
+        }
+        if written.as_ref() != Some(&saved) {
+            let problem = file.write(&saved).await;
+            written = problem.is_none().then(|| saved.clone());
+            reporter.set(problem);
+        }
+        if stopped {
+            return;
+        }
+    }
+}
+
+/// The lives that ended lately. `None` if the node has stopped.
+async fn ended_lives(commands: &mpsc::WeakSender<Command>) -> Option<Vec<(MemberId, Life)>> {
+    let (reply, answer) = oneshot::channel();
+    commands.upgrade()?.send(Command::EndedLives(reply)).await.ok()?;
+    answer.await.ok()
+}

@@ -1,0 +1,450 @@
+//! The tasks that each serve one connection: they carry frames to and from the driver, or answer requests.
+//!
+//! A stream task knows nothing of the protocol. It asks the driver for the next [`StreamStep`], carries it
+//! out, and asks again.
+
+pub(crate) mod faults;
+pub(crate) mod incoming;
+pub(crate) mod inspections;
+mod outgoing;
+mod unauthenticated;
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use headcount_seal::stream::Preamble;
+use headcount_swim::{StreamEnd, StreamId, StreamOpen, StreamStep};
+use headcount_wire::{Will, frame_length, is_request};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use self::faults::{Dialled, Outcome};
+use self::incoming::Answers;
+use self::outgoing::Outgoing;
+use self::unauthenticated::{Place, Unproven};
+use crate::rpc::capacity::PerClass;
+use crate::rpc::client::Dial;
+use crate::rpc::pool::Kept;
+use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
+use crate::transport::Transport;
+use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
+
+/// At most this many open streams in each direction.
+const STREAMS_MAX: usize = 128;
+
+/// A message from a stream task to the driver.
+#[derive(Debug)]
+pub(crate) enum StreamInput<S> {
+    /// The stream to this address is open.
+    Opened(SocketAddr),
+    /// A peer opened a stream, and has a key of this node if one is needed.
+    Accepted { from: SocketAddr, connection: Connection<S> },
+    /// A member has a request.
+    Requested(Connection<S>),
+    /// A member gives its will.
+    Will(Will, Connection<S>),
+    /// A peer opened a stream, and cannot use it.
+    Rejected { from: SocketAddr, error: ConnectionError },
+    /// The task is ready for the next step.
+    Next { id: StreamId, reply: oneshot::Sender<StreamStep> },
+    /// A frame arrived, and the task is ready for the next step.
+    Frame { id: StreamId, frame: Vec<u8>, reply: oneshot::Sender<StreamStep> },
+    /// The stream ended before the engine closed it.
+    Ended { id: StreamId, end: StreamEnd },
+    /// A stream or a request of this node is over.
+    Dialled(Dialled),
+}
+
+type Connecting<S> = Pin<Box<dyn Future<Output = io::Result<S>> + Send>>;
+
+/// The stream tasks and the channel of their messages. Dropping this ends them all.
+///
+/// The channel needs no bound: each task has at most one request and its end in it.
+#[derive(Debug)]
+pub(crate) struct Streams<S> {
+    opened: JoinSet<()>,
+    /// Connections whose peers have not shown a key yet.
+    proving: JoinSet<()>,
+    unproven: Unproven,
+    accepted: JoinSet<()>,
+    /// Connections for the requests of this node. Each is idle, or its request holds a slot.
+    asked: PerClass<(JoinSet<()>, Outgoing)>,
+    /// Connections for the requests of other members. [`Answers`] bounds their number.
+    answered: JoinSet<()>,
+    to_driver: mpsc::UnboundedSender<StreamInput<S>>,
+    inputs: mpsc::UnboundedReceiver<StreamInput<S>>,
+    limits: StreamLimits,
+}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
+    pub(crate) fn new(limits: StreamLimits, kept: &Kept) -> Streams<S> {
+        let outgoing =
+            || Outgoing { kept: kept.clone(), room: Arc::default(), limit: limits.total };
+        let (to_driver, inputs) = mpsc::unbounded_channel();
+        Streams {
+            opened: JoinSet::new(),
+            proving: JoinSet::new(),
+            unproven: Unproven::new(limits.dial),
+            accepted: JoinSet::new(),
+            asked: PerClass::new(|_| (JoinSet::new(), outgoing())),
+            answered: JoinSet::new(),
+            to_driver,
+            inputs,
+            limits,
+        }
+    }
+
+    /// The next message of any stream task. Cancel safe; never `None` while `self` exists.
+    pub(crate) async fn next(&mut self) -> Option<StreamInput<S>> {
+        self.inputs.recv().await
+    }
+
+    /// Opens a stream to a peer. Returns false if too many are open.
+    pub(crate) fn open<T: Transport<Stream = S>>(
+        &mut self,
+        open: StreamOpen,
+        keys: StreamKeys,
+        transport: &T,
+    ) -> bool {
+        let (to_driver, limits) = (self.to_driver.clone(), self.limits);
+        let (connect, began) = (self.dial(open.to, keys, transport), Instant::now());
+        let run = async move {
+            let task = StreamTask::new(open.id, to_driver.clone());
+            let outcome = match connect.await {
+                Ok(stream) => {
+                    task.send(StreamInput::Opened(open.to));
+                    task.run(stream, limits.total, limits.total).await
+                }
+                Err(end) => {
+                    task.end_with(end.clone());
+                    Outcome::NotOpened(request::describe(end))
+                }
+            };
+            // Fails only if the driver has ended.
+            let _ = to_driver.send(StreamInput::Dialled(Dialled { to: open.to, began, outcome }));
+        };
+        spawn(&mut self.opened, STREAMS_MAX, run)
+    }
+
+    /// The time before which no connection should be accepted, unless an input comes first.
+    pub(crate) fn full_until(&mut self) -> Option<Instant> {
+        self.unproven.full_until()
+    }
+
+    /// Takes a connection from a peer. [`StreamInput::Accepted`] or [`StreamInput::Rejected`] follows.
+    ///
+    /// A peer that sends nothing keeps nobody out: it ends after a short timeout, or when many others
+    /// come. Returns true if such a connection was closed for this one.
+    pub(crate) fn accept(
+        &mut self,
+        from: SocketAddr,
+        incoming: impl Future<Output = io::Result<S>> + Send + 'static,
+        keys: StreamKeys,
+    ) -> bool {
+        let (to_driver, dial) = (self.to_driver.clone(), self.limits.dial);
+        let prove = |place: Place| async move {
+            let accept = async {
+                let mut connection = Connection::accept(&keys, incoming.await?).await?;
+                let first = connection.first_bytes().await?;
+                Ok((first, connection))
+            };
+            let accepted = match timeout(dial, accept).await {
+                Ok(Ok((first, connection))) if is_request(first) => {
+                    StreamInput::Requested(connection)
+                }
+                Ok(Ok((_, connection))) => StreamInput::Accepted { from, connection },
+                Ok(Err(error)) => StreamInput::Rejected { from, error },
+                Err(_) => {
+                    let error = io::Error::from(io::ErrorKind::TimedOut).into();
+                    StreamInput::Rejected { from, error }
+                }
+            };
+            // Before the driver wakes up, so that it finds the room.
+            drop(place);
+            // Fails only if the driver has ended.
+            let _ = to_driver.send(accepted);
+        };
+        reap(&mut self.proving);
+        self.unproven.add(|place| self.proving.spawn(prove(place)))
+    }
+
+    /// Serves an accepted stream. Returns false if too many are open.
+    pub(crate) fn serve(&mut self, id: StreamId, connection: Connection<S>) -> bool {
+        let (task, limits) = (StreamTask::new(id, self.to_driver.clone()), self.limits);
+        // A short timeout for the first frame, so that silent connections do not keep others out.
+        let task = async move { _ = task.run(connection, limits.dial, limits.total).await };
+        spawn(&mut self.accepted, STREAMS_MAX, task)
+    }
+
+    /// Opens a connection within the dial timeout.
+    fn dial<T: Transport<Stream = S>>(
+        &self,
+        to: SocketAddr,
+        keys: StreamKeys,
+        transport: &T,
+    ) -> impl Future<Output = Result<Connection<S>, StreamEnd>> + Send + 'static + use<S, T> {
+        let limit = self.limits.dial;
+        let attempt = |_| Box::pin(transport.connect(to)) as Connecting<S>;
+        let attempts: Vec<_> = keys.order().iter().map(attempt).collect();
+        async move {
+            match timeout(limit, Connection::open(&keys, attempts)).await {
+                Ok(connected) => connected.map_err(end_of_error),
+                Err(_) => Err(timed_out("the connection did not open", limit)),
+            }
+        }
+    }
+
+    /// Sends a request over a new connection.
+    pub(crate) fn ask<T: Transport<Stream = S>>(
+        &mut self,
+        dial: Dial,
+        keys: StreamKeys,
+        transport: &T,
+    ) {
+        let (to, class, to_driver) = (dial.to.address, dial.to.class, self.to_driver.clone());
+        let (connect, began) = (self.dial(to, keys, transport), Instant::now());
+        // Fails only if the driver has ended.
+        let report =
+            move |outcome| _ = to_driver.send(StreamInput::Dialled(Dialled { to, began, outcome }));
+        let (tasks, outgoing) = self.asked.get_mut(class);
+        reap(tasks);
+        if tasks.len() >= class.slots() {
+            outgoing.room.notify_one();
+        }
+        tasks.spawn(outgoing.clone().run(dial, connect, report));
+    }
+
+    /// Answers the requests of a member.
+    pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Arc<Answers>) {
+        let (total, to_driver) = (self.limits.total, self.to_driver.clone());
+        reap(&mut self.answered);
+        self.answered.spawn(async move {
+            if let Some((will, connection)) = answers.answer_all(connection, total).await {
+                // Fails only if the driver has ended.
+                let _ = to_driver.send(StreamInput::Will(will, connection));
+            }
+        });
+    }
+}
+
+/// Runs a task, if fewer than `most` of its kind run. Returns whether it does.
+fn spawn(
+    tasks: &mut JoinSet<()>,
+    most: usize,
+    task: impl Future<Output = ()> + Send + 'static,
+) -> bool {
+    reap(tasks);
+    let room = tasks.len() < most;
+    if room {
+        tasks.spawn(task);
+    }
+    room
+}
+
+fn reap(tasks: &mut JoinSet<()>) {
+    while let Some(done) = tasks.try_join_next() {
+        if let Err(error) = done
+            && error.is_panic()
+        {
+            // Not a `Problem`: it concerns one stream, which is over.
+            tracing::event!(tracing::Level::ERROR, %error, "stream task panicked; its stream is closed");
+        }
+    }
+}
+
+/// One stream task. Dropping it reports its end to the driver.
+struct StreamTask<S> {
+    id: StreamId,
+    to_driver: mpsc::UnboundedSender<StreamInput<S>>,
+    /// The end to report on drop, for example after a panic. `None` if the driver closed the stream
+    /// itself.
+    end: Option<StreamEnd>,
+}
+
+impl<S> Drop for StreamTask<S> {
+    fn drop(&mut self) {
+        if let Some(end) = self.end.take() {
+            // Fails only if the driver has ended.
+            let _ = self.to_driver.send(StreamInput::Ended { id: self.id, end });
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
+    fn new(id: StreamId, to_driver: mpsc::UnboundedSender<StreamInput<S>>) -> StreamTask<S> {
+        StreamTask {
+            id,
+            to_driver,
+            end: Some(StreamEnd::Failed("the stream task panicked".to_owned())),
+        }
+    }
+
+    /// Carries frames until the driver closes the stream. `first` is the timeout for the peer's
+    /// first frame, `total` that for the whole stream.
+    async fn run(mut self, mut stream: Connection<S>, first: Duration, total: Duration) -> Outcome {
+        let deadline = Instant::now() + total;
+        match timeout_at(deadline, self.carry_frames(&mut stream, first)).await {
+            Ok(Ok(largest_bytes)) => {
+                self.end = None;
+                stream.close().await;
+                Outcome::Opened { largest_bytes }
+            }
+            Ok(Err(end)) => {
+                self.end_with(end);
+                let has_timed_out = Instant::now() >= deadline;
+                if has_timed_out { Outcome::Stalled } else { Outcome::Opened { largest_bytes: 0 } }
+            }
+            Err(_) => {
+                self.end_with(timed_out("the stream did not finish", total));
+                Outcome::Stalled
+            }
+        }
+    }
+
+    /// Carries out steps until the driver closes the stream. Returns the size of the largest frame received.
+    async fn carry_frames(
+        &self,
+        stream: &mut Connection<S>,
+        first: Duration,
+    ) -> Result<usize, StreamEnd> {
+        let (mut is_first, mut largest_bytes) = (true, 0);
+        let mut step = self.request_step(|id, reply| StreamInput::Next { id, reply }).await;
+        loop {
+            step = match step {
+                StreamStep::Send(bytes) => {
+                    stream.write_all(&bytes).await.map_err(end_of_error)?;
+                    self.request_step(|id, reply| StreamInput::Next { id, reply }).await
+                }
+                StreamStep::Receive => {
+                    let frame = if is_first {
+                        let frame = timeout(first, read_frame(stream)).await;
+                        frame.map_err(|_| timed_out("the peer sent nothing", first))??
+                    } else {
+                        read_frame(stream).await?
+                    };
+                    (is_first, largest_bytes) = (false, largest_bytes.max(frame.len()));
+                    self.request_step(|id, reply| StreamInput::Frame { id, frame, reply }).await
+                }
+                StreamStep::Close => return Ok(largest_bytes),
+            };
+        }
+    }
+
+    /// Sends a message and returns the driver's reply. The step is [`StreamStep::Close`] if the
+    /// driver has ended.
+    async fn request_step(
+        &self,
+        input: impl FnOnce(StreamId, oneshot::Sender<StreamStep>) -> StreamInput<S>,
+    ) -> StreamStep {
+        let (reply, step) = oneshot::channel();
+        self.send(input(self.id, reply));
+        step.await.unwrap_or(StreamStep::Close)
+    }
+
+    fn send(&self, input: StreamInput<S>) {
+        // Fails only if the driver has ended.
+        let _ = self.to_driver.send(input);
+    }
+
+    /// Ends the task and reports `end` to the driver.
+    fn end_with(mut self, end: StreamEnd) {
+        self.end = Some(end);
+    }
+}
+
+async fn read_frame<S>(stream: &mut Connection<S>) -> Result<Vec<u8>, StreamEnd>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut prefix = [0; 4];
+    if !stream.read_exact(&mut prefix).await.map_err(end_of_error)? {
+        return Err(StreamEnd::Finished);
+    }
+    if let Some(Preamble::Refusal(count)) = Preamble::decode(prefix) {
+        return Err(end_of_error(stream.refused(count).await));
+    }
+    let Ok(length) = frame_length(prefix) else { return Err(StreamEnd::OtherProtocol) };
+    let mut frame = vec![0; length];
+    match stream.read_exact(&mut frame).await.map_err(end_of_error)? {
+        true => Ok(frame),
+        false => Err(end_of_error(io::Error::from(io::ErrorKind::UnexpectedEof).into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headcount_seal::{KeyList, Keyring, Sealer};
+    use headcount_state::{MemberId, Time};
+    use headcount_wire::ClusterId;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use self::unauthenticated::UNPROVEN_MAX;
+    use crate::driver::publisher::tests::engine;
+
+    fn stream_id() -> StreamId {
+        let peer = SocketAddr::from(([127, 0, 0, 1], 9));
+        engine().stream_accepted(Time::ZERO, peer).expect("there is room")
+    }
+
+    fn plain_keys() -> StreamKeys {
+        let keyring = Keyring::new(ClusterId::of("tests"), &KeyList::plain());
+        StreamKeys::of(&Sealer::new(keyring, MemberId::of("a")))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_peer_is_dropped_after_the_dial_timeout_or_when_many_others_come() {
+        let limits = StreamLimits::for_period(Duration::from_secs(1));
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let mut streams = Streams::new(limits, &Kept::default());
+        let mut silent = Vec::new();
+        for _ in 0..=UNPROVEN_MAX {
+            silent.push(TcpStream::connect(address).await.expect("accepted"));
+            let (stream, from) = listener.accept().await.expect("a connection");
+            streams.accept(from, std::future::ready(Ok(stream)), plain_keys());
+            tokio::task::yield_now().await;
+        }
+        let closed = silent[0].read(&mut [0]).await;
+        assert!(matches!(closed, Ok(0)), "the oldest made room: {closed:?}");
+        let start = Instant::now();
+        for _ in 0..UNPROVEN_MAX {
+            assert!(matches!(streams.next().await, Some(StreamInput::Rejected { .. })));
+        }
+        assert!(start.elapsed() <= limits.dial, "{:?}", start.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_peers_delay_further_connections_only_once() {
+        let limits = StreamLimits::for_period(Duration::from_secs(1));
+        let mut streams = Streams::<TcpStream>::new(limits, &Kept::default());
+        let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
+        for _ in 0..UNPROVEN_MAX * 4 {
+            if let Some(until) = streams.full_until() {
+                tokio::time::sleep_until(until).await;
+            }
+            streams.accept(from, std::future::pending(), plain_keys());
+        }
+        assert_eq!(start.elapsed(), Duration::from_secs(1));
+    }
+
+    #[tokio::test]
+    async fn the_driver_learns_of_a_panicked_stream_task() {
+        let (to_driver, mut inputs) = mpsc::unbounded_channel();
+        let (id, mut tasks) = (stream_id(), JoinSet::new());
+        let task = StreamTask::<TcpStream>::new(id, to_driver);
+        let dying = async move {
+            let _task = task;
+            panic!("on purpose");
+        };
+        assert!(spawn(&mut tasks, STREAMS_MAX, dying));
+        let told = inputs.recv().await;
+        assert!(matches!(told, Some(StreamInput::Ended { id: ended, .. }) if ended == id));
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount::config::Detector;
+use headcount::config::{Detector, Exchange};
 use headcount::member::Life;
 use headcount::{Builder, Leave, Node, NodeError, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -38,6 +38,7 @@ pub(crate) struct Cluster {
     slots: Vec<Slot>,
     period: Duration,
     detector: Detector,
+    exchange: Exchange,
     files_max: u64,
     /// Names are padded to this many digits, so that they sort.
     digits: usize,
@@ -100,11 +101,17 @@ impl Slot {
 
 impl Cluster {
     /// Creates slots for `len` nodes without starting them.
-    pub(crate) fn new(len: usize, period: Duration, detector: Detector) -> Cluster {
+    pub(crate) fn new(
+        len: usize,
+        period: Duration,
+        detector: Detector,
+        exchange: Exchange,
+    ) -> Cluster {
         let mut cluster = Cluster {
             slots: Vec::new(),
             period,
             detector,
+            exchange,
             files_max: raise_file_limit(),
             digits: len.to_string().len(),
             network: Network::default(),
@@ -122,7 +129,7 @@ impl Cluster {
 
     /// Options for a node of this cluster. Name and address are still missing.
     pub(crate) fn template(&self) -> Builder {
-        Node::builder(CLUSTER).period(self.period).detector(self.detector)
+        Node::builder(CLUSTER).period(self.period).detector(self.detector).exchange(self.exchange)
     }
 
     pub(crate) fn period(&self) -> Duration {

@@ -86,10 +86,11 @@ impl Demo {
             nodes: args.nodes,
             period_ms: millis(period),
             detector: args.detector.as_str(),
+            exchange: args.exchange.as_str(),
             ..Outcome::default()
         };
         Demo {
-            cluster: Cluster::new(args.nodes, period, args.detector),
+            cluster: Cluster::new(args.nodes, period, args.detector, args.exchange),
             screen,
             outcome,
             killed: Vec::new(),
@@ -159,9 +160,9 @@ impl Demo {
         self.started = Instant::now();
         // Invalid settings are refused before anything is printed.
         self.cluster.start_next().await.map_err(not_started)?;
-        let Outcome { nodes, period_ms, detector, .. } = self.outcome;
+        let Outcome { nodes, period_ms, detector, exchange, .. } = self.outcome;
         self.screen.line(&format!(
-            "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}"
+            "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}, exchange {exchange}"
         ))?;
         self.screen.line(
             "  in the table, a row is the view of some nodes, and a column is their status of some members",

@@ -21,7 +21,7 @@ mod transport;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount::config::Detector;
+use headcount::config::{Detector, Exchange};
 
 use crate::failure::Failure;
 use crate::{agent, input, output};
@@ -48,6 +48,11 @@ pub(crate) struct Args {
     /// Failure detector: observers, lifeguard or swim
     #[arg(long, value_name = "DETECTOR", default_value = "observers", value_parser = input::detector)]
     detector: Detector,
+
+    /// How differing member tables are made equal: full (whole tables), sketch (only the differences), stream
+    /// (whole tables, always over TCP), or auto, which chooses by size
+    #[arg(long, value_name = "MODE", default_value = "auto", value_parser = input::exchange)]
+    exchange: Exchange,
 
     /// No pauses between the steps. There are none either if the output is not a terminal
     #[arg(long)]

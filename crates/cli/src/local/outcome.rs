@@ -19,6 +19,8 @@ pub(crate) struct Outcome {
     pub(crate) period_ms: u64,
     /// Failure detector.
     pub(crate) detector: &'static str,
+    /// How differing member tables are made equal.
+    pub(crate) exchange: &'static str,
     /// Whether all nodes joined, all nodes observed every later step, and all views were equal at
     /// the end.
     pub(crate) converged: bool,

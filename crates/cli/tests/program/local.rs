@@ -4,12 +4,13 @@ use serde_json::Value;
 
 use crate::support::{VIEW_FIELDS, headcount, headcount_without_reader, keys};
 
-const FIELDS: [&str; 16] = [
+const FIELDS: [&str; 17] = [
     "all_failed_ms",
     "all_left_ms",
     "converged",
     "converged_ms",
     "detector",
+    "exchange",
     "false_failures",
     "fast_crash_detection",
     "first_failed_ms",
@@ -181,4 +182,12 @@ fn on_a_terminal_a_reader_can_follow() {
     assert!(ended.status.success(), "{text}");
     // The table is redrawn in place, and the cluster is as slow as one of agents.
     assert!(text.contains("\x1b[J") && text.contains("protocol period 1000 ms"), "{text}");
+}
+
+#[test]
+fn nodes_that_exchange_full_tables_converge() {
+    let ended = headcount(&["local", "--exchange", "full", "--steps", "converge", "--json"]);
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    assert_eq!(ended.json()["exchange"], "full");
+    assert_views_agree(&ended.json(), 5);
 }

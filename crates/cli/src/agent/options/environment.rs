@@ -116,9 +116,9 @@ mod tests {
     #[test]
     fn options_that_the_help_hides_have_their_variables() {
         let help = Args::augment_args(Command::new("agent")).render_long_help().to_string();
-        assert!(!help.contains("--exchange") && !help.contains("--period-max"), "{help}");
-        let options = options([("HEADCOUNT_EXCHANGE", "full"), ("HEADCOUNT_PERIOD_MAX", "2s")]);
-        assert!(options.exchange.is_some() && options.period_max.is_some());
+        assert!(!help.contains("--period-max"), "{help}");
+        let options = options([("HEADCOUNT_PERIOD_MAX", "2s")]);
+        assert!(options.period_max.is_some());
     }
 
     #[test]

@@ -182,9 +182,9 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::detector")]
     pub(super) detector: Option<Detector>,
 
-    /// Anti-entropy mode, how nodes synchronise their member tables: auto, full (whole tables),
-    /// sketch (set reconciliation) or stream (whole tables over TCP). Default: auto
-    #[arg(long, hide = true, value_name = "MODE", value_parser = input::exchange)]
+    /// How differing member tables are made equal: full (whole tables), sketch (only the differences), stream
+    /// (whole tables, always over TCP), or auto, which chooses by size. Default: auto
+    #[arg(long, value_name = "MODE", value_parser = input::exchange)]
     #[serde(deserialize_with = "file::exchange")]
     exchange: Option<Exchange>,
 

@@ -5,6 +5,46 @@
 //! join, so the order and the number of merges do not matter.
 //!
 //! This crate has no I/O, no clock and no randomness: `now` is always an argument.
+//!
+//! # Version vectors
+//! Each record has a version, which grows when the member restarts, changes its attributes, or is suspected, failed
+//! or alive again. A table's [`VersionVector`] lists these versions by member. Comparing two vectors shows whether one
+//! table is behind the other, or each has updates that the other lacks. [`Table::merge`] adopts only newer versions:
+//!
+//! ```
+//! # use headcount_state::*;
+//! # fn table_of(name: &str) -> Table {
+//! #     let life = Life { generation: 1, instance: Instance::from_u64(1).unwrap() };
+//! #     let attributes = Attributes {
+//! #         version: AttributesVersion::new(life, 0),
+//! #         name: Name::new(name).unwrap(),
+//! #         address: "127.0.0.1:7946".parse().unwrap(),
+//! #         serving: Serving::Serving,
+//! #         zone: String::new(),
+//! #         tags: Tags::new(),
+//! #         protocol: ProtocolRange { min: 1, max: 1 },
+//! #         unreachable: Vec::new(),
+//! #         keys: KeyIds::PLAIN,
+//! #     };
+//! #     Table::new(attributes, Limits::default(), Time::ZERO)
+//! # }
+//! fn gossip(from: &Table, to: &mut Table) {
+//!     for record in from.records() {
+//!         to.merge(Time::ZERO, &record.update(Time::ZERO), Trust::Accept);
+//!     }
+//! }
+//! let order = |a: &Table, b: &Table| a.version_vector().compare(&b.version_vector());
+//!
+//! // A new table (`Table::new`) has only the record of its owner.
+//! let (mut a, mut b) = (table_of("a"), table_of("b"));
+//! assert_eq!(order(&a, &b), VectorOrder::Concurrent);
+//!
+//! gossip(&a, &mut b);
+//! assert_eq!(order(&a, &b), VectorOrder::Before);
+//!
+//! gossip(&b, &mut a);
+//! assert_eq!(order(&a, &b), VectorOrder::Equal);
+//! ```
 
 mod attributes;
 mod claim;

@@ -98,3 +98,8 @@ fn a_mix_with_0_1_1_is_accurate() {
 fn a_mix_with_0_1_2_is_accurate() {
     is_no_worse_than_0_1_2("a_mix_with_0_1_2_is_accurate", "0.1.2");
 }
+
+#[test]
+fn a_mix_with_0_1_3_is_accurate() {
+    is_no_worse_than_0_1_2("a_mix_with_0_1_3_is_accurate", "0.1.3");
+}

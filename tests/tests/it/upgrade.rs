@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The number and the commit of each release.
-const RELEASES: [(&str, &str); 3] =
-    [("0.1.0", "6174293"), ("0.1.1", "3fb17be"), ("0.1.2", "c4d05c6")];
+const RELEASES: [(&str, &str); 4] =
+    [("0.1.0", "6174293"), ("0.1.1", "3fb17be"), ("0.1.2", "c4d05c6"), ("0.1.3", "67a0fbf")];
 
 /// The first three are the voters. The last one leads a group.
 const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
@@ -182,6 +182,10 @@ pub(crate) fn older(release: &str) -> Option<PathBuf> {
 fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> Cluster {
     // A build may take long.
     let present = program();
+    let version = Command::new(older).arg("-V").output().expect("the program runs").stdout;
+    // Releases up to 0.1.2 all print 0.1.0. They report neither their release nor whether they have caught up.
+    let version = String::from_utf8(version).expect("text");
+    let release = version.trim().strip_prefix("headcount ").filter(|it| *it != "0.1.0");
     let mut cluster = Cluster::start(older, port);
     cluster.check();
     for program in [present, older] {
@@ -189,10 +193,9 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
             cluster.replace(index, program);
             let agent = &cluster.agents[index];
             let waited = run(agent, "wait --caught-up --timeout 4m");
-            // An older agent cannot tell.
             assert_eq!(
                 waited.status.code(),
-                Some(if program == present { 0 } else { 2 }),
+                Some(if program == present || release.is_some() { 0 } else { 2 }),
                 "{waited:?}"
             );
             cluster.check();
@@ -200,7 +203,8 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
                 eventually("doctor mentions both releases", || {
                     let doctor = run(&cluster.agents[0], "doctor");
                     let text = String::from_utf8_lossy(&doctor.stdout).replace("\n  ", " ");
-                    text.contains("different releases: 0.1.2 or older on n2")
+                    let release = release.unwrap_or("0.1.2 or older");
+                    text.contains(&format!("different releases: {release} on n2"))
                 });
                 mixed(&cluster);
             }
@@ -238,9 +242,15 @@ fn a_running_cluster_of_0_1_1_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.1", 27_951);
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.2", 27_952);
+}
+
+#[test]
+fn a_running_cluster_of_0_1_3_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.3", 27_953);
 }
 
 /// Later releases report their health.

@@ -129,6 +129,7 @@ fn a_pause_a_value_a_ban_and_a_failure_stored_by_0_1_1_are_read() {
         last_token: 1_798_204_605_195,
         ban_until_ms: 3_376_084_613_743,
         is_drained: false,
+        detection_time_s: 5.0,
     };
     assert_read(&stored);
 }
@@ -141,6 +142,20 @@ fn a_persistent_drain_and_the_other_files_stored_by_0_1_2_are_read() {
         last_token: 1_798_277_464_271,
         ban_until_ms: 3_376_157_475_621,
         is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
+#[test]
+fn the_parameters_and_the_other_files_stored_by_0_1_3_are_read() {
+    let stored = Stored {
+        release: "0.1.3",
+        key_id: "b4",
+        last_token: 1_798_358_959_097,
+        ban_until_ms: 3_376_238_970_184,
+        is_drained: true,
+        detection_time_s: 1.0,
     };
     assert_read(&stored);
 }
@@ -152,6 +167,7 @@ struct Stored {
     last_token: u64,
     ban_until_ms: u64,
     is_drained: bool,
+    detection_time_s: f64,
 }
 
 fn assert_read(stored: &Stored) {
@@ -175,6 +191,7 @@ fn assert_read(stored: &Stored) {
 
     let serving = if stored.is_drained { "draining" } else { "serving" };
     assert_eq!(r1.get("/v1/members/r1")["serving"], serving);
+    assert_eq!(r1.get("/v1/parameters")["detection_time_s"], stored.detection_time_s);
     assert!(next_token(&r1) > stored.last_token);
     eventually("db is paused", || {
         let groups = r1.get("/v1/groups");

@@ -49,6 +49,13 @@ impl Key {
         KeyId::from_u8(id.unwrap_or(1))
     }
 
+    /// Identifies the key in a state file, without revealing it. Ids are too short for that.
+    pub(crate) fn fingerprint(&self) -> String {
+        let digest =
+            Sha256::new_with_prefix("headcount fingerprint").chain_update(self.0).finalize();
+        STANDARD.encode(&digest[..12])
+    }
+
     pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
     }

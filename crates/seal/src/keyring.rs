@@ -73,6 +73,16 @@ impl KeyList {
         KeyIds::new(self.keys.iter().map(Key::id).chain(plain))
     }
 
+    /// Identifies the keys in a state file. Accepting plain frames counts as one key.
+    #[doc(hidden)]
+    pub fn fingerprints(&self) -> Vec<String> {
+        self.keys
+            .iter()
+            .map(Key::fingerprint)
+            .chain(self.plain.then(|| "plain".to_owned()))
+            .collect()
+    }
+
     fn check(self) -> Result<KeyList, KeyListError> {
         if self.keys.len() > KEYS_MAX {
             return Err(KeyListError::TooMany(self.keys.len()));

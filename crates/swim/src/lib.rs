@@ -11,15 +11,14 @@ mod config;
 mod detector;
 mod engine;
 mod event;
+mod facts;
 mod ground;
-mod inheritance;
 mod leave;
 mod lifecycle;
 mod member;
 mod quorum;
 mod reconnect;
 mod session;
-mod settings;
 mod spread;
 mod stats;
 mod store_news;
@@ -32,9 +31,12 @@ pub use config::electorate::{Electorate, VOTERS_MAX};
 pub use config::{Config, ConfigError, Detector, Exchange};
 pub use detector::facts::Link;
 pub use engine::Engine;
+#[doc(hidden)]
+pub use engine::facts::StoredFacts;
 pub use engine::own::{Error, Identity};
 pub use event::census::Census;
 pub use event::{Event, SeedError};
+pub use facts::settings::BanError;
 pub use headcount_health::{
     Agreement, Basis, ClusterHealth, DEGRADING, HealthLevel, MissingCause, PeerHeartbeat,
     QuorumCount, QuorumVerdict,
@@ -45,7 +47,6 @@ pub use headcount_state::Rules;
 pub use headcount_wire::{AttributesPool, Ban, Parameters, Will};
 pub use lifecycle::Part;
 pub use member::{Accusation, Member, Members, RESTART_GRACE};
-pub use settings::bans::BanError;
 pub use stats::{RoundTrips, Stats};
 pub use store_news::{StoreInput, follow_members};
 pub use transport::{StreamEnd, StreamId, StreamOpen, StreamStep, Transmit};

@@ -3,14 +3,14 @@ use headcount_state::{Name, is_control};
 use crate::error::DecodeError;
 use crate::proto;
 
-/// The most bans of a cluster.
+/// An eviction is refused while this many bans are in force.
 pub const MAX_BANS: usize = 64;
 
 /// The most bytes of the reason of a ban.
 pub const MAX_BAN_REASON_BYTES: usize = 100;
 
 /// A member that an operator keeps out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ban {
     /// The member's name.
     pub name: Name,
@@ -30,11 +30,12 @@ impl Ban {
         if bans.len() > MAX_BANS {
             return Err(DecodeError::invalid("hello.bans"));
         }
-        let convert = |ban: proto::Ban| {
-            let name = Name::new(&ban.name).map_err(|_| DecodeError::invalid("ban.name"))?;
-            let ban = Ban { name, until_ms: ban.until_ms, reason: ban.reason };
-            ban.is_valid().then_some(ban).ok_or(DecodeError::invalid("ban.reason"))
-        };
-        bans.into_iter().map(convert).collect()
+        bans.into_iter().map(Ban::from_proto).collect()
+    }
+
+    pub(crate) fn from_proto(ban: proto::Ban) -> Result<Ban, DecodeError> {
+        let name = Name::new(&ban.name).map_err(|_| DecodeError::invalid("ban.name"))?;
+        let ban = Ban { name, until_ms: ban.until_ms, reason: ban.reason };
+        ban.is_valid().then_some(ban).ok_or(DecodeError::invalid("ban.reason"))
     }
 }

@@ -176,6 +176,12 @@ impl DatagramBuilder {
         DatagramBuilder { writer, budget, updates: 0 }
     }
 
+    /// Adds the hash of the sender's facts to an ack. Call it before any update is added.
+    #[doc(hidden)]
+    pub fn add_facts_hash(&mut self, hash: u32) {
+        self.writer.payload().facts_hash_field(hash);
+    }
+
     /// Adds `update` if it fits, and returns whether it did. No more than [`MAX_UPDATES`] fit.
     pub fn push(&mut self, update: &Update) -> bool {
         self.push_with_proof(update, None)
@@ -243,22 +249,33 @@ pub fn decode_datagram_with_proofs(
     bytes: &[u8],
     pool: &AttributesPool,
 ) -> Result<(Datagram, Vec<Will>), DecodeError> {
+    decode_datagram_with_facts_hash(cluster, bytes, pool)
+        .map(|(datagram, proofs, _)| (datagram, proofs))
+}
+
+/// Like [`decode_datagram_with_proofs`]. Also returns the hash of the sender's facts, or 0.
+#[doc(hidden)]
+pub fn decode_datagram_with_facts_hash(
+    cluster: ClusterId,
+    bytes: &[u8],
+    pool: &AttributesPool,
+) -> Result<(Datagram, Vec<Will>, u32), DecodeError> {
     if bytes.len() > MAX_BUDGET {
         return Err(DecodeError::TooLong);
     }
     let payload = header::open(cluster, bytes)?;
-    let (datagram, proofs) = match read_fast(payload, pool) {
-        Some(datagram) => (datagram, Vec::new()),
+    let (datagram, proofs, facts_hash) = match read_fast(payload, pool) {
+        Some(datagram) => (datagram, Vec::new(), 0),
         None => read(payload)?,
     };
     match datagram.updates.len() > MAX_UPDATES {
         true => Err(DecodeError::invalid("updates")),
-        false => Ok((datagram, proofs)),
+        false => Ok((datagram, proofs, facts_hash)),
     }
 }
 
 /// Decodes any payload.
-pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>), DecodeError> {
+pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>, u32), DecodeError> {
     let datagram = proto::Datagram::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(datagram.heartbeat)?;
     let body = Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?;
@@ -269,7 +286,7 @@ pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>), DecodeError>
         proofs.extend(secret.map(|secret| Will::new(update.claim.id, secret)));
         updates.push(update);
     }
-    Ok((Datagram { heartbeat, body, updates }, proofs))
+    Ok((Datagram { heartbeat, body, updates }, proofs, datagram.facts_hash))
 }
 
 /// Decodes a frequent message that a Headcount node encoded. Same result as [`read`], in less time.

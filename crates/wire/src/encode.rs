@@ -10,7 +10,9 @@ use headcount_state::{
     Attributes, Evidence, Instance, KeyIds, Life, MemberId, Reason, Serving, Status, Update,
 };
 
+use crate::ban::Ban;
 use crate::datagram::{Body, Finding, TablePart};
+use crate::facts::{Facts, FactsMessage};
 use crate::heartbeat::{CLOCK_MASK, Heartbeat, MAX_PERCENT, Vitals};
 use crate::parameters::Parameters;
 use crate::proto;
@@ -185,13 +187,64 @@ impl Message<'_> {
         }
         self.fixed64(6, hello.after.map_or(0, MemberId::as_u64));
         for ban in &hello.bans {
-            self.nested(7, |m| {
-                m.bytes(1, ban.name.as_str().as_bytes());
-                m.varint(2, ban.until_ms);
-                m.bytes(3, ban.reason.as_bytes());
-            });
+            self.nested(7, |m| m.ban(ban));
         }
         self.varint(8, hello.unix_ms);
+    }
+
+    fn ban(&mut self, ban: &Ban) {
+        self.bytes(1, ban.name.as_str().as_bytes());
+        self.varint(2, ban.until_ms);
+        self.bytes(3, ban.reason.as_bytes());
+    }
+
+    /// The field `facts_hash` of a datagram.
+    pub(crate) fn facts_hash_field(&mut self, hash: u32) {
+        if hash != 0 {
+            // The only field whose key takes two bytes.
+            self.raw_varint((16 << 3 | FIXED32).into());
+            self.0.extend_from_slice(&hash.to_le_bytes());
+        }
+    }
+
+    /// The field `facts` of a stream frame.
+    pub(crate) fn facts_field(&mut self, message: &FactsMessage) {
+        self.nested(13, |m| {
+            m.varint(1, message.is_established.into());
+            m.fixed32(2, message.settings_hash);
+            m.fixed32(3, message.members_hash);
+            if !message.buckets.is_empty() {
+                m.nested(4, |m| message.buckets.iter().for_each(|it| m.raw_varint((*it).into())));
+            }
+            m.fixed64(5, message.cursor);
+            if let Some(parameters) = &message.parameters {
+                m.nested(6, |m| m.parameters(parameters));
+            }
+            m.facts(&message.facts);
+        });
+    }
+
+    pub(crate) fn facts(&mut self, facts: &Facts) {
+        for fact in &facts.bans {
+            self.nested(7, |m| {
+                m.nested(1, |m| m.ban(&fact.ban));
+                m.varint(2, fact.stamp_ms);
+                m.varint(3, fact.epoch.into());
+                m.varint(4, fact.keep_until_ms);
+            });
+        }
+        if let Some((stamp_ms, parameters)) = &facts.set {
+            self.nested(8, |m| m.parameters(parameters));
+            self.varint(9, *stamp_ms);
+        }
+        if let Some(parameters) = &facts.older_parameters {
+            self.nested(10, |m| m.parameters(parameters));
+        }
+        for ban in &facts.older_bans {
+            self.nested(11, |m| m.ban(ban));
+        }
+        self.varint(12, facts.older_epoch.into());
+        facts.members.iter().for_each(|update| self.update_element(update));
     }
 
     /// The fields of a target. A heartbeat begins with the same fields.
@@ -353,7 +406,7 @@ impl Message<'_> {
         }
     }
 
-    /// The field key. It takes one byte, because all field numbers are at most 15.
+    /// The key of a field whose number is at most 15. It takes one byte.
     fn key(&mut self, number: u32, wire_type: u32) {
         self.0.push((number << 3 | wire_type) as u8);
     }

@@ -367,7 +367,8 @@ mod tests {
         (any_heartbeat(), any_body(), prop::collection::vec(any_update(), 0..4)).prop_map(
             |(heartbeat, body, updates)| {
                 let heartbeat = Some(heartbeat);
-                proto::Datagram { heartbeat, body: Some(body), updates }.encode_to_vec()
+                proto::Datagram { heartbeat, body: Some(body), updates, facts_hash: 0 }
+                    .encode_to_vec()
             },
         )
     }
@@ -397,7 +398,7 @@ mod tests {
             let pool = AttributesPool::new(8);
             for _ in 0..2 {
                 if let Some(datagram) = datagram::read_fast(&bytes, &pool) {
-                    prop_assert_eq!(datagram::read(&bytes), Ok((datagram, Vec::new())));
+                    prop_assert_eq!(datagram::read(&bytes), Ok((datagram, Vec::new(), 0)));
                 }
             }
         }
@@ -405,14 +406,14 @@ mod tests {
         #[test]
         fn the_fast_decoder_accepts_all_frequent_messages(bytes in payload()) {
             let pool = AttributesPool::new(8);
-            if let Some((datagram, _)) = datagram::read(&bytes).ok().filter(|(it, _)| is_frequent(it)) {
+            if let Some((datagram, ..)) = datagram::read(&bytes).ok().filter(|(it, ..)| is_frequent(it)) {
                 prop_assert_eq!(datagram::read_fast(&bytes, &pool), Some(datagram));
             }
         }
 
         #[test]
         fn datagrams_are_encoded_like_prost_does(bytes in payload()) {
-            let Ok((Datagram { heartbeat, body, updates }, _)) = datagram::read(&bytes) else {
+            let Ok((Datagram { heartbeat, body, updates }, ..)) = datagram::read(&bytes) else {
                 return Ok(());
             };
             let mut encoded = Vec::new();

@@ -16,6 +16,8 @@ mod compact;
 mod datagram;
 mod encode;
 mod error;
+#[doc(hidden)]
+pub mod facts;
 mod fast;
 mod header;
 mod heartbeat;
@@ -40,7 +42,8 @@ pub use cluster::ClusterId;
 pub use compact::{from_compact, to_compact};
 pub use datagram::{
     Body, DEFAULT_BUDGET, Datagram, DatagramBuilder, Finding, MAX_BUDGET, MAX_UPDATES, MIN_BUDGET,
-    TablePart, decode_datagram, decode_datagram_with, decode_datagram_with_proofs,
+    TablePart, decode_datagram, decode_datagram_with, decode_datagram_with_facts_hash,
+    decode_datagram_with_proofs,
 };
 pub use error::DecodeError;
 pub use header::MAGIC;
@@ -58,8 +61,8 @@ pub use store::{decode_store_message, encode_store_message, store_room};
 pub use stream::{
     ChunkBuilder, Frame, Hello, MAX_FRAME_BYTES, MAX_REFUSE_DETAIL_BYTES, MAX_REFUSE_OTHERS,
     MIN_CHUNK_BYTES, Purpose, Refuse, RefuseCode, StreamFrame, TUNNEL_BYTES, decode_frame,
-    decode_frame_with, decode_frame_with_datagrams, encode_frame, encode_frame_with_datagrams,
-    frame_length,
+    decode_frame_with, decode_frame_with_datagrams, decode_frame_with_facts, encode_frame,
+    encode_frame_with_datagrams, encode_frame_with_facts, frame_length,
 };
 pub use target::{Process, Target};
 pub use update::update_bytes;
@@ -72,4 +75,4 @@ pub use will::Will;
 use headcount_state::ProtocolRange;
 
 /// The protocol versions that this build supports.
-pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 1 };
+pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 2 };

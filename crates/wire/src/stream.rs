@@ -5,6 +5,7 @@ use prost::Message;
 use crate::ban::Ban;
 use crate::cluster::ClusterId;
 use crate::error::DecodeError;
+use crate::facts::FactsMessage;
 use crate::fast::{self, Payload};
 use crate::header::{self, FrameWriter, HEADER_BYTES, LENGTH_BYTES};
 use crate::heartbeat::Heartbeat;
@@ -193,6 +194,20 @@ pub fn encode_frame_with_datagrams(
     writer.finish()
 }
 
+/// Encodes a hello, a ping or an ack with facts. Together they must fit [`MAX_FRAME_BYTES`].
+#[doc(hidden)]
+pub fn encode_frame_with_facts(
+    cluster: ClusterId,
+    frame: &StreamFrame,
+    facts: &FactsMessage,
+) -> Bytes {
+    let mut writer = FrameWriter::stream(cluster);
+    writer.payload().heartbeat_field(&frame.heartbeat);
+    writer.payload().frame(&frame.frame);
+    writer.payload().facts_field(facts);
+    writer.finish()
+}
+
 /// Decodes the length before a frame: the number of bytes to pass to [`decode_frame`].
 ///
 /// # Errors
@@ -236,11 +251,21 @@ pub fn decode_frame_with_datagrams(
     bytes: &[u8],
     pool: &AttributesPool,
 ) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
+    decode_frame_with_facts(cluster, bytes, pool).map(|(frame, datagrams, _)| (frame, datagrams))
+}
+
+/// Like [`decode_frame_with_datagrams`]. Also returns the facts that the frame carries.
+#[doc(hidden)]
+pub fn decode_frame_with_facts(
+    cluster: ClusterId,
+    bytes: &[u8],
+    pool: &AttributesPool,
+) -> Result<(StreamFrame, Vec<Bytes>, Option<FactsMessage>), DecodeError> {
     if bytes.len() > MAX_FRAME_BYTES {
         return Err(DecodeError::TooLong);
     }
     let payload = header::open(cluster, bytes)?;
-    read_fast(payload, pool).map_or_else(|| read(payload), |chunk| Ok((chunk, Vec::new())))
+    read_fast(payload, pool).map_or_else(|| read(payload), |chunk| Ok((chunk, Vec::new(), None)))
 }
 
 /// Decodes a chunk that a Headcount node encoded. Same result as [`read`], in less time. `None` for
@@ -252,7 +277,7 @@ fn read_fast(payload: &[u8], pool: &AttributesPool) -> Option<StreamFrame> {
 }
 
 /// Decodes any payload.
-fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
+fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>, Option<FactsMessage>), DecodeError> {
     let decoded = proto::StreamFrame::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(decoded.heartbeat)?;
     let frame = match decoded.frame.ok_or(DecodeError::invalid("frame"))? {
@@ -270,7 +295,9 @@ fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
         },
         ProtoFrame::Ack(ack) => Frame::Ack { nonce: ack.nonce, not_me: ack.not_me },
     };
-    Ok((StreamFrame { heartbeat, frame }, decoded.datagrams.into_iter().map(Bytes::from).collect()))
+    let datagrams = decoded.datagrams.into_iter().map(Bytes::from).collect();
+    let facts = decoded.facts.map(FactsMessage::from_proto).transpose()?;
+    Ok((StreamFrame { heartbeat, frame }, datagrams, facts))
 }
 
 fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {

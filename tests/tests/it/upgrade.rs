@@ -249,6 +249,44 @@ fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
 }
 
 #[test]
+fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
+    let Some(older) = older("0.1.3") else { return };
+    let start = |name: &str, program: &Path, seed: Option<&Agent>| {
+        let mut command = Command::new(program);
+        command.args(["agent", "--name", name, "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+        command.args(seed.into_iter().flat_map(|seed| ["--seed", &seed.gossip]));
+        Agent::spawn(name, command)
+    };
+    let old = start("old", &older, None);
+    let [new, other] = ["new", "other"].map(|name| start(name, program(), Some(&old)));
+    let all_have = |path: &str, holds: &dyn Fn(Value) -> bool| {
+        eventually(path, || [&old, &new, &other].iter().all(|agent| holds(agent.get(path))));
+    };
+    let succeed = |agent: &Agent, arguments: &str| {
+        let ended = run(agent, arguments);
+        assert!(ended.status.success(), "{ended:?}");
+    };
+    let has_ban = |bans: Value, name: &str| {
+        bans.as_array().expect("a list").iter().any(|it| it["name"] == name)
+    };
+    for (first, second, seconds, dead) in [(&old, &new, 6.0, "d1"), (&new, &old, 4.0, "d2")] {
+        let victim = start(dead, program(), Some(first));
+        all_have("/v1/view", &|view| view["live"] == 4);
+        succeed(first, "evict x --yes");
+        all_have("/v1/bans", &|bans| has_ban(bans, "x"));
+        succeed(second, &format!("set --detection-time {seconds}s"));
+        all_have("/v1/parameters", &|parameters| parameters["detection_time_s"] == seconds);
+        succeed(second, "unban x");
+        all_have("/v1/bans", &|bans| !has_ban(bans, "x"));
+        victim.kill();
+        all_have("/v1/health", &|health| health["missing"] == 1);
+        succeed(first, &format!("forget {dead} --yes"));
+        all_have("/v1/bans", &|bans| has_ban(bans, dead));
+        all_have("/v1/health", &|health| health["missing"] == 0);
+    }
+}
+
+#[test]
 fn a_running_cluster_of_0_1_3_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.3", 27_953);
 }

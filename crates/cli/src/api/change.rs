@@ -95,6 +95,15 @@ pub(crate) struct Unban {
     pub(crate) name: String,
 }
 
+/// Dead members that no longer count as missing.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Forget {
+    /// Names of the members. The answer omits live members. While members of release 0.1.3 or older are live, each name
+    /// is banned for a minute, and the answer also omits those beyond the limit of bans.
+    pub(crate) names: Vec<String>,
+}
+
 /// A ban.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct BanView {

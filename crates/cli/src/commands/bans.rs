@@ -8,8 +8,9 @@ use headcount::view::View;
 use headcount_wire::MAX_BANS;
 use hyper::Method;
 
-use crate::api::change::{BanView, Evict, Unban};
-use crate::client::Agent;
+use crate::api::change::{BanView, Evict, Forget, Unban};
+use crate::api::error::Code;
+use crate::client::{Agent, DEADLINE};
 use crate::commands::confirm::Consent;
 use crate::failure::Failure;
 use crate::show::format::plural;
@@ -18,11 +19,14 @@ use crate::show::table;
 use crate::show::terminal::{Terminal, say};
 use crate::{input, output};
 
-/// How long `headcount forget` bans a name: long enough for all members to notice.
+/// How long `headcount forget` bans a name in a cluster with older releases: long enough for all members to notice.
 const FORGET_FOR: Duration = Duration::from_secs(60);
 
 /// How often `headcount forget --all-down` looks for room in a full list of bans.
 const BANS_POLL: Duration = Duration::from_secs(5);
+
+/// This many of the longest names fit the body of a request.
+const NAMES_PER_REQUEST: usize = 7;
 
 /// The flags of `headcount evict`.
 #[derive(clap::Args)]
@@ -162,11 +166,17 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         return Err(Failure::input(format!("member {name}"), problem));
     }
     consent.ask(&format!("{name} will no longer count as missing, and its history ends"))?;
-    ban_briefly(&agent, &name).await?;
-    say(&format!("{name} is forgotten; it may return after a minute"))
+    if forget_names(&agent, std::slice::from_ref(&name)).await?.is_empty() {
+        let problem = format!(
+            "has just returned, or older members need a ban of it and all {MAX_BANS} bans are in use; see \
+             `headcount members` and `headcount bans`"
+        );
+        return Err(Failure::input(format!("member {name}"), problem));
+    }
+    say(&format!("{name} is forgotten"))
 }
 
-/// Each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
+/// With older releases, each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
 async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure> {
     let mut pending = down(agent).await?;
     if pending.is_empty() {
@@ -178,15 +188,19 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
     loop {
         // A member that has returned in the meantime must not be evicted.
         pending = &pending & &down(agent).await?;
-        let bans: Vec<BanView> = agent.get("/v1/bans").await?;
-        let room = MAX_BANS.saturating_sub(bans.len());
-        for name in std::iter::from_fn(|| pending.pop_first()).take(room) {
-            ban_briefly(agent, &name).await?;
-            (forgotten, last_progress) = (forgotten + 1, Instant::now());
+        for names in Vec::from_iter(pending.clone()).chunks(NAMES_PER_REQUEST) {
+            let names = forget_names(agent, names).await?;
+            if names.is_empty() {
+                break;
+            }
+            for name in names {
+                pending.remove(&name);
+                (forgotten, last_progress) = (forgotten + 1, Instant::now());
+            }
         }
         let done = plural(forgotten, "member");
         if pending.is_empty() {
-            return say(&format!("forgot {done}; each may return after a minute"));
+            return say(&format!("forgot {done}"));
         }
         let progress = format!("forgot {done}, {} to go", pending.len());
         if last_progress.elapsed() > FORGET_FOR * 2 {
@@ -206,11 +220,22 @@ async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
     Ok(down.map(|member| member.name).collect())
 }
 
-async fn ban_briefly(agent: &Agent, name: &str) -> Result<(), Failure> {
-    let duration = humantime::format_duration(FORGET_FOR).to_string();
-    let request = Evict { name: name.to_owned(), duration, reason: "forgotten".to_owned() };
-    let _: Evict = agent.send(Method::POST, "/v1/evict", &request).await?;
-    Ok(())
+/// Returns the names that are forgotten. An agent of release 0.1.3 or older bans as many as it has room for.
+async fn forget_names(agent: &Agent, names: &[String]) -> Result<Vec<String>, Failure> {
+    let request = Forget { names: names.to_vec() };
+    match agent.send_for(Method::POST, "/v1/forget", &request, DEADLINE).await {
+        Ok(Forget { names }) => return Ok(names),
+        Err(error) if error.code == Some(Code::UnknownPath) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+    let names = &names[..names.len().min(MAX_BANS.saturating_sub(bans.len()))];
+    for name in names {
+        let duration = humantime::format_duration(FORGET_FOR).to_string();
+        let request = Evict { name: name.clone(), duration, reason: "forgotten".to_owned() };
+        let _: Evict = agent.send(Method::POST, "/v1/evict", &request).await?;
+    }
+    Ok(names.to_vec())
 }
 
 fn is_live(view: &View, name: &str) -> bool {

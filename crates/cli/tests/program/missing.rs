@@ -95,7 +95,7 @@ fn health_falls_together_with_a_member_that_has_no_will() {
 }
 
 #[test]
-fn all_members_that_are_down_are_forgotten_at_once_although_bans_are_scarce() {
+fn all_members_that_are_down_are_forgotten_at_once_although_all_bans_are_in_use() {
     let ([a, b], _) = after_a_failure(&["--tombstone-ttl", "1s"]);
     let d = Agent::start("d", &["--detection-time", "2s", "--seed", &a.gossip]);
     eventually("d joins", || [&a, &b].iter().all(|it| get(it, "/v1/view")["live"] == 3));
@@ -105,16 +105,11 @@ fn all_members_that_are_down_are_forgotten_at_once_although_bans_are_scarce() {
     assert_refused(&["forget", "--all-down", "--agent", &a.http], &["2 members", "--yes"]);
     assert_refused(&["forget", "c", "--all-down", "--agent", &a.http], &["--all-down"]);
 
-    for number in 1..headcount_wire::MAX_BANS {
+    for number in 0..headcount_wire::MAX_BANS {
         let ban = json!({"name": format!("x{number}"), "for": "1h", "reason": ""});
         assert_eq!(a.send("POST", "/v1/evict", &ban.to_string()).0, 200);
     }
-    std::thread::scope(|scope| {
-        let command = scope.spawn(|| printed(&a, "forget --all-down --yes"));
-        eventually("the last ban is taken", || missing(1));
-        printed(&a, "unban x1");
-        assert!(command.join().expect("it ends").starts_with("forgot 2 members"));
-    });
+    assert_eq!(printed(&a, "forget --all-down --yes"), "forgot 2 members\n");
     eventually("nobody is missing", || missing(0));
     assert_eq!(get(&a, "/v1/view")["live"], 2);
     assert_eq!(printed(&a, "forget --all-down"), "no member is down\n");

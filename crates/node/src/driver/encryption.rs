@@ -18,6 +18,7 @@ const LOG_TARGET: &str = "headcount::sealing";
 #[derive(Debug)]
 pub(crate) struct Sealing {
     sealer: Sealer,
+    pub(crate) key_fingerprints: Vec<String>,
     stats: SealStats,
     refusals: RecurringFault,
 }
@@ -31,6 +32,7 @@ impl Sealing {
     ) -> Sealing {
         Sealing {
             sealer: Sealer::new(Keyring::new(cluster, keys), member),
+            key_fingerprints: keys.fingerprints(),
             stats: SealStats::default(),
             refusals: RecurringFault::new(problems),
         }
@@ -93,6 +95,7 @@ impl Sealing {
     /// Takes new keys.
     pub(crate) fn replace(&mut self, now: Time, keys: &KeyList) {
         self.sealer.replace_keys(now, keys);
+        self.key_fingerprints = keys.fingerprints();
     }
 
     /// Seals with the first key that all live members have, and drops keys that were removed long

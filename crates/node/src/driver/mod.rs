@@ -53,9 +53,6 @@ const DATAGRAMS_BEFORE_TICK_MAX: usize = 4_096;
 /// only the pages that datagrams reach become resident.
 const RECEIVE_BUFFER_BYTES: usize = 128 << 10;
 
-/// At most this many lives that ended are kept for the next start.
-const ENDED_LIVES_MAX: usize = 256;
-
 /// Everything the task owns.
 ///
 /// Fields drop in this order. Sockets close first; dropping the publisher last tells readers that
@@ -171,6 +168,11 @@ impl<T: Transport> Driver<T> {
         }
         let instant = Instant::now();
         self.publisher.flush(&self.engine, instant, self.clock.at(instant));
+        self.publisher.publish_persistent(
+            &self.engine,
+            self.clock.at(instant),
+            &self.sealing.key_fingerprints,
+        );
         self.event_log.flush();
         tracing::info!("this node has stopped");
     }
@@ -367,9 +369,22 @@ impl<T: Transport> Driver<T> {
                 tracing::info!(member = %name, "an operator lets {name} return through this node");
                 let _ = reply.send(self.engine.unban(now, &name));
             }
-            Command::EndedLives(reply) => {
-                let ended = self.engine.table().ended_lives().take(ENDED_LIVES_MAX);
-                let _ = reply.send(ended.collect());
+            Command::Forget(names, reply) => {
+                let forgotten = self.engine.forget_members(now, names);
+                if !forgotten.is_empty() {
+                    let names =
+                        forgotten.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+                    tracing::info!("an operator forgets {names} through this node");
+                }
+                let _ = reply.send(forgotten);
+            }
+            Command::PublishPersistent(reply) => {
+                self.publisher.publish_persistent(
+                    &self.engine,
+                    now,
+                    &self.sealing.key_fingerprints,
+                );
+                let _ = reply.send(());
             }
             Command::SetKeys(keys) => self.set_keys(now, &keys),
             Command::Census(reply) => {
@@ -441,6 +456,11 @@ impl<T: Transport> Driver<T> {
             self.answers.store.wake_task();
         }
         self.feed_store();
+        if let Some(dropped) = self.engine.take_dropped_facts() {
+            tracing::info!(
+                "the cluster was running already, so this node drops from its state file: {dropped}"
+            );
+        }
         while let Some(event) = self.engine.poll_event() {
             match event {
                 Event::QuorumChanged { .. } => self.publisher.publish_quorum(&self.engine, now),
@@ -496,7 +516,9 @@ impl<T: Transport> Driver<T> {
 
     fn update_readiness(&mut self, instant: Instant, now: Time) {
         let live = self.engine.table().live_len();
-        self.join_attempts.sees_members(live);
+        // An agent's own sessions do not show that it has found its cluster.
+        let is_alone = !self.publisher.is_ready() && !self.answers.shared.knows_other_host();
+        self.join_attempts.sees_members(if is_alone { live.min(1) } else { live });
         let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
         let ready = is_member && self.join_attempts.has_joined();
         if ready != self.publisher.is_ready() {

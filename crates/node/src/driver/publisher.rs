@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::problem::diagnosis::SeedProblems;
 use crate::quorum::QuorumSnapshot;
 use crate::shared::contact;
-use crate::shared::{Bans, DriverReport, Shared, SharedEvent};
+use crate::shared::{DriverReport, Persistent, Shared, SharedEvent};
 
 /// Minimum interval between snapshots, per member: 2 ms at 100 members, 200 ms at 10,000. A
 /// snapshot copies all members, so its cost grows with their number.
@@ -23,6 +23,9 @@ const SNAPSHOT_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(20);
 /// Events wait for the snapshot that shows their effect. When this many wait, the snapshot is taken
 /// early.
 const PENDING_EVENTS_MAX: usize = 1_024;
+
+/// At most this many lives that ended are kept for the next start.
+const ENDED_LIVES_MAX: usize = 256;
 
 /// The driver's side of [`Shared`]. Dropping it tells every reader that the node has stopped.
 #[derive(Debug)]
@@ -101,7 +104,7 @@ impl Publisher {
 
     /// Publishes a snapshot and the pending events, unless it is too early for another snapshot.
     pub(crate) fn publish_changes(&mut self, engine: &Engine, now: Instant, time: Time) {
-        self.publish_settings(engine);
+        self.publish_bans(engine);
         let missing = engine.cluster_health().missing;
         let summary = (engine.table().summary(), engine.stranger_changes(), missing);
         self.dirty |= summary != self.last_summary;
@@ -119,19 +122,34 @@ impl Publisher {
 
     /// Publishes everything now, because the node becomes ready or is stopping.
     pub(crate) fn flush(&mut self, engine: &Engine, now: Instant, time: Time) {
-        self.publish_settings(engine);
+        self.publish_bans(engine);
         self.publish_snapshot(engine, now, time);
         self.send_events(engine, time);
     }
 
-    fn publish_settings(&self, engine: &Engine) {
-        let (shown, (epoch, parameters)) = (self.shared.bans.load(), engine.settings_to_store());
-        if (shown.epoch, shown.parameters) != (epoch, parameters) || shown.list != engine.bans() {
-            self.shared.bans.store(Arc::new(Bans {
-                epoch,
-                parameters,
-                list: engine.bans().to_vec(),
-            }));
+    pub(crate) fn publish_persistent(
+        &self,
+        engine: &Engine,
+        now: Time,
+        key_fingerprints: &[String],
+    ) {
+        let (epoch, parameters) = engine.settings_to_store();
+        self.shared.persistent.store(Some(Arc::new(Persistent {
+            facts: engine.facts_to_store(now),
+            now,
+            unix_ms: engine.table().unix_millis(now),
+            has_met_peer: engine.has_met_peer(),
+            key_fingerprints: key_fingerprints.to_vec(),
+            ended: engine.table().ended_lives().take(ENDED_LIVES_MAX).collect(),
+            epoch,
+            parameters,
+            bans: engine.bans().to_vec(),
+        })));
+    }
+
+    fn publish_bans(&self, engine: &Engine) {
+        if **self.shared.bans.load() != engine.bans() {
+            self.shared.bans.store(Arc::new(engine.bans().to_vec()));
         }
     }
 

@@ -321,6 +321,9 @@ impl Node {
         if !self.is_ready() {
             return Some("it has not joined its cluster".to_owned());
         }
+        if self.members().live_len() > 1 && !self.inner.shared.knows_other_host() {
+            return Some("its only peers are sessions".to_owned());
+        }
         if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
             return Some("it has not learned yet which members are missing".to_owned());
         }
@@ -496,9 +499,22 @@ impl Node {
         self.execute(|reply| Command::Unban(name, reply)).await
     }
 
+    /// Stops counting dead members as missing, in the whole cluster, and returns the names that are forgotten. Live
+    /// members are left alone.
+    ///
+    /// While members of release 0.1.3 or older are live, each name is also banned for a minute. Names beyond the limit
+    /// of 64 bans are then not forgotten: pass them again later.
+    ///
+    /// # Errors
+    /// [`NodeError::Name`] or [`NodeError::Stopped`].
+    pub async fn forget(&self, names: &[impl AsRef<str>]) -> Result<Vec<Name>, NodeError> {
+        let names = names.iter().map(|name| Name::new(name.as_ref())).collect::<Result<_, _>>()?;
+        self.execute(|reply| Command::Forget(names, reply)).await
+    }
+
     /// The members that operators keep out, as this node knows them.
     pub fn bans(&self) -> Vec<Ban> {
-        self.inner.shared.bans.load().list.clone()
+        self.inner.shared.bans.load().to_vec()
     }
 
     /// Asks every live member, itself included, for its view. [`Members::agreement`] only estimates

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_seal::KeyList;
-use headcount_state::{Life, MemberId, Name, OwnAttributes};
+use headcount_state::{MemberId, Name, OwnAttributes};
 use headcount_swim::{BanError, Census, Detector, SeedError};
 use tokio::sync::{mpsc, oneshot};
 
@@ -40,8 +40,10 @@ pub(crate) enum Command {
     },
     /// Lift a ban. The reply says whether there was one.
     Unban(Name, oneshot::Sender<bool>),
-    /// Tell which lives of members ended lately.
-    EndedLives(oneshot::Sender<Vec<(MemberId, Life)>>),
+    /// Stop counting dead members as missing. The reply has those that are forgotten.
+    Forget(Vec<Name>, oneshot::Sender<Vec<Name>>),
+    /// Publish what the state file needs, and reply.
+    PublishPersistent(oneshot::Sender<()>),
     /// Replace the keys.
     SetKeys(KeyList),
     /// Ask every live member for its view.

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use dashmap::DashMap;
-use headcount_state::{MemberId, Name, Standing, Status, Time};
-use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part};
+use headcount_state::{Life, MemberId, Name, Standing, Status, Time};
+use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part, StoredFacts};
 use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::{Notify, watch};
 
@@ -40,7 +40,9 @@ pub(crate) struct Shared {
     pub(crate) report: ArcSwap<DriverReport>,
     pub(crate) contacts: ArcSwap<Vec<(MemberId, Contact)>>,
     pub(crate) quorum: ArcSwap<QuorumSnapshot>,
-    pub(crate) bans: ArcSwap<Bans>,
+    pub(crate) bans: ArcSwap<Vec<Ban>>,
+    /// Published on request and when the node stops. The task of the state file takes it.
+    pub(crate) persistent: ArcSwapOption<Persistent>,
     pub(crate) seed_problems: ArcSwap<SeedProblems>,
     /// Failed members that have not returned, the latest first.
     pub(crate) missing: ArcSwap<Vec<Member>>,
@@ -68,12 +70,21 @@ pub(crate) struct Shared {
     departed_acks: AtomicUsize,
 }
 
-/// The members that operators keep out, the epoch of the list, and the parameters to store with that epoch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bans {
+/// What the state file needs from the driver, besides the members.
+#[derive(Debug)]
+pub(crate) struct Persistent {
+    pub(crate) facts: StoredFacts,
+    /// The moment to which the ages of the facts refer.
+    pub(crate) now: Time,
+    pub(crate) unix_ms: u64,
+    pub(crate) has_met_peer: bool,
+    pub(crate) key_fingerprints: Vec<String>,
+    /// The lives that ended lately.
+    pub(crate) ended: Vec<(MemberId, Life)>,
+    // The settings in force, for older releases:
     pub(crate) epoch: u32,
     pub(crate) parameters: Option<headcount_swim::Parameters>,
-    pub(crate) list: Vec<Ban>,
+    pub(crate) bans: Vec<Ban>,
 }
 
 /// State of the driver itself, refreshed at least once a period.
@@ -110,6 +121,7 @@ impl Shared {
             contacts: ArcSwap::default(),
             quorum: ArcSwap::from_pointee(quorum),
             bans: ArcSwap::default(),
+            persistent: ArcSwapOption::empty(),
             seed_problems: ArcSwap::default(),
             verdicts: Notify::new(),
             #[cfg(feature = "testing")]
@@ -170,7 +182,7 @@ impl Shared {
     }
 
     pub(crate) fn is_banned(&self, name: &Name) -> bool {
-        self.bans.load().list.iter().any(|ban| ban.name == *name)
+        self.bans.load().iter().any(|ban| ban.name == *name)
     }
 
     /// Waits until the process that has this name is declared failed. A verdict that is known already does not count.
@@ -245,7 +257,13 @@ impl Shared {
 
     /// Whether the node has joined, and hears other members.
     pub(crate) fn has_peers(&self) -> bool {
-        self.is_ready() && self.snapshot.load().live_len() > 1 && !self.report.load().isolated
+        self.is_ready() && self.knows_other_host() && !self.report.load().isolated
+    }
+
+    /// Whether another member is live. Sessions do not count, because they end with their agent.
+    pub(crate) fn knows_other_host(&self) -> bool {
+        let members = self.members();
+        members.others().any(|member| member.is_live() && !members.is_session(member))
     }
 
     /// Waits until the node is ready. Returns false if it stops instead.

@@ -93,7 +93,7 @@ impl Builder {
         self.fit_to(transport, &keys)?;
 
         let mut state_file = self.state_file.take().map(StateFile::new);
-        let saved = match &mut state_file {
+        let mut saved = match &mut state_file {
             Some(file) => file.read(&self.cluster, &name, self.name.is_none()).await?,
             None => Saved::default(),
         };
@@ -106,7 +106,7 @@ impl Builder {
         // The engine takes the generation for the time, but a state file may have raised that.
         engine.set_wall_clock(clock.now(), process.wall.unix_ms());
         if state_file.is_some() {
-            saved.restore(&mut engine, clock.now());
+            saved.restore(&mut engine, clock.now(), &keys);
         }
         let store = self.store(&name, life, process.seed, clock.now())?;
         Ok(Prepared {

@@ -85,6 +85,7 @@ impl StateFile {
                         address: *address,
                         lost_ms: 0,
                         zone: String::new(),
+claim: String::new(),
                     };
                     saved.known = saved.peers.iter().map(peer).collect();
                 }
@@ -208,6 +209,31 @@ mod tests {
         let text = std::fs::read(&path).expect("readable");
         std::fs::write(&path, &text[..text.len() / 2]).expect("written");
         assert_eq!(read(&path, "c", "a", false).await.expect("ignored").generation, 0);
+    }
+
+    #[test]
+    fn a_file_at_all_limits_is_small_enough_to_be_read() {
+        use serde_json::json;
+        // Each quotation mark takes two bytes.
+        let (text, max, ms) = (|bytes| "\"".repeat(bytes), u64::MAX, 9_999_999_999_999_u64);
+        let claim = format!("{ms} {max} {}", u32::MAX);
+        let address = SocketAddr::from(([u16::MAX; 8], u16::MAX));
+        let peer = json!({ "name": text(255), "address": address, "lost_ms": ms, "zone": text(32), "claim": claim });
+        let ban = json!({
+            "name": text(255), "until_ms": max, "reason": text(100), "stamp_ms": ms, "epoch": u32::MAX,
+            "keep_until_ms": max,
+        });
+        let life = json!({ "member": max, "generation": ms, "instance": max });
+        let left = vec![format!("{max} {ms} {claim}"); 16_384];
+        let list = json!({ "bans": vec![&ban; 1_024], "older_bans": vec![&ban; 64], "left": left });
+        let file = json!({
+            "version": 1, "cluster": text(255), "name": text(255), "generation": ms, "epoch": u32::MAX,
+            "peers": vec![address; 128], "known": vec![&peer; 128], "bans": vec![&ban; 64], "ended": vec![life; 256],
+            "members": vec![&peer; super::super::MEMBERS_MAX], "facts": { "ordinary": list },
+        });
+        let saved: Saved = serde_json::from_value(file).expect("a state file");
+        let bytes = serde_json::to_vec_pretty(&saved).expect("JSON").len() as u64;
+        assert!(bytes < FILE_BYTES_MAX, "{bytes}");
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@
 //! So it finds its cluster again without seeds, also at another address, and a cluster that was stopped as a
 //! whole still keeps out whom operators evicted, and misses the members that do not return.
 
+mod facts;
 mod file;
 
 use std::cmp::Reverse;
@@ -13,13 +14,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use headcount_seal::KeyList;
 use headcount_state::{Instance, Life, MemberId, Name, Status, Time};
-use headcount_swim::{Ban, Engine, Member, Members, Parameters};
+use headcount_swim::{Ban, Engine, Member, Members};
+use headcount_wire::MAX_BANS;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::shared::command::Command;
-use crate::shared::{Bans, Shared};
+use crate::shared::{Persistent, Shared};
+use facts::{SavedBan, SavedFacts, SavedParameters, parse_version, version_text};
 pub(crate) use file::StateFile;
 
 const VERSION: u32 = 1;
@@ -45,7 +49,7 @@ pub(crate) struct Saved {
     pub(crate) generation: u64,
     /// The addresses of all `known` peers.
     pub(crate) peers: Vec<SocketAddr>,
-    /// The epoch of the bans and the parameters.
+    /// The epoch of `bans` and `parameters`, which are the settings in force. They are read only if `facts` is absent.
     epoch: u32,
     bans: Vec<SavedBan>,
     /// Lives of members that ended lately, so that a late claim does not bring one back.
@@ -54,22 +58,18 @@ pub(crate) struct Saved {
     /// Live peers and lost ones. The others of a cluster may have stopped first, and come back last.
     #[serde(default)]
     known: Vec<SavedPeer>,
-    /// The parameters of `epoch`. Absent while they are those of the configuration, and up to release 0.1.2.
+    /// The parameters of `epoch`. Absent unless an operator has set them, and up to release 0.1.2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     parameters: Option<SavedParameters>,
     /// The live and the missing members. Absent up to release 0.1.2, whose `known` has some of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     members: Option<Vec<SavedPeer>>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-struct SavedParameters {
-    /// The number of the detector in the protocol.
-    detector: u32,
-    detection_time_ms: u32,
-    period_ms: u32,
-    /// The id of a member, or 0.
-    changed_by: u64,
+    /// Absent up to release 0.1.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    facts: Option<SavedFacts>,
+    /// Whether the file that this process started with was written in this cluster.
+    #[serde(skip)]
+    is_of_cluster: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,12 +80,16 @@ struct SavedPeer {
     lost_ms: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     zone: String,
+    /// See [`version_text`]. Absent up to release 0.1.3.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    claim: String,
 }
 
 impl SavedPeer {
     fn new(member: &Member, lost_ms: u64) -> SavedPeer {
         let (name, zone) = (member.name().to_string(), member.zone().to_owned());
-        SavedPeer { name, address: member.address(), lost_ms, zone }
+        let claim = version_text(member.life(), member.incarnation());
+        SavedPeer { name, address: member.address(), lost_ms, zone, claim }
     }
 }
 
@@ -96,41 +100,29 @@ struct SavedLife {
     instance: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct SavedBan {
-    name: String,
-    until_ms: u64,
-    reason: String,
-}
-
 impl Saved {
-    /// Gives a new engine what the last run knew.
-    pub(crate) fn restore(&self, engine: &mut Engine, now: Time) {
-        let parameters = self.parameters.map(|saved| Parameters {
-            epoch: self.epoch,
-            detector: saved.detector,
-            detection_time: Duration::from_millis(saved.detection_time_ms.into()),
-            period: Duration::from_millis(saved.period_ms.into()),
-            changed_by: MemberId::from_u64(saved.changed_by),
-        });
-        engine.restore_settings(now, self.bans(), (self.epoch, parameters));
-        engine.restore_ended_lives(now, self.ended());
+    /// Gives a new engine with these keys what the last run knew.
+    pub(crate) fn restore(&mut self, engine: &mut Engine, now: Time, keys: &KeyList) {
+        if let Some(facts) = &self.facts {
+            self.is_of_cluster = facts.is_of_cluster(&keys.fingerprints());
+            facts.restore(engine, now, self.is_of_cluster);
+        } else {
+            // An older release wrote the file, or there is none.
+            self.is_of_cluster = self.generation > 0;
+            let parameters = self.parameters.map(|saved| saved.parameters(self.epoch));
+            let bans = self.bans.iter().filter_map(SavedBan::ban).collect();
+            engine.restore_settings(now, bans, (self.epoch, parameters));
+        }
+        if self.is_of_cluster {
+            engine.restore_ended_lives(now, self.ended());
+        }
         let now_ms = engine.table().unix_millis(now);
-        let member = |peer: &SavedPeer| {
+        for peer in self.members.as_ref().unwrap_or(&self.known) {
+            let Ok(name) = Name::new(&peer.name) else { continue };
             let age_ms = if peer.lost_ms == 0 { 0 } else { now_ms.saturating_sub(peer.lost_ms) };
-            let name = Name::new(&peer.name).ok()?;
-            Some((name, peer.address, peer.zone.clone(), Duration::from_millis(age_ms)))
-        };
-        let members = self.members.as_ref().unwrap_or(&self.known);
-        engine.restore_members(now, members.iter().filter_map(member));
-    }
-
-    fn bans(&self) -> Vec<Ban> {
-        let ban = |ban: &SavedBan| {
-            let (until_ms, reason) = (ban.until_ms, ban.reason.clone());
-            Some(Ban { name: Name::new(&ban.name).ok()?, until_ms, reason })
-        };
-        self.bans.iter().filter_map(ban).collect()
+            let member = (name, peer.address, peer.zone.clone(), Duration::from_millis(age_ms));
+            engine.restore_member(member, parse_version(&peer.claim, Status::Failed));
+        }
     }
 
     fn ended(&self) -> Vec<(MemberId, Life)> {
@@ -149,26 +141,27 @@ impl Saved {
         if let Some(own) = members.get(&self.name) {
             self.generation = self.generation.max(own.life().generation);
         }
-        let bans = shared.bans.load();
         if awaits_restored {
             self.members.get_or_insert_with(|| self.known.clone());
         } else {
             self.follow_members(&members, shared);
         }
-        self.follow_peers(&members, &bans, shared.unix_ms(), missing_ttl);
-        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-        self.parameters = bans.parameters.map(|parameters| SavedParameters {
-            detector: parameters.detector,
-            detection_time_ms: millis(parameters.detection_time),
-            period_ms: millis(parameters.period),
-            changed_by: parameters.changed_by.map_or(0, MemberId::as_u64),
-        });
-        let saved = |ban: &Ban| SavedBan {
-            name: ban.name.to_string(),
-            until_ms: ban.until_ms,
-            reason: ban.reason.clone(),
+        if let Some(state) = shared.persistent.swap(None) {
+            self.follow_facts(&state);
+        }
+        self.follow_peers(&members, &shared.bans.load(), shared.unix_ms(), missing_ttl);
+    }
+
+    fn follow_facts(&mut self, state: &Persistent) {
+        self.facts = Some(SavedFacts::of(state, self.is_of_cluster));
+        (self.epoch, self.parameters) = (state.epoch, state.parameters.map(SavedParameters::of));
+        self.bans = state.bans.iter().take(MAX_BANS).map(SavedBan::of).collect();
+        let life = |(member, life): &(MemberId, Life)| SavedLife {
+            member: member.as_u64(),
+            generation: life.generation,
+            instance: life.instance.as_u64(),
         };
-        (self.epoch, self.bans) = (bans.epoch, bans.list.iter().map(saved).collect());
+        self.ended = state.ended.iter().map(life).collect();
     }
 
     fn follow_members(&mut self, members: &Members, shared: &Shared) {
@@ -181,13 +174,25 @@ impl Saved {
             let written = written.filter(|written| written.abs_diff(lost_ms) < NOISE_MS);
             SavedPeer::new(member, written.unwrap_or(lost_ms).max(1))
         });
-        let live = members.others().filter(|it| it.is_live()).map(|it| SavedPeer::new(it, 0));
+        // After a graceful leave, this node cannot know whether its peers fail or leave too.
+        let has_left = members.get(&self.name).is_some_and(|own| own.status() == Status::Left);
+        let live = members
+            .others()
+            .filter(|it| it.is_live() && !has_left && !members.is_session(it))
+            .map(|it| SavedPeer::new(it, 0));
         self.members = Some(missing.chain(live).take(MEMBERS_MAX).collect());
     }
 
-    fn follow_peers(&mut self, members: &Members, bans: &Bans, now_ms: u64, missing_ttl: Duration) {
+    fn follow_peers(
+        &mut self,
+        members: &Members,
+        bans: &[Ban],
+        now_ms: u64,
+        missing_ttl: Duration,
+    ) {
         let peer = SavedPeer::new;
-        let live: Vec<&Member> = members.others().filter(|member| member.is_live()).collect();
+        let live: Vec<&Member> =
+            members.others().filter(|it| it.is_live() && !members.is_session(it)).collect();
         let failed = members.others().filter(|member| member.status() == Status::Failed);
         let mut lost: BTreeMap<SocketAddr, SavedPeer> =
             failed.map(|member| (member.address(), peer(member, now_ms))).collect();
@@ -199,11 +204,12 @@ impl Saved {
             lost.remove(&member.address());
         }
         let ttl_ms = u64::try_from(missing_ttl.as_millis()).unwrap_or(u64::MAX);
+        let left = self.facts.as_ref().map(SavedFacts::left).unwrap_or_default();
         lost.retain(|_, peer| {
-            // `headcount forget` bans a member for a moment.
-            let is_banned = bans.list.iter().any(|ban| ban.name.as_str() == peer.name);
+            let is_banned = bans.iter().any(|ban| ban.name.as_str() == peer.name);
             let member = members.get(&peer.name);
-            let is_gone = member.is_some_and(|member| member.status() != Status::Failed);
+            let is_gone = member.is_some_and(|member| member.status() != Status::Failed)
+                || left.contains(&MemberId::of(&peer.name));
             // A node that is cut off keeps the addresses that it knew.
             let is_over = !live.is_empty() && peer.lost_ms.saturating_add(ttl_ms) <= now_ms;
             !is_banned && !is_gone && !is_over
@@ -235,15 +241,8 @@ pub(crate) async fn keep(
             () = shared.stopped() => true,
             () = tokio::time::sleep(SAVE_INTERVAL) => false,
         };
+        request_state(&commands).await;
         saved.update(&shared, missing_ttl);
-        if let Some(ended) = ended_lives(&commands).await {
-            let life = |(member, Life { generation, instance }): (MemberId, Life)| SavedLife {
-                member: member.as_u64(),
-                generation,
-                instance: instance.as_u64(),
-            };
-            saved.ended = ended.into_iter().map(life).collect();
-        }
         if written.as_ref() != Some(&saved) {
             let problem = file.write(&saved).await;
             written = problem.is_none().then(|| saved.clone());
@@ -255,9 +254,9 @@ pub(crate) async fn keep(
     }
 }
 
-/// The lives that ended lately. `None` if the node has stopped.
-async fn ended_lives(commands: &mpsc::WeakSender<Command>) -> Option<Vec<(MemberId, Life)>> {
+/// Has the driver publish [`Shared::persistent`]. A driver that stops does so by itself.
+async fn request_state(commands: &mpsc::WeakSender<Command>) -> Option<()> {
     let (reply, answer) = oneshot::channel();
-    commands.upgrade()?.send(Command::EndedLives(reply)).await.ok()?;
+    commands.upgrade()?.send(Command::PublishPersistent(reply)).await.ok()?;
     answer.await.ok()
 }

@@ -47,7 +47,7 @@ impl Store {
             let store = self.lock();
             (HandOver::new(&store), HandOver::of_others(&store))
         };
-        if self.live_peers().is_empty() && self.lock().maps().next().is_some() {
+        if self.nearest_peers().is_empty() && self.lock().maps().next().is_some() {
             // Not a `Problem`: the node is about to stop.
             tracing::event!(
                 tracing::Level::WARN,
@@ -63,7 +63,9 @@ impl Store {
     /// The live peers, in an order that differs between members, so that those that leave together choose different ones.
     pub(super) fn nearest_peers(&self) -> Vec<Member> {
         let own = self.lock().owner().member.as_u64();
-        let mut peers = self.live_peers();
+        let (mut peers, members) = (self.live_peers(), self.inner.shared.members());
+        // A session ends with its agent, so it holds no independent copy.
+        peers.retain(|peer| !members.is_session(peer));
         peers.sort_by_key(|peer| (peer.is_unreachable(), peer.id().as_u64().wrapping_sub(own)));
         peers
     }

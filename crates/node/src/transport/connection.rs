@@ -58,7 +58,8 @@ pub(crate) struct KeyMismatch {
 impl KeyMismatch {
     pub(crate) const SAME_IDS: &str =
         "these are different keys with the same id, or the clusters have different names";
-    pub(crate) const OTHER_IDS: &str = "start both with the same ticket or key file";
+    pub(crate) const OTHER_IDS: &str = "the peer may belong to another cluster, so check its address first; if both belong to one cluster, start both \
+         with the same ticket or key file";
 
     /// Whether both have a key of some id. A handshake also depends on the name of the cluster.
     pub(crate) fn has_same_id(self) -> bool {

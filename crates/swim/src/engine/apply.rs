@@ -124,12 +124,12 @@ impl Engine {
         trust: Trust,
     ) -> Option<MemberId> {
         let id = update.claim.id;
-        let (is_banned, own) = (self.settings.is_banned(id), self.ground.table.own_id());
+        let (is_banned, own) = (self.facts.settings.is_banned(id), self.ground.table.own_id());
         if update.claim.status() == Status::Evicted && !is_banned {
             // Only an operator evicts members, and nobody has told this node.
             self.ground.stats.claims_refused += 1;
             if id == own && update.claim.life() == self.ground.table.own_life() {
-                self.settings.expect_own_ban(now);
+                self.facts.settings.expect_own_ban(now);
             }
             return None;
         }
@@ -163,6 +163,7 @@ impl Engine {
                 self.apply_change(now, change);
                 let taken = predecessor.and_then(|from| Some((self.member(id)?, from)));
                 self.events.extend(taken.map(|(member, from)| Event::NameTaken { member, from }));
+                self.record_member_fact(now, id, change.kind == ChangeKind::Failed);
             }
             Outcome::Known => self.known_claim(now, update),
             Outcome::Answer => behind = Some(id),
@@ -279,7 +280,9 @@ impl Engine {
 
     /// This node's own record changed after a claim about it.
     pub(super) fn own_changed(&mut self, now: Time, change: OwnChange) {
-        if change == OwnChange::Returned && self.settings.is_banned(self.ground.table.own_id()) {
+        if change == OwnChange::Returned
+            && self.facts.settings.is_banned(self.ground.table.own_id())
+        {
             // The table ends an eviction together with its record. The ban lasts longer.
             return self.enforce_bans(now);
         }

@@ -28,7 +28,7 @@ impl Engine {
             self.reconnect.seed_answered(address, change.id);
         }
         self.detect(now, FailureDetector::resume_judging);
-        self.inheritance.set_complete();
+        self.facts.set_established(now);
         self.update_timers(now);
     }
 
@@ -40,7 +40,7 @@ impl Engine {
         self.ground.table.bootstrap_from(now, &other.ground.table);
         self.ground.peers = Peers::copied_for(&other.ground.peers, own, &mut self.ground.rng);
         self.detect(now, FailureDetector::resume_judging);
-        self.inheritance.set_complete();
+        self.facts.set_established(now);
         let answered = other.reconnect.answered();
         let other = (other.ground.table.own_attributes().address, other.ground.table.own_id());
         for (address, member) in answered.chain([other]) {

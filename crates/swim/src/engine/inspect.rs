@@ -171,10 +171,10 @@ impl Engine {
     }
 
     /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
-    /// lists of missing members that this node has taken over.
+    /// changes of missing members that came from a peer or a state file.
     /// A driver that keeps a snapshot takes another one when this number changes.
     pub fn stranger_changes(&self) -> u64 {
-        self.view.strangers.changes() + self.inheritance.changes()
+        self.view.strangers.changes() + self.facts.changes
     }
 
     /// Whether this node knows other members but hears none of them.

@@ -1,95 +1,242 @@
-//! The missing members that this process [inherits](crate::inheritance) from a peer or from a state file.
+//! Keeps the [facts about members](crate::facts::members), the member table and the missing members in step.
+//!
+//! A member is missing if its largest claim is a failure, and it is neither live nor banned.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{
-    Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, Name, Serving, Status, Tags,
-    Time, Update, Version,
+    Attributes, AttributesVersion, Claim, KeyIds, MemberId, Name, Serving, Standing, Status, Tags,
+    Time, Trust, Update, Version,
 };
 use headcount_wire::PROTOCOL;
 
 use crate::engine::Engine;
-use crate::inheritance::RECALLED_GENERATION;
+use crate::facts::older;
+use crate::ground::hosts::other_hosts;
 use crate::member::Member;
 
 impl Engine {
-    /// Starts with the live and the missing members of an earlier run: the name, address and zone of each, and for how
-    /// long it has been missing. Those that do not appear count as missing, unless a peer has kept running. Call it on a
-    /// new engine.
+    /// Calls [`Engine::restore_member`] for members whose claims are unknown.
     #[doc(hidden)]
     pub fn restore_members(
         &mut self,
-        now: Time,
+        _now: Time,
         members: impl IntoIterator<Item = (Name, SocketAddr, String, Duration)>,
     ) {
-        let member = |(name, address, zone, age): (Name, SocketAddr, String, Duration)| {
-            let life = Life { generation: RECALLED_GENERATION, instance: Instance::from_u64(1)? };
-            let version = Version::new(life, 0, Status::Failed);
-            let claim = Claim { id: name.id(), version, over: None };
-            let attributes = Attributes {
-                version: AttributesVersion::new(life, 0),
-                name,
-                address,
-                serving: Serving::Serving,
-                zone,
-                tags: Tags::new(),
-                protocol: PROTOCOL,
-                unreachable: Vec::new(),
-                keys: KeyIds::PLAIN,
-            };
-            // Peers would refuse the whole frame that has invalid attributes.
-            attributes.check().ok()?;
-            let attributes = Some(Arc::new(attributes.with_digest()));
-            Member::reported(&Update { attributes, age, ..Update::claim(claim) }, now)
-        };
-        self.inheritance.recall(members.into_iter().filter_map(member).collect());
+        members.into_iter().for_each(|member| self.restore_member(member, None));
     }
 
-    /// Whether the members of [`Engine::restore_members`] still have time to appear.
+    /// Adds a live or missing member of an earlier run: its name, address and zone, and for how long it has been
+    /// missing. If it does not appear, it counts as missing, unless the cluster has kept running. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_member(
+        &mut self,
+        (name, address, zone, age): (Name, SocketAddr, String, Duration),
+        version: Option<Version>,
+    ) {
+        let Some(life) = version.map(|it| it.life()).or(older::unknown_life()) else { return };
+        let version = Version::new(life, version.map_or(0, |it| it.incarnation()), Status::Failed);
+        let claim = Claim { id: name.id(), version, over: None };
+        let attributes = Attributes {
+            version: AttributesVersion::new(life, 0),
+            name,
+            address,
+            serving: Serving::Serving,
+            zone,
+            tags: Tags::new(),
+            protocol: PROTOCOL,
+            unreachable: Vec::new(),
+            keys: KeyIds::PLAIN,
+        };
+        // Peers would refuse the whole frame that has invalid attributes.
+        if attributes.check().is_ok() {
+            let attributes = Some(Arc::new(attributes.with_digest()));
+            self.facts.doubts.recalled.push(Update { attributes, age, ..Update::claim(claim) });
+        }
+    }
+
+    /// Whether the members of [`Engine::restore_member`] still have time to appear.
     #[doc(hidden)]
     pub fn awaits_restored_members(&self) -> bool {
-        self.inheritance.is_recalling()
+        !self.facts.doubts.recalled.is_empty() && !self.facts.doubts.has_waited
     }
 
     /// Whether this node has learned which members were missing before it started.
     #[doc(hidden)]
     pub fn knows_missing_members(&self) -> bool {
-        self.inheritance.is_complete(self.ground.peers.is_empty())
+        let is_alone = || other_hosts(&self.ground.table).next().is_none();
+        !self.awaits_restored_members() && (self.facts.fetches.has_compared || is_alone())
     }
 
-    /// Counts the members of the state file as missing, if they have had `patience` to appear.
-    pub(super) fn miss_recalled(&mut self, now: Time, patience: Duration) {
-        if let Some(members) = self.inheritance.take_recalled(now, patience) {
-            self.inherit(now, members);
-        }
+    /// The doubtful claims of the state file, with their present ages.
+    pub(super) fn recalled(&self, now: Time) -> impl Iterator<Item = Update> {
+        let uptime = now.since(self.ground.started);
+        let aged = move |it: &Update| Update { age: it.age.saturating_add(uptime), ..it.clone() };
+        self.facts.doubts.recalled.iter().map(aged)
     }
 
-    /// Replaces the missing members whose failures this process has not seen itself.
-    pub(super) fn inherit(&mut self, now: Time, members: Vec<Member>) {
-        for id in self.ground.lost.drop_inherited() {
-            self.leases.forget_member(&self.ground.config, id);
+    /// Counts the members of the state file as missing once they have had a detection time to appear. They become facts
+    /// when they are no longer doubtful.
+    pub(super) fn miss_recalled(&mut self, now: Time) {
+        let doubts = &mut self.facts.doubts;
+        if doubts.recalled.is_empty()
+            || now.since(self.ground.started) < self.ground.config.detection_time
+        {
+            return;
         }
-        for member in members {
-            let (id, table) = (member.id(), &self.ground.table);
-            let is_expired = now.since(member.since()) >= self.ground.config.missing_ttl;
-            // A record tells more than a list.
-            let is_known = id == table.own_id() || table.get(id).is_some();
-            if !is_expired && !is_known && !self.settings.is_banned(id) {
-                self.ground.lost.inherit(member);
-                self.leases.count_missing(&mut self.ground.at(now), id);
+        let is_accepted = doubts.is_decided();
+        if std::mem::replace(&mut doubts.has_waited, true) && !is_accepted {
+            return;
+        }
+        self.facts.changes += 1;
+        let absent = self.recalled(now).filter(|it| self.ground.table.get(it.claim.id).is_none());
+        for update in absent.collect::<Vec<Update>>() {
+            let known = self.facts.members.claim(update.claim.id).map(|claim| claim.version);
+            if is_accepted {
+                self.merge_member_fact(now, &update);
+            } else if known < Some(update.claim.version) {
+                self.miss(now, &update);
             }
         }
+        if is_accepted {
+            self.facts.doubts.recalled = Vec::new();
+        }
     }
 
-    /// Whether an update only lists a missing member. Such a claim is too old or too vague for the table.
-    pub(super) fn only_lists_missing(&self, update: &Update) -> bool {
-        let is_old = update.age >= self.ground.config.limits.tombstone_ttl
-            && self.ground.table.get(update.claim.id).is_none();
-        let is_recalled = update.claim.life().generation == RECALLED_GENERATION;
-        update.claim.status() == Status::Failed
-            && update.attributes.is_some()
-            && (is_old || is_recalled)
+    /// Drops the members of the state file. Returns how many of them it listed as missing.
+    pub(super) fn drop_recalled(&mut self) -> usize {
+        let recalled = std::mem::take(&mut self.facts.doubts.recalled);
+        for id in recalled.iter().map(|update| update.claim.id) {
+            let has_failed =
+                self.facts.members.claim(id).is_some_and(|it| it.status() == Status::Failed);
+            if !has_failed && self.ground.table.get(id).is_none() {
+                self.stop_missing(id);
+            }
+        }
+        self.facts.changes += 1;
+        recalled.iter().filter(|it| older::lists_missing(it) && !it.age.is_zero()).count()
+    }
+
+    /// The table's claim about a member has changed. `has_failed`: the member was live until now.
+    pub(super) fn record_member_fact(&mut self, now: Time, id: MemberId, has_failed: bool) {
+        let known = self.facts.members.claim(id);
+        let Some(record) = self.ground.table.get(id) else { return };
+        let claim = record.claim;
+        let update = match claim.status() {
+            Status::Alive | Status::Suspect => {
+                let Some(ended) = known.filter(|known| !known.is_live()) else { return };
+                // All members record the same return, at whichever incarnation they first see the new life.
+                let incarnation =
+                    if ended.life() == claim.life() { claim.version.incarnation() } else { 0 };
+                let version = Version::new(claim.life(), incarnation, Status::Alive);
+                Update::claim(Claim { version, ..claim })
+            }
+            // The graveyard closes every failure after some minutes, which says nothing new.
+            Status::Closed if !has_failed => return,
+            Status::Failed | Status::Closed => {
+                Update { claim: claim.with_status(Status::Failed), ..record.update(now) }
+            }
+            Status::Evicted if self.facts.settings.doubts_ban(id) => return,
+            Status::Left | Status::Evicted => {
+                Update { claim: claim.with_status(Status::Left), ..record.bare_update(now) }
+            }
+        };
+        if self.facts.members.merge(now, &update) {
+            self.facts.fetches.table_changed(&self.ground.at(now));
+        } else if has_failed {
+            // This node may have fetched the member's leave before it noticed the silence.
+            self.follow_member_fact(now, id);
+        }
+    }
+
+    /// Merges a claim from a peer, a file or a command.
+    pub(super) fn merge_member_fact(&mut self, now: Time, update: &Update) {
+        let is_admissible = update.claim.life().generation <= self.ground.table.max_generation(now);
+        if is_admissible
+            && update.age < self.ground.config.missing_ttl
+            && self.facts.members.merge(now, update)
+        {
+            self.facts.changes += 1;
+            self.follow_member_fact(now, update.claim.id);
+        }
+    }
+
+    fn follow_member_fact(&mut self, now: Time, id: MemberId) {
+        let Some(fact) = self.facts.members.get(now, id) else { return };
+        let recorded = self.ground.table.get(id).map(|record| record.claim);
+        if id == self.ground.own.id {
+            return self.refute_fact(now, fact.claim);
+        }
+        if recorded.is_some_and(|claim| claim.is_live() || claim.life() > fact.claim.life()) {
+            return self.record_member_fact(now, id, false);
+        }
+        match fact.claim.status() {
+            Status::Failed if self.facts.settings.is_banned(id) => self.forget_banned(now, id),
+            Status::Failed => self.miss(now, &fact),
+            Status::Left => {
+                self.stop_missing(id);
+                self.ground.table.drop_address(id);
+                if recorded.is_some_and(|claim| claim.status() < Status::Left) {
+                    self.apply_with(now, &fact, Trust::Accept);
+                }
+            }
+            // The member has returned. If the table still has its failure, gossip corrects that.
+            _ if recorded.is_none() => self.stop_missing(id),
+            _ => {}
+        }
+    }
+
+    /// Begins a new life if a fact says that this one has failed or left.
+    fn refute_fact(&mut self, now: Time, claim: Claim) {
+        let table = &self.ground.table;
+        if table.standing() == Standing::Member && !self.ground.leaving && !claim.is_live() {
+            if table.get(claim.id).is_some_and(|own| own.claim.version < claim.version) {
+                self.apply_with(
+                    now,
+                    &Update::claim(claim.with_status(Status::Left)),
+                    Trust::Accept,
+                );
+            }
+            self.record_member_fact(now, claim.id, false);
+        }
+    }
+
+    fn miss(&mut self, now: Time, failure: &Update) {
+        let id = failure.claim.id;
+        if let Some(member) = Member::reported(failure, now)
+            && failure.age < self.ground.config.missing_ttl
+            && !self.facts.settings.is_banned(id)
+        {
+            self.ground.lost.inherit(member);
+            self.leases.count_missing(&mut self.ground.at(now), id);
+        }
+    }
+
+    fn stop_missing(&mut self, id: MemberId) {
+        self.ground.lost.forget_lost(id);
+        self.leases.forget_member(&self.ground.config, id);
+    }
+
+    /// A banned member is not missing, and stays forgotten after its ban.
+    pub(super) fn forget_banned(&mut self, now: Time, id: MemberId) {
+        if !self.facts.settings.doubts_ban(id) {
+            self.forget_failure(now, id);
+        }
+    }
+
+    /// Marks the known failure of a member as forgotten, and stops contacting its address.
+    pub(super) fn forget_failure(&mut self, now: Time, id: MemberId) {
+        let shown = self.ground.lost.kept(id).map(|member| member.update(now).claim);
+        let recorded = self.ground.table.get(id).map(|record| record.claim);
+        let claims = [self.facts.members.claim(id), shown, recorded].into_iter().flatten();
+        if let Some(claim) =
+            claims.max_by_key(|claim| claim.version).filter(|it| it.status() < Status::Left)
+        {
+            self.merge_member_fact(now, &Update::claim(claim.with_status(Status::Left)));
+        }
+        self.stop_missing(id);
+        self.ground.table.drop_address(id);
     }
 }

@@ -20,6 +20,7 @@ mod apply;
 mod bootstrap;
 #[cfg(feature = "calibration")]
 mod calibration;
+pub(crate) mod facts;
 mod inspect;
 mod missing;
 mod newcomer;
@@ -47,16 +48,15 @@ use crate::config::{self, Config};
 use crate::detector::FailureDetector;
 use crate::engine::own::{Error, Identity, check_size};
 use crate::event::Event;
+use crate::facts::ClusterFacts;
 use crate::ground::Ground;
 use crate::ground::context::Context;
 use crate::ground::pings::Purpose;
-use crate::inheritance::Inheritance;
 use crate::leave::Leaving;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
 use crate::quorum::VoterLeases;
 use crate::reconnect::Reconnect;
 use crate::session::Sessions;
-use crate::settings::Settings;
 use crate::spread::Spread;
 use crate::store_news::StoreNews;
 use crate::timers::Timer;
@@ -83,8 +83,7 @@ pub struct Engine {
     spread: Spread,
     sessions: Sessions,
     leases: Box<VoterLeases>,
-    settings: Settings,
-    inheritance: Inheritance,
+    facts: Box<ClusterFacts>,
     reconnect: Reconnect,
     leaving: Leaving,
     store_news: StoreNews,
@@ -105,7 +104,7 @@ pub struct Engine {
     calibration: Calibration,
 }
 
-life_cycle_of!(Engine: ground, detector, spread, view, wills);
+life_cycle_of!(Engine: ground, detector, spread, view, wills, facts);
 
 impl Engine {
     /// An engine that knows no other member. `seed` determines all its random choices. Several
@@ -145,8 +144,7 @@ impl Engine {
             calibration: Calibration::default(),
             serving: own.serving,
             load: None,
-            settings: Settings::default(),
-            inheritance: Inheritance::new(now),
+            facts: Box::new(ClusterFacts::new(&config)),
             reconnect: Reconnect::default(),
             met_others: false,
             leaving: Leaving::default(),

@@ -4,20 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Name, Standing, Status, Time, Trust, Update};
-use headcount_wire::{Ban, Hello, Parameters};
+use headcount_wire::{Ban, Parameters};
+use rand::RngExt;
 
 use crate::config::{Config, ConfigError, Detector};
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
 use crate::event::Event;
+use crate::facts::older;
+use crate::facts::settings::{BanError, Clocks, EPOCH_STEP_MAX};
 use crate::ground::context::own_record;
 use crate::ground::transfer_budget::TransferBudget;
-use crate::settings::bans::BanError;
 
 impl Engine {
     /// The current parameters of the cluster and their epoch, as this node knows them.
     pub fn parameters(&self) -> Parameters {
-        self.settings.parameters(&self.ground.config)
+        let Parameters { epoch, changed_by, .. } = self.facts.settings.parameters();
+        Parameters { epoch, changed_by, ..self.ground.config.parameters() }
     }
 
     /// Changes the parameters of the cluster: at this node now, and at the other members within a
@@ -35,50 +38,23 @@ impl Engine {
     ) -> Result<(), ConfigError> {
         self.wake(now);
         let round_trip = self.detector.round_trip_max();
-        let cx = &mut self.ground.at(now);
-        let config = self.settings.change(cx, detector, detection_time, round_trip)?;
-        self.adopt(now, config);
+        let parameters = self.ground.config.new_parameters(detector, detection_time, round_trip)?;
+        let (clocks, step, changed_by) =
+            (self.clocks(now), self.epoch_step(), Some(self.ground.own.id));
+        self.facts.settings.set(clocks, step, Parameters { changed_by, ..parameters });
+        self.enforce_settings(now);
         self.update_timers(now);
         Ok(())
     }
 
     /// The bans of the cluster, as this node knows them.
     pub fn bans(&self) -> &[Ban] {
-        self.settings.bans()
+        self.facts.settings.bans()
     }
 
     /// The epoch of the bans and the parameters.
     pub fn epoch(&self) -> u32 {
-        self.parameters().epoch
-    }
-
-    /// Starts with the bans of an earlier run. Call it on a new engine. A cluster that runs has newer ones.
-    pub fn restore_bans(&mut self, now: Time, bans: Vec<Ban>, epoch: u32) {
-        if !bans.is_empty() {
-            self.settings.restore_bans(bans, epoch);
-            self.enforce_bans(now);
-        }
-    }
-
-    /// Starts with the bans and with [`Engine::settings_to_store`] of an earlier run. Call it on a new engine.
-    #[doc(hidden)]
-    pub fn restore_settings(
-        &mut self,
-        now: Time,
-        bans: Vec<Ban>,
-        (epoch, parameters): (u32, Option<Parameters>),
-    ) {
-        if let Some(config) = self.settings.restore(&self.ground.config, epoch, bans, parameters) {
-            self.adopt(now, config);
-        }
-        self.enforce_bans(now);
-        self.update_timers(now);
-    }
-
-    /// The epoch of the bans, and the parameters if they are to be stored with it.
-    #[doc(hidden)]
-    pub fn settings_to_store(&self) -> (u32, Option<Parameters>) {
-        self.settings.to_store(&self.ground.config)
+        self.facts.settings.epoch()
     }
 
     /// Removes a member from the cluster and keeps its name out for a while: at this node now, and at
@@ -94,7 +70,10 @@ impl Engine {
         reason: String,
     ) -> Result<(), BanError> {
         self.wake(now);
-        self.settings.ban(&mut self.ground.at(now), name, duration, reason)?;
+        let (clocks, step) = (self.clocks(now), self.epoch_step());
+        let until_ms =
+            clocks.own_ms.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        self.facts.settings.ban(clocks, step, Ban { name, until_ms, reason })?;
         self.enforce_bans(now);
         self.update_timers(now);
         Ok(())
@@ -103,7 +82,8 @@ impl Engine {
     /// Lifts the ban of a name. Returns whether there was one.
     pub fn unban(&mut self, now: Time, name: &Name) -> bool {
         self.wake(now);
-        let changed = self.settings.unban(&mut self.ground.at(now), name);
+        let (clocks, step) = (self.clocks(now), self.epoch_step());
+        let changed = self.facts.settings.unban(clocks, step, name);
         if changed {
             self.enforce_bans(now);
             self.update_timers(now);
@@ -111,34 +91,57 @@ impl Engine {
         changed
     }
 
-    /// The peer answered this node's hello. Takes its parameters and bans if they are newer.
-    ///
-    /// # Errors
-    /// Why this node cannot use them.
-    pub(super) fn learn_settings(
-        &mut self,
-        now: Time,
-        hello: &Hello,
-        newcomer: bool,
-    ) -> Result<(), String> {
-        let bans = self.bans().to_vec();
-        if let Some(config) = self.settings.learn_from(&self.ground.at(now), hello, newcomer)? {
+    /// Stops counting dead members as missing, in the whole cluster. Returns the names that are forgotten. It omits live
+    /// members. While members of release 0.1.3 or older are live, each name is banned for a minute, and is omitted if
+    /// there is no room for its ban.
+    #[doc(hidden)]
+    pub fn forget_members(&mut self, now: Time, mut names: Vec<Name>) -> Vec<Name> {
+        self.wake(now);
+        names.retain(|name| self.ground.table.live_life(name.id()).is_none());
+        if older::is_any_live(&self.ground.table) {
+            names.retain(|name| {
+                self.facts.settings.is_banned(name.id())
+                    || self
+                        .evict(now, name.clone(), older::FORGET_BAN, "forgotten".to_owned())
+                        .is_ok()
+            });
+        } else if !names.is_empty() {
+            names.iter().for_each(|name| self.forget_failure(now, name.id()));
+            let clocks = self.clocks(now);
+            self.facts.settings.raise_epoch(clocks, 1);
+        }
+        self.update_timers(now);
+        names
+    }
+
+    pub(super) fn clocks(&self, now: Time) -> Clocks {
+        let (own_ms, wall_clock) = (self.ground.table.unix_millis(now), &self.view.wall_clock);
+        Clocks {
+            own_ms,
+            most_ms: own_ms.saturating_sub(wall_clock.lead_over_most_ms()),
+            earliest_ms: own_ms.saturating_sub(wall_clock.lead_over_any_ms()),
+        }
+    }
+
+    fn epoch_step(&mut self) -> u32 {
+        self.ground.rng.random_range(1..=EPOCH_STEP_MAX)
+    }
+
+    /// Applies the parameters and the bans in force. This node keeps its parameters if it cannot use the new ones.
+    pub(super) fn enforce_settings(&mut self, now: Time) {
+        let wanted = self.facts.settings.parameters();
+        if wanted != self.parameters()
+            && let Ok(config) = self.ground.config.with_parameters(wanted)
+        {
             self.adopt(now, config);
         }
-        if self.bans() != bans {
-            self.enforce_bans(now);
-        }
-        Ok(())
+        self.enforce_bans(now);
     }
 
     /// Continues with another configuration, as if this node had started with it. The member table
     /// stays.
     fn adopt(&mut self, now: Time, config: Config) {
-        let same = config == *self.ground.config;
         self.ground.config = Arc::new(config);
-        if same {
-            return;
-        }
         self.detect(now, |detector, cx| {
             detector.stop_judging(cx);
             detector.reconfigure(cx);
@@ -164,8 +167,11 @@ impl Engine {
     /// Begins a new life if others hold this one as evicted and there is no ban: it was lifted before this node heard
     /// of it, or ended later by their clocks.
     pub(super) fn outlive_ban(&mut self, now: Time) {
-        if self.settings.eviction_lacks_ban(&self.ground.at(now))
-            && let Some(own) = own_record(&self.ground.table)
+        if self.facts.settings.eviction_lacks_ban(
+            now,
+            self.ground.config.period,
+            self.ground.own.id,
+        ) && let Some(own) = own_record(&self.ground.table)
         {
             let ended = Update::claim(own.claim.with_status(Status::Left));
             self.apply_with(now, &ended, Trust::Accept);
@@ -175,20 +181,19 @@ impl Engine {
     /// Drops bans that are over, ends the lives of banned members, and lets this node return if its own
     /// ban is over.
     pub(super) fn enforce_bans(&mut self, now: Time) {
-        self.settings.expire_bans(&self.ground.at(now));
+        let clocks = self.clocks(now);
+        self.facts.settings.refresh(clocks);
         let banned: Vec<MemberId> = self.bans().iter().map(|ban| ban.name.id()).collect();
         for id in banned {
-            self.ground.lost.forget_lost(id);
-            self.leases.forget_member(&self.ground.config, id);
-            self.ground.table.drop_address(id);
             let record = self.ground.table.get(id).map(|record| record.claim);
             if let Some(claim) = record.filter(|claim| claim.status() < Status::Left) {
                 let evicted = Update::claim(claim.with_status(Status::Evicted));
                 self.apply_with(now, &evicted, Trust::Accept);
             }
+            self.forget_banned(now, id);
         }
         if self.ground.table.standing() == Standing::Evicted
-            && !self.settings.is_banned(self.ground.table.own_id())
+            && !self.facts.settings.is_banned(self.ground.table.own_id())
             && let Some(change) = self.ground.table.end_eviction(now)
         {
             self.own_changed(now, change);

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use headcount_health::PeerHeartbeat;
 use headcount_state::{MemberId, Standing, Status, Time};
 use headcount_wire::{
-    Body, Datagram, DecodeError, Heartbeat, Process, Target, Will, decode_datagram_with_proofs,
+    Body, Datagram, DecodeError, Heartbeat, Process, Target, Will, decode_datagram_with_facts_hash,
 };
 
 use crate::detector::FailureDetector;
@@ -54,9 +54,9 @@ impl Engine {
         self.wake(now);
         self.ground.stats.datagrams_received += 1;
         self.ground.stats.bytes_received += bytes.len() as u64;
-        match decode_datagram_with_proofs(self.ground.config.cluster, bytes, &self.attributes) {
-            Ok((datagram, proofs)) => {
-                self.receive_datagram(now, Source::Datagram(from), datagram, &proofs)
+        match decode_datagram_with_facts_hash(self.ground.config.cluster, bytes, &self.attributes) {
+            Ok((datagram, proofs, facts_hash)) => {
+                self.receive_datagram(now, Source::Datagram(from), datagram, &proofs, facts_hash)
             }
             Err(error) => self.count_refused(&error),
         }
@@ -73,6 +73,7 @@ impl Engine {
         source: Source,
         datagram: Datagram,
         proofs: &[Will],
+        facts_hash: u32,
     ) {
         let Datagram { heartbeat, body, updates } = datagram;
         let (sender, from) = (heartbeat.sender.id, source.address());
@@ -117,7 +118,7 @@ impl Engine {
                 return self.answer_ping(now, source, &heartbeat, nonce, target, outdated);
             }
             Body::Store(_) => return,
-            body => self.pass_on(now, source, &heartbeat, body),
+            body => self.pass_on(now, source, &heartbeat, body, facts_hash),
         }
         let dead = answers
             && self.is_dead_here(&heartbeat)
@@ -152,7 +153,14 @@ impl Engine {
     }
 
     /// Passes the body of a datagram to the part that it is for.
-    fn pass_on(&mut self, now: Time, source: Source, heartbeat: &Heartbeat, body: Body) {
+    fn pass_on(
+        &mut self,
+        now: Time,
+        source: Source,
+        heartbeat: &Heartbeat,
+        body: Body,
+        facts_hash: u32,
+    ) {
         let (sender, from) = (heartbeat.sender.id, source.address());
         match body {
             Body::Ack { nonce, responder, not_me } => {
@@ -176,7 +184,12 @@ impl Engine {
                         Source::Datagram(from) => Via::Datagram(from),
                         Source::Caller(_) | Source::Server(_) => Via::Stream,
                     };
-                    self.receive_ack(now, heartbeat, &Ack { nonce, responder, not_me, via });
+                    self.receive_ack(
+                        now,
+                        heartbeat,
+                        &Ack { nonce, responder, not_me, via },
+                        facts_hash,
+                    );
                 }
             }
             Body::PingReq { nonce, target, want_nack } => {
@@ -295,13 +308,17 @@ impl Engine {
     }
 
     /// An ack arrived: hands it to the part of the engine that asked for the ping.
-    pub(super) fn receive_ack(&mut self, now: Time, heartbeat: &Heartbeat, ack: &Ack) {
+    pub(super) fn receive_ack(
+        &mut self,
+        now: Time,
+        heartbeat: &Heartbeat,
+        ack: &Ack,
+        facts_hash: u32,
+    ) {
         let Some(ping) = self.ground.pings.answered(ack) else { return };
         self.wills.executor.acked(ping.id, ping.sent);
         if !ack.not_me && ack.via != Via::Relay {
             self.leases.renew_lease(&self.ground.at(now), heartbeat, ping.sent);
-            self.settings.follow_epoch(&mut self.ground.at(now), heartbeat);
-            self.inheritance.follow_uptime(&mut self.ground.at(now), heartbeat);
             self.ground.routes.verify(now, ping.id, ping.address);
             self.detect(now, |detector, cx| detector.member_answered(cx, ping.id));
         }
@@ -317,6 +334,9 @@ impl Engine {
             Purpose::Size => self.spread.large_ping_acked(now),
             Purpose::Leave | Purpose::Lease => {}
             _ => self.detect(now, |detector, cx| detector.ping_acked(cx, &ping, ack)),
+        }
+        if !ack.not_me && ack.via != Via::Relay {
+            self.compare_facts(now, heartbeat, facts_hash);
         }
     }
 

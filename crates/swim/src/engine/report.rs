@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use headcount_health::Agreement;
 use headcount_state::{MemberId, Time};
-use headcount_wire::Target;
+use headcount_wire::{Hello, Target};
 
 use crate::detector::link::DatagramPath;
 use crate::engine::Engine;
 use crate::event::Event;
+use crate::ground::hosts::is_other_host;
 use crate::lifecycle::Part;
 use crate::member::Member;
-use crate::settings::ClockLeads;
 use crate::view::partition::IsolationEnd;
 
 impl Engine {
@@ -100,9 +100,12 @@ impl Engine {
         }
     }
 
-    pub(super) fn compare_clocks(&mut self, now: Time, peer: MemberId, unix_ms: u64) {
-        self.view.wall_clock.compare(&self.ground.at(now), peer, unix_ms);
-        self.report_clock();
+    pub(super) fn compare_clocks(&mut self, now: Time, peer: MemberId, hello: &Hello) {
+        let attributes = hello.own.as_ref().and_then(|own| own.attributes.as_ref());
+        if attributes.is_none_or(|attributes| is_other_host(&self.ground.table, attributes)) {
+            self.view.wall_clock.compare(&self.ground.at(now), peer, hello.unix_ms);
+            self.report_clock();
+        }
     }
 
     /// Once per period.
@@ -114,10 +117,6 @@ impl Engine {
     }
 
     fn report_clock(&mut self) {
-        self.settings.set_clock_leads(ClockLeads {
-            over_most_ms: self.view.wall_clock.lead_over_most_ms(),
-            over_any_ms: self.view.wall_clock.lead_over_any_ms(),
-        });
         if let Some(ahead) = self.view.wall_clock.take_new_difference() {
             let by = Duration::from_millis(ahead.unsigned_abs());
             self.events.push_back(Event::ClockDiffers { by, behind: ahead > 0 });

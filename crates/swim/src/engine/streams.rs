@@ -1,18 +1,19 @@
 //! Streams: the driver's calls, and what follows from the frames that a session receives.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::{Time, Update};
+use headcount_wire::facts::FactsMessage;
 use headcount_wire::{
-    Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_datagrams,
-    encode_frame, encode_frame_with_datagrams,
+    Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_facts, encode_frame,
+    encode_frame_with_datagrams, encode_frame_with_facts,
 };
 
 use crate::engine::Engine;
 use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
+use crate::facts::older;
 use crate::ground::pings::Via;
 use crate::ground::streams::Role;
 use crate::session::end::Ended;
@@ -53,10 +54,10 @@ impl Engine {
         self.wake(now);
         self.ground.stats.stream_bytes_received += frame.len() as u64;
         let Some((role, address)) = self.ground.streams.get(id) else { return };
-        match decode_frame_with_datagrams(self.ground.config.cluster, frame, &self.attributes) {
-            Ok((frame, datagrams)) => {
+        match decode_frame_with_facts(self.ground.config.cluster, frame, &self.attributes) {
+            Ok((frame, datagrams, facts)) => {
                 self.hear_frame(now, role, address, &frame);
-                self.receive_frame(now, id, address, frame, &datagrams);
+                self.receive_frame(now, id, address, frame, &datagrams, facts.as_ref());
             }
             Err(error) => {
                 self.count_refused(&error);
@@ -110,17 +111,21 @@ impl Engine {
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);
             }
             Step::Hello(hello) => {
-                let parameters = Some(self.parameters());
-                let bans = self.settings.bans_to_send(&self.ground.at(now));
+                let parameters = Some(self.facts.settings.parameters_to_send());
+                let bans = self.facts.settings.bans_to_send(self.clocks(now));
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
-                let purpose = match self.ground.streams.get(id) {
-                    Some((Role::Exchange { peer, .. }, _)) if self.inheritance.asks(peer, id) => {
-                        Purpose::Join
-                    }
-                    _ => hello.purpose,
+                let purpose = if self.is_joining(id) { Purpose::Join } else { hello.purpose };
+                let facts = match self.ground.streams.get(id) {
+                    Some((Role::Serve, _)) => self.facts.answer(now, &FactsMessage::default()),
+                    _ => self.facts.summary(now),
                 };
-                Frame::Hello(Hello { purpose, parameters, bans, unix_ms, ..hello })
+                let hello = Hello { purpose, parameters, bans, unix_ms, ..hello };
+                return self.send_with_facts(now, Frame::Hello(hello), &facts);
             }
+            Step::Fetch(ping, cursor) => {
+                return self.send_with_facts(now, ping, &self.facts.request(now, cursor));
+            }
+            Step::Page(ack, page) => return self.send_with_facts(now, ack, &page),
             Step::Tunnel(frame, datagrams) => {
                 let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
                 let cluster = self.ground.config.cluster;
@@ -130,6 +135,11 @@ impl Engine {
         };
         let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
         StreamStep::Send(encode_frame(self.ground.config.cluster, &frame))
+    }
+
+    fn send_with_facts(&mut self, now: Time, frame: Frame, facts: &FactsMessage) -> StreamStep {
+        let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
+        StreamStep::Send(encode_frame_with_facts(self.ground.config.cluster, &frame, facts))
     }
 
     /// Takes note of the sender of a frame.
@@ -147,7 +157,7 @@ impl Engine {
             }
         }
         if let Frame::Hello(hello) = &frame.frame {
-            self.compare_clocks(now, sender.id, hello.unix_ms);
+            self.compare_clocks(now, sender.id, hello);
             if role == Role::Serve && hello.own.is_none() {
                 self.hear_namesake(now, sender, address.ip());
             }
@@ -161,15 +171,19 @@ impl Engine {
         address: SocketAddr,
         frame: StreamFrame,
         datagrams: &[Bytes],
+        facts: Option<&FactsMessage>,
     ) {
         let StreamFrame { heartbeat, frame } = frame;
         match self.sessions.receive(&self.ground.at(now), id, heartbeat.sender, frame) {
             Received::Nothing => {}
             Received::Caller(hello) => {
+                let is_established =
+                    facts.map_or(older::is_established(&heartbeat), |it| it.is_established);
+                let introduced = hello.own.as_ref().and_then(|own| own.attributes.as_deref());
+                self.meet(now, heartbeat.sender.id, introduced, is_established);
                 self.apply_from_stream(now, id, &hello.own);
                 if hello.purpose == Purpose::Join {
                     self.detector.joined_with(&self.ground.at(now), &hello);
-                    self.miss_recalled(now, Duration::ZERO);
                 }
                 self.sessions.admit(&mut self.ground.at(now), id, &hello);
             }
@@ -177,9 +191,9 @@ impl Engine {
                 if self.is_joining(id) {
                     let epoch_ms = hello.parameters.map(|it| u64::from(it.epoch) * 1_000);
                     self.admit_times(now, generations(&hello.own).chain(epoch_ms));
-                    self.inheritance.offered(now, id, &heartbeat);
                 }
-                match self.learn_settings(now, &hello, newcomer) {
+                let is_ahead = heartbeat.epoch > self.epoch();
+                match self.learn_from_hello(now, &heartbeat, &hello, facts, newcomer) {
                     Err(reason) if newcomer => {
                         return self.end_session(now, id, Some(SeedError::Parameters(reason)));
                     }
@@ -187,6 +201,9 @@ impl Engine {
                     learned => self.ground.stats.parameters_refused += u64::from(learned.is_err()),
                 }
                 self.apply_from_stream(now, id, &hello.own);
+                if let Some(facts) = facts {
+                    self.fetch_after_hello(now, heartbeat.sender.id, address, facts, is_ahead);
+                }
                 if newcomer {
                     self.detector.joined_with(&self.ground.at(now), &hello);
                 }
@@ -208,12 +225,22 @@ impl Engine {
             Received::Updates(mut updates) => {
                 if self.is_joining(id) {
                     self.admit_times(now, generations(&updates));
-                    self.inheritance.receive(now, id, &updates);
-                    updates.retain(|update| !self.only_lists_missing(update));
+                    for update in updates.iter().filter(|update| older::lists_missing(update)) {
+                        if self.ground.table.get(update.claim.id).is_none() {
+                            self.merge_member_fact(now, update);
+                        }
+                    }
+                }
+                if self.is_joining(id) || older::is_older(&self.ground.table, heartbeat.sender.id) {
+                    updates.retain(|update| !older::only_lists_missing(&self.ground.table, update));
                 }
                 self.apply_from_stream(now, id, &updates);
             }
             Received::Ping { not_me } => {
+                if let Some(request) = facts {
+                    let page = self.answer_fetch(now, heartbeat.sender.id, request);
+                    return self.sessions.add_page(id, page);
+                }
                 if !not_me {
                     self.detector.pinged(now);
                 }
@@ -224,9 +251,15 @@ impl Engine {
                 self.end_session(now, id, None);
                 self.receive_tunneled(now, Source::Server(address), heartbeat.sender.id, datagrams);
             }
+            Received::Page(cursor) => {
+                self.end_session(now, id, None);
+                if let Some(page) = facts {
+                    self.receive_page(now, heartbeat.sender.id, address, cursor, page);
+                }
+            }
             Received::Ack(ack) => {
                 self.end_session(now, id, None);
-                self.receive_ack(now, &heartbeat, &ack);
+                self.receive_ack(now, &heartbeat, &ack, 0);
             }
             Received::End(error) => self.end_session(now, id, error),
         }
@@ -234,8 +267,12 @@ impl Engine {
 
     /// Whether this node has asked for all that a newcomer needs on this stream.
     fn is_joining(&self, id: StreamId) -> bool {
-        matches!(self.ground.streams.get(id), Some((Role::Join { .. }, _)))
-            || self.inheritance.has_asked(id)
+        match self.ground.streams.get(id) {
+            Some((Role::Exchange { peer, .. }, _)) => {
+                !self.facts.fetches.has_compared && older::is_older(&self.ground.table, peer)
+            }
+            stream => matches!(stream, Some((Role::Join { .. }, _))),
+        }
     }
 
     /// A cluster keeps the generations and the epoch that it admitted while its clocks were far ahead. A newcomer admits
@@ -276,9 +313,8 @@ impl Engine {
 
     /// Ends a session. `error` is `None` if it did its job.
     fn end_session(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
-        if let Some(missing) = self.inheritance.stream_ended(id, self.sessions.has_received_all(id))
-        {
-            self.inherit(now, missing);
+        if self.is_joining(id) && self.sessions.has_received_all(id) {
+            self.end_join_with_older();
         }
         match self.sessions.end(&mut self.ground.at(now), id, error) {
             Some(Ended::Joined { seed }) => {
@@ -305,7 +341,6 @@ impl Engine {
     /// Ends all sessions. The driver notices at the next step of each stream.
     pub(super) fn abandon_sessions(&mut self) {
         self.sessions.clear();
-        self.inheritance.abandon();
         for role in self.ground.streams.take_all() {
             if let Role::Join { seed, .. } = role {
                 let reason = "this node was isolated for too long, and starts over".to_owned();

@@ -13,6 +13,7 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
+use crate::facts::fetch::carries_hash;
 use crate::ground::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
@@ -107,6 +108,11 @@ impl Engine {
         let budget = self.ground.config.datagram_budget;
         let mut datagram =
             DatagramBuilder::new(self.ground.config.cluster, budget, &heartbeat, body);
+        if matches!(body, Body::Ack { nonce, responder: None, .. } if carries_hash(*nonce))
+            && !self.ground.config.as_memberlist()
+        {
+            datagram.add_facts_hash(self.facts.hash());
+        }
         let proofs = &self.wills.proofs;
         let accusation = outgoing.peer.and_then(|peer| self.claim_about_recipient(now, peer));
         let accusation =

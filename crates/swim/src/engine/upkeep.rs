@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use headcount_state::{MemberId, OwnChange, Standing, Time};
+use headcount_state::{MemberId, OwnChange, Time};
 
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
@@ -85,7 +85,8 @@ impl Engine {
         if !isolated {
             self.detect(now, FailureDetector::end_isolation);
         }
-        self.miss_recalled(now, self.ground.config.detection_time);
+        self.follow_doubts(now);
+        self.facts.members.expire(now, self.ground.config.missing_ttl);
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);
@@ -104,9 +105,7 @@ impl Engine {
             self.report(id, Event::RecoveryEnded);
         }
         self.outlive_ban(now);
-        if !self.bans().is_empty() || self.ground.table.standing() == Standing::Evicted {
-            self.enforce_bans(now);
-        }
+        self.enforce_bans(now);
         self.follow_wills(now);
         self.follow_wall_clock(now);
         self.report_full_parts();

@@ -17,18 +17,10 @@ pub(crate) const LOST_MAX: usize = 16_384;
 #[derive(Clone, Debug)]
 pub(crate) struct LostMembers {
     /// By the time of the loss. Once its record is gone, each member is kept here as it was last shown.
-    lost: DelayMap<MemberId, Option<Box<Kept>>>,
+    lost: DelayMap<MemberId, Option<Box<Member>>>,
     /// Number of members that returned since the last reported heal.
     returned: usize,
     last_return: Time,
-}
-
-/// A lost member without a record.
-#[derive(Clone, Debug)]
-struct Kept {
-    member: Member,
-    /// This process has not seen the failure. A peer or a state file has told it.
-    is_inherited: bool,
 }
 
 impl Default for LostMembers {
@@ -66,30 +58,22 @@ impl LostMembers {
     /// The record of a member is about to be dropped. Keeps the member if it is lost.
     pub(crate) fn keep(&mut self, member: Member) {
         if let Some(kept) = self.lost.get_mut(member.id()) {
-            *kept = Some(Box::new(Kept { member, is_inherited: false }));
+            *kept = Some(Box::new(member));
         }
     }
 
     /// A lost member whose record is gone.
     pub(crate) fn kept(&self, id: MemberId) -> Option<&Member> {
-        Some(&self.lost.get(id)?.as_ref()?.member)
+        self.lost.get(id)?.as_deref()
     }
 
-    /// Adds a member that failed before this process knew it, unless it is lost already.
+    /// Adds a member whose failure a peer or a state file has reported, unless that life is lost already.
     pub(crate) fn inherit(&mut self, member: Member) {
         let (id, since) = (member.id(), member.since());
-        if !self.lost.contains(id) {
-            self.lost.insert(id, Some(Box::new(Kept { member, is_inherited: true })), since);
+        if !self.lost.contains(id) || self.kept(id).is_some_and(|kept| kept.life() < member.life())
+        {
+            self.lost.insert(id, Some(Box::new(member)), since);
         }
-    }
-
-    /// Forgets the members whose failures this process has not seen itself, and returns them.
-    pub(crate) fn drop_inherited(&mut self) -> Vec<MemberId> {
-        let inherited =
-            self.lost.iter().filter(|(_, it)| it.as_ref().is_some_and(|it| it.is_inherited));
-        let inherited: Vec<MemberId> = inherited.map(|(id, _)| id).collect();
-        inherited.iter().for_each(|id| _ = self.lost.remove(*id));
-        inherited
     }
 
     /// The lost members after `cursor`, in id order.

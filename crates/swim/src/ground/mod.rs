@@ -4,6 +4,7 @@
 pub(crate) mod context;
 #[cfg(test)]
 pub(crate) mod fixture;
+pub(crate) mod hosts;
 pub(crate) mod lost;
 pub(crate) mod outbox;
 pub(crate) mod pings;

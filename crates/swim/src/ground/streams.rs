@@ -31,6 +31,8 @@ pub(crate) enum Role {
     Probe { nonce: u32, target: Target },
     /// This node sends datagrams that UDP does not carry.
     Tunnel { peer: MemberId },
+    /// This node fetches one page of facts, from the member id `cursor` on.
+    Fetch { peer: MemberId, cursor: u64 },
     /// The peer opened the stream.
     Serve,
 }
@@ -85,6 +87,14 @@ impl Streams {
         self.open
             .values()
             .any(|(role, _)| matches!(role, Role::Exchange { peer, .. } if *peer == id))
+    }
+
+    /// The peers from which this node is fetching facts.
+    pub(crate) fn fetches(&self) -> impl Iterator<Item = MemberId> {
+        self.open.values().filter_map(|(role, _)| match role {
+            Role::Fetch { peer, .. } => Some(*peer),
+            _ => None,
+        })
     }
 
     pub(crate) fn next_to_open(&mut self) -> Option<StreamOpen> {

@@ -19,6 +19,11 @@ pub use snapshot::Members;
 /// restarts meanwhile, they show only the restart.
 pub const RESTART_GRACE: Duration = Duration::from_secs(1);
 
+/// The name of the agent, if the member carries the tag of an HTTP session.
+pub(crate) fn agent_of(member: &Attributes) -> Option<&str> {
+    member.tags.get("session").map(String::as_str).filter(|agent| *agent != member.name.as_str())
+}
+
 /// A member as one node sees it. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {

@@ -22,6 +22,12 @@ pub struct Members {
 }
 
 impl Members {
+    /// Whether a member is an agent's HTTP session, which ends with that agent.
+    #[doc(hidden)]
+    pub fn is_session(&self, member: &Member) -> bool {
+        super::agent_of(&member.attributes).is_some_and(|agent| self.get(agent).is_some())
+    }
+
     pub(crate) fn new(mut list: Vec<Member>, table: &Table, agreement: Agreement) -> Members {
         list.sort_unstable_by(|a, b| a.name().cmp(b.name()));
         Members {

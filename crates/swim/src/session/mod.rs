@@ -11,9 +11,9 @@
 //!   probe            caller   ping
 //!                    server         ack close
 //! ```
-//! A caller that joins also gets the [missing members](crate::inheritance), after the table.
+//! A caller of an older release that joins also gets the missing members, after the table.
 //!
-//! A probe can also carry datagrams ([`tunnel`]).
+//! A probe can also carry datagrams ([`tunnel`]), or fetch [facts](crate::facts).
 //!
 //! A server refuses a caller while its transfer budget is spent, and names other members. The
 //! caller then tries one of them.
@@ -36,6 +36,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use headcount_state::{MemberId, Update};
+use headcount_wire::facts::FactsMessage;
 use headcount_wire::{
     ChunkBuilder, ClusterId, DecodeError, Frame, Heartbeat, Hello, Process, Purpose, Refuse,
     RefuseCode, Target, decode_frame,
@@ -73,6 +74,10 @@ pub(crate) enum Step {
     Frame(Frame),
     /// Send a ping or an ack with these datagrams.
     Tunnel(Frame, Vec<Bytes>),
+    /// Send a ping that asks for the facts from this member id on.
+    Fetch(Frame, u64),
+    /// Send an ack with this page of facts.
+    Page(Frame, Box<FactsMessage>),
     Receive,
     Close,
 }
@@ -99,6 +104,8 @@ pub(crate) enum Received {
     },
     /// The server of a tunnel answered: end the session, and handle the frame's datagrams.
     TunnelAck,
+    /// A fetch from this member id on was answered: end the session, and merge the frame's facts.
+    Page(u64),
     /// The ping of this session was answered: end the session.
     Ack(Ack),
     /// End the session.
@@ -119,6 +126,9 @@ impl Sessions {
     pub(crate) fn next_step(&mut self, cx: &mut Context<'_>, id: StreamId) -> Step {
         let Some(session) = session_of(&mut self.open, cx, id) else { return Step::Close };
         if let Some(frame) = session.last_frame.take() {
+            if let Some(facts) = session.facts.take() {
+                return Step::Page(frame, facts);
+            }
             return match std::mem::take(&mut session.answers) {
                 answers if answers.is_empty() => Step::Frame(frame),
                 answers => Step::Tunnel(frame, answers),
@@ -135,12 +145,12 @@ impl Sessions {
                 return Step::Frame(Frame::Ping { nonce, target: target.process });
             }
             Role::Tunnel { peer } if !hello_sent => {
-                // Any process at the address takes the datagrams, as it would by UDP.
-                let life = cx.table.live_life(peer);
-                let target = life.map_or(Process::from_u32(0), |it| Target::of(peer, it).process);
-                return Step::Tunnel(Frame::Ping { nonce: 0, target }, self.tunnels.take(cx, peer));
+                return Step::Tunnel(carrier_ping(cx, peer), self.tunnels.take(cx, peer));
             }
-            Role::Probe { .. } | Role::Tunnel { .. } => return Step::Receive,
+            Role::Fetch { peer, cursor } if !hello_sent => {
+                return Step::Fetch(carrier_ping(cx, peer), cursor);
+            }
+            Role::Probe { .. } | Role::Tunnel { .. } | Role::Fetch { .. } => return Step::Receive,
             Role::Serve if !session.hello_received => return Step::Receive,
             Role::Join { .. } => Purpose::Join,
             Role::Exchange { .. } | Role::Serve => Purpose::Exchange,
@@ -239,7 +249,10 @@ impl Sessions {
                 Received::Ack(Ack { nonce, responder: sender, not_me, via: Via::Stream })
             }
             (Role::Tunnel { .. }, Frame::Ack { .. }) => Received::TunnelAck,
-            (Role::Probe { .. } | Role::Tunnel { .. }, _) => Received::End(None),
+            (Role::Fetch { cursor, .. }, Frame::Ack { .. }) => Received::Page(cursor),
+            (Role::Probe { .. } | Role::Tunnel { .. } | Role::Fetch { .. }, _) => {
+                Received::End(None)
+            }
             (role, Frame::Hello(hello)) if !had_hello => {
                 session.sent = Sent::UpTo(hello.after);
                 Received::Welcome { hello, newcomer: matches!(role, Role::Join { .. }) }
@@ -293,10 +306,24 @@ impl Sessions {
         }
     }
 
+    /// Adds facts to the ack with which a session answers a ping.
+    pub(crate) fn add_page(&mut self, id: StreamId, page: FactsMessage) {
+        if let Some(session) = self.open.get_mut(&id) {
+            session.facts = Some(Box::new(page));
+        }
+    }
+
     pub(crate) fn clear(&mut self) {
         self.open.clear();
         self.tunnels = Tunnels::default();
     }
+}
+
+/// A ping that only carries datagrams or a fetch. Any process at the address answers it, as it would by UDP.
+fn carrier_ping(cx: &Context<'_>, peer: MemberId) -> Frame {
+    let life = cx.table.live_life(peer);
+    let target = life.map_or(Process::from_u32(0), |it| Target::of(peer, it).process);
+    Frame::Ping { nonce: 0, target }
 }
 
 fn hello(cx: &Context<'_>, purpose: Purpose, after: Option<MemberId>) -> Hello {

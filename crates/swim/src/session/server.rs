@@ -1,6 +1,7 @@
 //! The server side of a stream: it accepts the caller, or refuses it with a reason.
 
 use headcount_state::{Attributes, MemberId};
+use headcount_wire::facts::FACTS_VERSION;
 use headcount_wire::{Frame, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::ground::context::{Context, own_record};
@@ -23,8 +24,10 @@ impl Sessions {
         session.sent = Sent::UpTo(hello.after);
         let mut records = cx.table.len();
         if hello.purpose == Purpose::Join {
-            session.missing_sent = Sent::UpTo(None);
-            records += cx.lost.len();
+            if hello.protocol.max < FACTS_VERSION {
+                session.missing_sent = Sent::UpTo(None);
+                records += cx.lost.len();
+            }
             // Otherwise a cluster whose nodes restart one by one forgets which members died lately, and
             // takes a claim that was cut off meanwhile for a new member.
             session.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));

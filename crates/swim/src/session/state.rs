@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use headcount_state::MemberId;
 use headcount_wire::Frame;
+use headcount_wire::facts::FactsMessage;
 
 use crate::ground::streams::Role;
 
@@ -20,7 +21,7 @@ pub(super) struct Session {
     pub(super) peer: Option<MemberId>,
     /// How much of this node's table has been sent.
     pub(super) sent: Sent,
-    /// How much of the list of missing members has been sent. Only a caller that joins gets the list.
+    /// How much of the list of missing members has been sent. Only an older release that joins gets the list.
     pub(super) missing_sent: Sent,
     /// Number of records in this node's table when its transfer was admitted. `None` once the table
     /// is being sent.
@@ -38,6 +39,8 @@ pub(super) struct Session {
     pub(super) last_frame: Option<Frame>,
     /// Datagrams that go with the last frame.
     pub(super) answers: Vec<Bytes>,
+    /// Facts that go with the last frame.
+    pub(super) facts: Option<Box<FactsMessage>>,
     pub(super) closing: bool,
 }
 
@@ -69,6 +72,7 @@ impl Session {
             outdated_at_peer: BTreeSet::new(),
             last_frame: None,
             answers: Vec::new(),
+            facts: None,
             closing: false,
         }
     }

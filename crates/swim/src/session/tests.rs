@@ -42,7 +42,10 @@ impl End {
         let frame = match self.sessions.next_step(cx, self.stream) {
             Step::Receive | Step::Close => return false,
             Step::Hello(hello) => Frame::Hello(hello),
-            Step::Frame(frame) | Step::Tunnel(frame, _) => frame,
+            Step::Frame(frame)
+            | Step::Tunnel(frame, _)
+            | Step::Fetch(frame, _)
+            | Step::Page(frame, _) => frame,
             Step::Chunk => {
                 let chunk =
                     self.sessions.next_chunk(cx, self.stream, &heartbeat(0)).expect("a chunk");

@@ -15,8 +15,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
+use rand::seq::{IteratorRandom, SliceRandom};
 
 use crate::ground::context::Context;
+use crate::ground::hosts::other_hosts;
 
 /// The latest peers that count.
 const PEERS: usize = 8;
@@ -130,8 +132,9 @@ impl WallClock {
         if self.round == Round::Due
             || self.round == Round::None && (has_lost_witness || is_doubtful)
         {
-            let mut peers = Vec::new();
-            cx.peers.sample(cx.rng, PEERS, &[], &mut peers);
+            let mut peers: Vec<MemberId> = other_hosts(cx.table).collect();
+            peers.shuffle(cx.rng);
+            peers.truncate(PEERS);
             self.readings.iter_mut().for_each(|reading| reading.is_fresh = false);
             self.round = Round::Reading(peers);
         }
@@ -152,7 +155,7 @@ impl WallClock {
     fn end_round(&mut self, cx: &Context<'_>) -> Option<u64> {
         self.readings.retain(|reading| reading.is_fresh);
         (self.next_reading, self.next_round) = (cx.now + READ_EVERY, cx.now + READ_EVERY);
-        let step_ms = self.vote(cx.peers.len());
+        let step_ms = self.vote(other_hosts(cx.table).count());
         // The wrong time may have ended bans here. The hellos of another round bring them back.
         let went_back = step_ms < 0 && step_ms.unsigned_abs() >= STEP_MS;
         self.round = if went_back { Round::Due } else { Round::None };
@@ -186,7 +189,8 @@ impl WallClock {
     /// Reads a peer that has no reading, or else the one whose reading is oldest.
     fn read_another_peer(&mut self, cx: &mut Context<'_>) {
         let known: Vec<MemberId> = self.readings.iter().map(|reading| reading.peer).collect();
-        let Some(peer) = cx.peers.pick(cx.rng, &known).or(known.first().copied()) else { return };
+        let unread = other_hosts(cx.table).filter(|peer| !known.contains(peer)).choose(cx.rng);
+        let Some(peer) = unread.or(known.first().copied()) else { return };
         if read(cx, peer) {
             // A peer that does not answer must not be the oldest for good.
             if known.first() == Some(&peer) {

@@ -452,6 +452,9 @@ pub struct Datagram {
     /// Piggybacked claims about members, the most urgent ones first.
     #[prost(message, repeated, tag = "15")]
     pub updates: ::prost::alloc::vec::Vec<Update>,
+    /// In some acks: the exclusive or of the two hashes in Facts. Absent: not sent, or the sender has no facts.
+    #[prost(fixed32, tag = "16")]
+    pub facts_hash: u32,
     /// The message. Required.
     #[prost(oneof = "datagram::Body", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub body: ::core::option::Option<datagram::Body>,
@@ -554,8 +557,8 @@ pub struct Hello {
     /// member id. Absent: start from the beginning.
     #[prost(fixed64, tag = "6")]
     pub after: u64,
-    /// The members that operators keep out, at most 64. They change together with the epoch of the
-    /// parameters.
+    /// The members that operators keep out, at most 64. Protocol version 1 takes them together with
+    /// the parameters of a larger epoch. Later versions merge Facts.
     #[prost(message, repeated, tag = "7")]
     pub bans: ::prost::alloc::vec::Vec<Ban>,
     /// The Unix time of the sender, in milliseconds. 0: unknown. Only to find clocks that are wrong.
@@ -577,7 +580,7 @@ pub struct Ban {
 }
 /// The detector settings of a cluster. All members use the same ones.
 ///
-/// Parameters with a larger epoch replace those with a smaller one. Of two with the same epoch, the
+/// Unless Facts has some, parameters with a larger epoch replace those with a smaller one. Of two with the same epoch, the
 /// larger ones win, compared field by field. A new member with epoch 0 takes those of the cluster
 /// that it joins.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -599,6 +602,68 @@ pub struct Parameters {
     /// The id of the member that made the last change. Absent: unchanged since the cluster started.
     #[prost(fixed64, tag = "5")]
     pub changed_by: u64,
+}
+/// A name's latest ban, or its lifting. The later stamp wins.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BanFact {
+    /// The ban. A lifting has until_ms 0. Required.
+    #[prost(message, optional, tag = "1")]
+    pub ban: ::core::option::Option<Ban>,
+    /// The time of the command, in Unix milliseconds. It exceeds the stamp that it replaces.
+    #[prost(uint64, tag = "2")]
+    pub stamp_ms: u64,
+    /// The epoch that the command began.
+    #[prost(uint32, tag = "3")]
+    pub epoch: u32,
+    /// The latest end of any ban seen for this name, in Unix milliseconds. The fact is kept until then.
+    #[prost(uint64, tag = "4")]
+    pub keep_until_ms: u64,
+}
+/// What a cluster knows besides its member table. Since protocol version 2.
+///
+/// A Hello has the sender's state, and the server's Hello also has its bans and parameters. A Ping with this message
+/// asks for the facts that differ, and its Ack has one page of them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Facts {
+    /// The sender has been in a cluster for long enough that doubtful facts of state files yield to it.
+    #[prost(bool, tag = "1")]
+    pub established: bool,
+    /// A hash of the sender's bans and parameters. 0: it has none.
+    #[prost(fixed32, tag = "2")]
+    pub settings_hash: u32,
+    /// A hash of the sender's claims, without their ages. 0: it has none.
+    #[prost(fixed32, tag = "3")]
+    pub members_hash: u32,
+    /// In a Ping: hashes of the caller's claims in 64 buckets, by the upper six bits of the member id.
+    #[prost(uint32, repeated, tag = "4")]
+    pub buckets: ::prost::alloc::vec::Vec<u32>,
+    /// In a Ping: the smallest member id that is wanted. In an Ack: where the next page begins, or 0 after the last.
+    #[prost(fixed64, tag = "5")]
+    pub cursor: u64,
+    /// In an Ack: the sender's epoch and parameters.
+    #[prost(message, optional, tag = "6")]
+    pub parameters: ::core::option::Option<Parameters>,
+    /// Bans and liftings.
+    #[prost(message, repeated, tag = "7")]
+    pub bans: ::prost::alloc::vec::Vec<BanFact>,
+    /// The parameters that an operator set last, with the epoch of that command.
+    #[prost(message, optional, tag = "8")]
+    pub set: ::core::option::Option<Parameters>,
+    /// The stamp of `set`, as in BanFact.
+    #[prost(uint64, tag = "9")]
+    pub set_stamp_ms: u64,
+    /// The latest parameters from a member or file of protocol version 1.
+    #[prost(message, optional, tag = "10")]
+    pub older_parameters: ::core::option::Option<Parameters>,
+    /// The latest whole list of bans from such a member or file, at most 64.
+    #[prost(message, repeated, tag = "11")]
+    pub older_bans: ::prost::alloc::vec::Vec<Ban>,
+    /// The epoch of older_bans.
+    #[prost(uint32, tag = "12")]
+    pub older_epoch: u32,
+    /// The latest failure (with attributes), return (alive) or leave of each member, with its age.
+    #[prost(message, repeated, tag = "15")]
+    pub members: ::prost::alloc::vec::Vec<Update>,
 }
 /// Refuses a Hello. The stream ends after this frame. The updates of the frame are other members to
 /// ask, at most 16.
@@ -624,6 +689,9 @@ pub struct StreamFrame {
     /// The sender's state. Required.
     #[prost(message, optional, tag = "1")]
     pub heartbeat: ::core::option::Option<Heartbeat>,
+    /// With a Hello, a Ping or an Ack. A Hello without it comes from protocol version 1.
+    #[prost(message, optional, tag = "13")]
+    pub facts: ::core::option::Option<Facts>,
     /// Whole datagrams of the sender, each with its header, for a peer that UDP does not reach. A Ping
     /// has those of the caller, and its Ack has the answers to them. Empty in all other frames.
     #[prost(bytes = "vec", repeated, tag = "14")]
@@ -664,7 +732,7 @@ pub enum Purpose {
     /// Missing. The receiver refuses the stream.
     Unspecified = 0,
     /// The caller wants to join the cluster. It needs the whole table, and its own record gossiped.
-    /// After the table it gets the missing members, as failed updates with attributes and ages.
+    /// A caller of protocol version 1 then gets the missing members, as failed updates with attributes and ages.
     Join = 1,
     /// A member wants a push-pull exchange: both tables become equal.
     Exchange = 2,

@@ -12,7 +12,7 @@ use headcount::join::SeedReport;
 use super::App;
 use super::error::{JsonBody, Refusal};
 use crate::api::change::{
-    BanView, Evict, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
+    BanView, Evict, Forget, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
     ServingView, TagChanges, Unban,
 };
 use crate::api::error::Code;
@@ -165,6 +165,16 @@ pub(super) async fn unban(
     }
     let message = format!("there is no ban of {}", request.name);
     Err(Refusal::not_found(Code::UnknownBan, message, "GET /v1/bans lists all"))
+}
+
+/// Stops counting dead members as missing
+#[utoipa::path(post, path = "/v1/forget", request_body = Forget, responses((status = 200, body = Forget)))]
+pub(super) async fn forget(
+    State(app): State<Arc<App>>,
+    JsonBody(request): JsonBody<Forget>,
+) -> Result<Json<Forget>, Refusal> {
+    let forgotten = app.node.forget(&request.names).await?;
+    Ok(Json(Forget { names: forgotten.iter().map(ToString::to_string).collect() }))
 }
 
 /// The members that are kept out

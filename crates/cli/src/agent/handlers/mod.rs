@@ -146,6 +146,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(change::leave))
         .routes(|| routes!(change::evict))
         .routes(|| routes!(change::unban))
+        .routes(|| routes!(change::forget))
         .routes(|| routes!(change::bans))
         .merge(leaders::routes())
         .merge(groups::routes())

@@ -149,3 +149,16 @@ async fn of_two_hosts_the_one_that_was_far_ahead_can_still_change_the_bans() {
     sleep(SETTLE).await;
     assert!(bans(cluster.node("n1")).contains("y"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_sessions_of_one_host_do_not_outvote_the_clocks_of_the_others() {
+    let mut cluster = cluster_with_entry_and_ban(3).await;
+    for name in ["s0", "s1", "s2"] {
+        cluster.add(name, |it| it.tag("session", "n0")).await;
+    }
+    sleep(SETTLE).await;
+    ["n0", "s0", "s1", "s2"].iter().for_each(|name| cluster.set_clock(name, 2 * HOUR_MS));
+    sleep(RECOVERY).await;
+    assert_all_read(&cluster, Some(HOUR), "before", "three sessions");
+    cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["x"]), "{}", node.name()));
+}

@@ -220,3 +220,41 @@ async fn a_node_whose_seeds_lead_to_itself_is_ready_although_its_old_peers_are_s
     sleep(SETTLE).await;
     assert_eq!(node.members().live_len(), 2, "it has kept looking");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shorter_missing_ttl_erases_nothing_at_the_peers_and_fetches_back_off() {
+    let mut cluster = Cluster::start(2).await;
+    let brief = cluster.add("brief", |it| it.missing_ttl(SECOND * 30)).await;
+    lose(&mut cluster, 5).await;
+    sleep(SECOND * 1_200).await;
+    let before = brief.stats().protocol;
+    sleep(SECOND * 600).await;
+    assert_eq!(["n0", "n1", "brief"].map(|name| missing(cluster.node(name)).len()), [5, 5, 0]);
+    let after = brief.stats().protocol;
+    let fetched = after.stream_bytes_received - before.stream_bytes_received;
+    assert!(fetched * 100 < (after.bytes_received - before.bytes_received) * 3, "{fetched}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_member_that_was_only_frozen_returns_and_is_missed_again() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.freeze("n2").await;
+    sleep(SETTLE).await;
+    assert_eq!(cluster.node("n0").forget(&["n2"]).await.expect("it runs").len(), 1);
+    sleep(SETTLE).await;
+    cluster.thaw("n2");
+    cluster.agreement().await;
+    cluster.kill("n2").await;
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["n2"])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_has_not_caught_up_with_only_its_own_session() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.add("s", |it| it.tag("session", "n0")).await;
+    sleep(SETTLE).await;
+    assert!(cluster.node("n0").catching_up().await.is_some());
+    cluster.add("n1", |it| it).await;
+    caught_up(cluster.node("n0")).await;
+}

@@ -1,14 +1,13 @@
 //! The table "What survives a restart" of `docs/upgrading.md`, checked against a model after random stops, kills, power
-//! cuts, starts and steps of clocks.
+//! cuts, starts, partitions, freezes, simultaneous commands and steps of clocks.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use headcount::config::Detector;
 use headcount::testing::Cluster;
-use headcount::{Node, Serving};
+use headcount::{Node, Serving, Status};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -19,19 +18,30 @@ use super::{DAY, DAY_MS, LEAVE, Names, SECOND, SETTLE, bans, caught_up, missing}
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// The bans and the parameters, which change together.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Settings {
-    change: u32,
-    bans: Names,
-    detection_time: Option<Duration>,
+/// The names that are banned, and the key of the parameters.
+const SETTINGS: [&str; 3] = ["x", "y", "detection time"];
+
+/// For each of [`SETTINGS`], the number of its last change and its value: 1 for a ban, or seconds.
+type Settings = BTreeMap<String, (usize, u32)>;
+
+/// For each member, the number of a life and its status.
+type Claims = BTreeMap<String, (usize, Status)>;
+
+fn merge<T: Copy + Ord>(
+    into: &mut BTreeMap<String, T>,
+    from: impl IntoIterator<Item = (String, T)>,
+) {
+    for (key, value) in from {
+        into.entry(key).and_modify(|known| *known = value.max(*known)).or_insert(value);
+    }
 }
 
 /// What a state file holds.
 #[derive(Clone, Debug, Default)]
 struct File {
-    /// The live and the missing members.
-    members: Names,
+    /// The live and the missing members, as failures.
+    doubtful: Claims,
+    returns_and_leaves: Claims,
     settings: Settings,
 }
 
@@ -49,9 +59,10 @@ struct World {
     log: Vec<String>,
     // The model:
     running: Names,
-    missing: Names,
+    claims: Claims,
     settings: Settings,
-    changes: u32,
+    /// The number of each member's latest life.
+    lives: BTreeMap<String, usize>,
     map: BTreeMap<String, usize>,
     /// The members that have set a tag, a key and a drain since their start.
     marked: Names,
@@ -71,9 +82,9 @@ impl World {
             rng,
             log: vec![format!("seed {seed}")],
             running: Names::new(),
-            missing: Names::new(),
+            claims: Claims::new(),
             settings: Settings::default(),
-            changes: 0,
+            lives: BTreeMap::new(),
             map: BTreeMap::new(),
             marked: Names::new(),
             wrong_clock: None,
@@ -102,12 +113,37 @@ impl World {
         let others = &self.running | &Names::from([host.to_owned()]);
         self.cluster.delay(SECOND / 50, &others, &others);
         let file = file.unwrap_or_default();
-        if self.running.is_empty() {
-            self.missing = file.members;
-        }
-        self.settings = self.settings.clone().max(file.settings);
-        self.missing.remove(host);
+        merge(&mut self.settings, file.settings);
+        merge(&mut self.claims, file.returns_and_leaves);
+        self.lives.insert(host.to_owned(), self.log.len());
         self.running.insert(host.to_owned());
+        for name in &self.running {
+            if let Some(claim) = self.claims.get_mut(name).filter(|claim| claim.1 != Status::Alive)
+            {
+                *claim = (self.lives[name], Status::Alive);
+            }
+        }
+    }
+
+    fn missing(&self) -> Names {
+        self.claims
+            .iter()
+            .filter(|(_, it)| it.1 == Status::Failed)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    fn setting(&self, key: &str) -> Option<u32> {
+        self.settings.get(key).map(|(_, value)| *value)
+    }
+
+    fn save(&mut self, host: &str, live: &Names) {
+        let (mut doubtful, returns_and_leaves): (Claims, Claims) =
+            self.claims.clone().into_iter().partition(|(_, it)| it.1 == Status::Failed);
+        doubtful.extend(live.iter().map(|name| (name.clone(), (self.lives[name], Status::Failed))));
+        if let Some(file) = self.files.get_mut(host) {
+            *file = File { doubtful, returns_and_leaves, settings: self.settings.clone() };
+        }
     }
 
     async fn stop(&mut self, host: &str, how: Stop) {
@@ -119,11 +155,14 @@ impl World {
             Stop::PowerCut => self.cluster.cut([host], HOSTS),
         }
         self.cluster.kill(host).await;
-        if how != Stop::Leave {
-            self.missing.insert(host.to_owned());
+        if how == Stop::Leave {
+            self.save(host, &Names::new());
+        } else {
             // Only a graceful stop writes the file once more.
             on_disk.iter().for_each(|text| fs::write(self.path(host), text).expect("written"));
         }
+        let status = if how == Stop::Leave { Status::Left } else { Status::Failed };
+        self.claims.insert(host.to_owned(), (self.lives[host], status));
         self.running.remove(host);
         self.marked.remove(host);
     }
@@ -136,60 +175,97 @@ impl World {
         }
     }
 
-    /// All hosts lose power, and some return.
-    async fn outage(&mut self) {
+    /// All hosts lose power or stop gracefully, and some return.
+    async fn outage(&mut self, how: Stop) {
         self.correct_clock().await;
-        for host in &self.running {
+        for host in self.running.iter().filter(|_| how == Stop::PowerCut) {
             self.cluster.cut([host], HOSTS);
         }
         for host in self.running.clone() {
-            self.stop(&host, Stop::PowerCut).await;
+            self.stop(&host, how).await;
         }
-        (self.settings, self.map) = Default::default();
+        (self.settings, self.claims, self.map) = Default::default();
         let mut hosts = HOSTS;
         hosts.shuffle(&mut self.rng);
-        let (returning, away) = hosts.split_at(self.rng.random_range(2..=HOSTS.len()));
-        for host in returning {
+        let returning = &hosts[..self.rng.random_range(2..=HOSTS.len())];
+        // The late hosts find an established cluster.
+        let (early, late) = returning.split_at(self.rng.random_range(2..=returning.len()));
+        self.start(early[0]).await;
+        sleep(SECOND * *[0, 2, 15].choose(&mut self.rng).expect("not empty")).await;
+        for host in &early[1..] {
             self.start(host).await;
-            sleep(SECOND * *[2, 15].choose(&mut self.rng).expect("not empty")).await;
         }
-        // Of two changes that do not know of each other, either may have the larger epoch.
-        for host in away {
-            if self.files.get(*host).is_some_and(|file| file.settings > self.settings) {
-                fs::remove_file(self.path(host)).expect("a state file");
-                self.files.insert(host.to_string(), File::default());
-            }
+        let recalled = early
+            .iter()
+            .filter_map(|host| self.files.get(*host))
+            .flat_map(|it| it.doubtful.clone());
+        merge(&mut self.claims, recalled.filter(|(name, _)| !self.running.contains(name)));
+        for host in late {
+            sleep(SECOND * 15).await;
+            self.start(host).await;
         }
     }
 
-    fn count_change(&mut self) {
-        self.changes += 1;
-        self.settings.change = self.changes;
-    }
-
-    async fn change_settings(&mut self, node: &Node) {
-        let name = ["x", "y"].choose(&mut self.rng).expect("not empty").to_string();
-        if self.rng.random_bool(0.3) {
-            let time = SECOND * self.rng.random_range(6..=8);
-            node.set_parameters(Detector::Observers, time).await.expect("in range");
-            self.settings.detection_time = Some(time);
-        } else if self.settings.bans.remove(&name) {
-            assert!(node.unban(&name).await.expect("it runs"), "{:#?}", self.log);
-        } else {
-            node.evict(&name, DAY, "").await.expect("there is room");
-            self.settings.bans.insert(name);
+    /// Changes up to three settings at once, each at another of these hosts.
+    async fn change_settings(&mut self, hosts: Names) {
+        let mut keys = SETTINGS;
+        keys.shuffle(&mut self.rng);
+        for (key, host) in keys.into_iter().zip(hosts) {
+            let node = self.cluster.node(&host);
+            let value = if key == SETTINGS[2] {
+                let seconds = self.rng.random_range(6..=8);
+                node.set_parameters(Detector::Observers, SECOND * seconds).await.expect("in range");
+                seconds
+            } else if self.setting(key) == Some(1) {
+                assert!(node.unban(key).await.expect("it runs"), "{:#?}", self.log);
+                0
+            } else {
+                node.evict(key, DAY, "").await.expect("there is room");
+                1
+            };
+            self.log.push(format!("{key} = {value} at {host}"));
+            self.settings.insert(key.to_owned(), (self.log.len(), value));
         }
-        self.count_change();
-        self.log.push(format!("{:?} at {}", self.settings, node.name()));
     }
 
     async fn forget(&mut self, node: &Node) {
-        let Some(host) = self.pick(&self.missing.clone()) else { return };
-        self.log.push(format!("forget {host} at {}", node.name()));
-        node.evict(&host, SECOND * 20, "").await.expect("there is room");
-        self.missing.remove(&host);
-        self.count_change();
-        sleep(SECOND * 20).await;
+        let Some(name) = self.pick(&self.missing()) else { return };
+        self.log.push(format!("forget {name} at {}", node.name()));
+        node.forget(&[&name]).await.expect("it runs");
+        self.claims.entry(name).and_modify(|claim| claim.1 = Status::Left);
+    }
+
+    /// A host is frozen or cut off for long enough to fail, while settings change and a member is forgotten.
+    async fn absence(&mut self, host: &str, is_frozen: bool) {
+        self.correct_clock().await;
+        self.log.push(format!("{host} is {}", if is_frozen { "frozen" } else { "cut off" }));
+        let others = &self.running - &Names::from([host.to_owned()]);
+        let other = self.cluster.node(others.first().expect("some run")).clone();
+        match is_frozen {
+            true => self.cluster.freeze(host).await,
+            false => self.cluster.cut([host], &others),
+        }
+        self.change_settings(if is_frozen { others } else { self.running.clone() }).await;
+        self.forget(&other).await;
+        sleep(SETTLE * 4).await;
+        self.cluster.thaw(host);
+        self.cluster.heal();
+        self.lives.insert(host.to_owned(), self.log.len());
+        self.claims.insert(host.to_owned(), (self.log.len(), Status::Alive));
+    }
+
+    /// A member with a new name comes and goes. Its file is from a cluster of its own, and must change nothing.
+    async fn visit(&mut self, how: Stop) {
+        let name = format!("worker{}", self.log.len());
+        let (mut other, path) = (Cluster::new(0), self.path(&name));
+        let node = other.add(&name, |it| it.state_file(path)).await;
+        node.evict(HOSTS[0], DAY, "").await.expect("there is room");
+        node.set_parameters(Detector::Observers, SECOND * 9).await.expect("in range");
+        other.kill(&name).await;
+        self.files.insert(name.clone(), File::default());
+        self.start(&name).await;
+        self.settle().await;
+        self.stop(&name, how).await;
     }
 
     async fn write(&mut self, node: &Node) {
@@ -226,7 +302,7 @@ impl World {
         let host = self.pick(&self.running.clone()).expect("some run");
         let node = self.cluster.node(&host).clone();
         let stopped = &Names::from(HOSTS.map(String::from)) - &self.running;
-        match self.rng.random_range(0..12) {
+        match self.rng.random_range(0..17) {
             0..=1 if self.running.len() > 2 => {
                 if self.running.len() == 3 {
                     self.correct_clock().await;
@@ -239,10 +315,14 @@ impl World {
                 None => self.step_clock(&host).await,
             },
             4 => self.rolling_restart().await,
-            5 => self.outage().await,
-            6..=7 => self.change_settings(&node).await,
+            5 => self.outage(Stop::PowerCut).await,
+            6..=7 => self.change_settings(self.running.clone()).await,
             8 => self.forget(&node).await,
             9 => self.step_clock(&host).await,
+            10 => self.outage(Stop::Leave).await,
+            11 => self.visit(Stop::Leave).await,
+            12 => self.visit(Stop::Kill).await,
+            choice @ 13..=14 if self.running.len() > 2 => self.absence(&host, choice == 13).await,
             _ => self.write(&node).await,
         }
         self.settle().await;
@@ -251,10 +331,8 @@ impl World {
     async fn settle(&mut self) {
         sleep(SETTLE).await;
         self.cluster.nodes().for_each(|node| self.check(node));
-        let members = &self.running | &self.missing;
-        for (_, file) in self.files.iter_mut().filter(|(host, _)| self.running.contains(*host)) {
-            *file = File { members: members.clone(), settings: self.settings.clone() };
-        }
+        let running = self.running.clone();
+        running.iter().for_each(|host| self.save(host, &running));
     }
 
     fn check(&self, node: &Node) {
@@ -263,10 +341,11 @@ impl World {
             members.live().filter(|it| has(it)).map(|it| it.name().to_string()).collect()
         };
         assert_eq!(live_with(&|_| true), self.running, "members {at}");
-        assert_eq!(missing(node), self.missing, "missing members {at}");
-        assert_eq!(node.health().missing, self.missing.len(), "health {at}");
-        assert_eq!(bans(node), self.settings.bans, "bans {at}");
-        let detection_time = self.settings.detection_time.unwrap_or(SECOND * 5);
+        assert_eq!(missing(node), self.missing(), "missing members {at}");
+        assert_eq!(node.health().missing, self.missing().len(), "health {at}");
+        let banned = SETTINGS.into_iter().filter(|key| self.setting(key) == Some(1));
+        assert_eq!(bans(node), banned.map(String::from).collect::<Names>(), "bans {at}");
+        let detection_time = SECOND * self.setting(SETTINGS[2]).unwrap_or(5);
         assert_eq!(node.parameters().detection_time, detection_time, "parameters {at}");
         assert_eq!(live_with(&|it| it.serving() == Serving::Draining), self.marked, "drains {at}");
         assert_eq!(live_with(&|it| it.tags().contains_key("mark")), self.marked, "tags {at}");

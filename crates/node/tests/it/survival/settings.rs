@@ -11,9 +11,7 @@ use super::{DAY, SECOND, SETTLE, bans, names};
 
 #[tokio::test(start_paused = true)]
 async fn a_file_without_parameters_brings_its_bans_and_leaves_the_parameters_alone() {
-    for (epoch, is_first, is_newer) in
-        [(2_000_000_000, false, true), (7, false, false), (7, true, true)]
-    {
+    for (epoch, is_first) in [(2_000_000_000, false), (7, false), (7, true)] {
         let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
         let path = folder.path().join("state");
         let file = json!({
@@ -29,7 +27,7 @@ async fn a_file_without_parameters_brings_its_bans_and_leaves_the_parameters_alo
         cluster.add("b", |it| it).await;
         sleep(SETTLE).await;
         for node in cluster.nodes() {
-            assert_eq!(bans(node), if is_newer { names(["x"]) } else { names([]) });
+            assert_eq!(bans(node), names(["x"]));
             assert_eq!(node.parameters().detection_time, SECOND * if is_first { 9 } else { 7 });
         }
     }
@@ -63,4 +61,35 @@ async fn a_node_that_evicts_itself_keeps_that_ban_through_a_join() {
     let _ = node.join([cluster.node("n1").address()], SECOND).await;
     sleep(SETTLE).await;
     cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["n0"]), "{}", node.name()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn eighty_bans_of_two_sides_merge_although_a_command_stops_at_sixty_four() {
+    let cluster = Cluster::start(4).await;
+    cluster.cut(["n0", "n1"], ["n2", "n3"]);
+    for number in 0..80 {
+        let node = cluster.node(["n0", "n2"][number % 2]);
+        node.evict(&format!("x{number}"), DAY, "").await.expect("there is room");
+    }
+    sleep(SETTLE).await;
+    cluster.heal();
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(bans(node).len(), 80));
+    assert!(cluster.node("n1").evict("y", DAY, "").await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn if_two_sides_evict_each_other_both_bans_hold_until_they_are_lifted() {
+    let cluster = Cluster::start(4).await;
+    cluster.cut(["n0", "n1"], ["n2", "n3"]);
+    cluster.node("n1").evict("n3", DAY, "").await.expect("there is room");
+    cluster.node("n3").evict("n1", DAY, "").await.expect("there is room");
+    sleep(SETTLE).await;
+    cluster.heal();
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["n1", "n3"]), "{}", node.name()));
+    assert!(cluster.node("n0").unban("n1").await.expect("it runs"));
+    assert!(cluster.node("n2").unban("n3").await.expect("it runs"));
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(node.members().live_len(), 4, "{}", node.name()));
 }

@@ -11,7 +11,7 @@ use headcount_state::{
     Version, Witnesses,
 };
 use headcount_wire::{
-    Body, ClusterId, DatagramBuilder, Finding, Frame, Heartbeat, Hello, PROTOCOL, Purpose, Refuse,
+    Body, ClusterId, DatagramBuilder, Finding, Frame, Heartbeat, Hello, Purpose, Refuse,
     RefuseCode, SketchPart, StreamFrame, TablePart, Target, Vitals,
 };
 
@@ -76,7 +76,7 @@ pub(crate) fn record(number: u64) -> Update {
         serving: Serving::Serving,
         zone: String::new(),
         tags: Tags::from([("role".to_owned(), "api".to_owned())]),
-        protocol: PROTOCOL,
+        protocol: ProtocolRange { min: 1, max: 1 },
         unreachable: Vec::new(),
         keys: KeyIds::PLAIN,
     };
@@ -246,7 +246,7 @@ pub(crate) fn frames() -> [(&'static str, StreamFrame); 5] {
             "hello",
             Frame::Hello(Hello {
                 purpose: Purpose::Join,
-                protocol: PROTOCOL,
+                protocol: ProtocolRange { min: 1, max: 1 },
                 own: Some(record(7)),
                 parameters: None,
                 after: None,

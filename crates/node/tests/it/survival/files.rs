@@ -1,0 +1,145 @@
+//! Which facts of a state file are doubtful, and what becomes of them.
+
+use headcount::config::Detector;
+use headcount::testing::Cluster;
+use headcount::{Builder, Node};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use super::{DAY, LEAVE, Names, SECOND, SETTLE, bans, missing, names};
+
+fn new_key() -> String {
+    headcount::keys::generate().expect("a key").to_text()
+}
+
+fn file(folder: &TempDir, name: &str, builder: Builder) -> Builder {
+    builder.state_file(folder.path().join(name))
+}
+
+fn settings(node: &Node) -> (Names, u64) {
+    (bans(node), node.parameters().detection_time.as_secs())
+}
+
+/// The files of a and b, after a cluster with this key has banned x and set 7 s.
+async fn files_of_a_cluster(key: &str) -> TempDir {
+    let (mut cluster, folder) = (Cluster::new(1), tempfile::tempdir().expect("a folder"));
+    for name in ["a", "b"] {
+        cluster.add(name, |it| file(&folder, name, it).keys(key)).await;
+    }
+    cluster.node("a").evict("x", DAY, "").await.expect("there is room");
+    cluster.node("b").set_parameters(Detector::Observers, SECOND * 7).await.expect("in range");
+    sleep(SETTLE).await;
+    for name in ["a", "b"] {
+        cluster.kill(name).await;
+    }
+    folder
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_host_brings_only_its_new_commands_although_it_has_rewritten_its_file() {
+    let (folder, key) = (files_of_a_cluster(&new_key()).await, new_key());
+    let mut cluster = Cluster::new(0);
+    let alone = cluster.add("a", |it| file(&folder, "a", it).keys(&key)).await;
+    sleep(SETTLE).await;
+    assert_eq!((settings(&alone), missing(&alone)), ((names(["x"]), 7), names(["b"])));
+    cluster.kill("a").await;
+    for name in ["p", "x"] {
+        cluster.add(name, |it| it.keys(&key)).await;
+    }
+    cluster.cut(["a"], ["p", "x"]);
+    let moved = cluster.add("a", |it| file(&folder, "a", it).keys(&key)).await;
+    moved.evict("y", DAY, "").await.expect("there is room");
+    sleep(SETTLE).await;
+    cluster.heal();
+    sleep(SETTLE).await;
+    for node in cluster.nodes() {
+        assert_eq!((settings(node), missing(node)), ((names(["y"]), 5), names([])));
+        assert_eq!(node.members().live_len(), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_start_together_with_replaced_keys_keep_their_settings() {
+    let (folder, key) = (files_of_a_cluster(&new_key()).await, new_key());
+    let mut cluster = Cluster::new(0);
+    for name in ["new", "a", "newer"] {
+        cluster.add(name, |it| file(&folder, name, it).keys(&key)).await;
+    }
+    sleep(SETTLE * 2).await;
+    for node in cluster.nodes() {
+        assert_eq!((settings(node), missing(node)), ((names(["x"]), 7), names(["b"])));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_eviction_at_a_partitioned_node_survives_its_restart() {
+    let (mut cluster, folder) = (Cluster::start(2).await, tempfile::tempdir().expect("a folder"));
+    cluster.add("a", |it| file(&folder, "a", it)).await;
+    sleep(SETTLE).await;
+    cluster.cut(["a"], ["n0", "n1"]);
+    cluster.node("a").evict("x", DAY, "").await.expect("there is room");
+    cluster.node("n0").evict("y", DAY, "").await.expect("there is room");
+    cluster.kill("a").await;
+    cluster.add("a", |it| file(&folder, "a", it)).await;
+    cluster.heal();
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(bans(node), names(["x", "y"])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_restart_applies_the_configuration_unless_parameters_were_set() {
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
+    for seconds in [5, 4] {
+        for name in ["a", "b"] {
+            cluster.add(name, |it| file(&folder, name, it).detection_time(SECOND * seconds)).await;
+        }
+        if seconds == 5 {
+            cluster.node("a").evict("x", DAY, "").await.expect("there is room");
+        }
+        sleep(SETTLE).await;
+        for name in ["a", "b"] {
+            assert_eq!(settings(cluster.node(name)), (names(["x"]), seconds.into()));
+            cluster.kill(name).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_file_makes_no_worker_missing_that_has_left_since() {
+    let (mut cluster, folder) = (Cluster::start(3).await, tempfile::tempdir().expect("a folder"));
+    cluster.add("a", |it| file(&folder, "a", it)).await;
+    sleep(SETTLE).await;
+    cluster.kill("a").await;
+    for name in ["n0", "n1", "n2"] {
+        cluster.node(name).leave(LEAVE).await;
+        cluster.kill(name).await;
+    }
+    for name in ["n0", "n1", "a"] {
+        cluster.add(name, |it| file(&folder, name, it)).await;
+        sleep(SETTLE).await;
+    }
+    cluster.nodes().for_each(|node| assert_eq!(missing(node), names([])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_thousand_missing_members_are_forgotten_within_seconds_and_without_bans() {
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
+    let lost: Vec<String> = (0..2_000).map(|number| format!("x{number}")).collect();
+    let member = |name| serde_json::json!({ "name": name, "address": "127.0.0.9:1", "lost_ms": 0 });
+    let text = serde_json::json!({
+        "version": 1, "cluster": "testing", "name": "a", "generation": 1, "peers": [], "epoch": 0, "bans": [],
+        "members": Vec::from_iter(lost.iter().map(member)),
+    });
+    std::fs::write(folder.path().join("a"), text.to_string()).expect("written");
+    for name in ["a", "b", "c"] {
+        cluster.add(name, |it| file(&folder, name, it)).await;
+    }
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(node.health().missing, 2_000));
+    assert_eq!(cluster.node("b").forget(&["c"]).await.expect("it runs").len(), 0);
+    assert_eq!(cluster.node("b").forget(&lost).await.expect("it runs").len(), 2_000);
+    sleep(SECOND * 5).await;
+    cluster
+        .nodes()
+        .for_each(|node| assert_eq!((node.health().missing, bans(node)), (0, names([]))));
+}

@@ -1,0 +1,291 @@
+//! The exchange of [facts](crate::facts) with peers, and their way into and out of a state file.
+
+use std::net::SocketAddr;
+
+use headcount_state::{Attributes, MemberId, Time};
+use headcount_wire::facts::{Facts, FactsMessage};
+use headcount_wire::{Ban, Heartbeat, Hello, Parameters};
+
+use crate::engine::Engine;
+use crate::facts::older;
+use crate::facts::settings::epoch_of;
+use crate::ground::hosts::is_other_host;
+use crate::ground::streams::Role;
+
+/// The facts of a state file.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct StoredFacts {
+    /// The epoch of `ordinary`.
+    pub epoch: u32,
+    pub ordinary: Facts,
+    pub doubtful: Facts,
+}
+
+impl Engine {
+    /// The facts to store, except for the missing members.
+    #[doc(hidden)]
+    pub fn facts_to_store(&self, now: Time) -> StoredFacts {
+        let settings = &self.facts.settings;
+        let members = self.facts.members.returns_and_leaves(now).collect();
+        let recalled = self.recalled(now).filter(|update| !older::lists_missing(update)).collect();
+        StoredFacts {
+            epoch: settings.epoch(),
+            ordinary: Facts { members, ..settings.ordinary().list() },
+            doubtful: Facts { members: recalled, ..settings.doubtful().list() },
+        }
+    }
+
+    /// Whether this process has met a member on another host.
+    #[doc(hidden)]
+    pub fn has_met_peer(&self) -> bool {
+        self.facts.doubts.has_met_peer()
+    }
+
+    /// Adds facts of an earlier run. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_facts(&mut self, now: Time, stored: StoredFacts) {
+        let (StoredFacts { epoch, ordinary, doubtful }, clocks) = (stored, self.clocks(now));
+        self.facts.settings.restore(clocks, epoch, &ordinary, &doubtful);
+        self.enforce_settings(now);
+        ordinary.members.iter().for_each(|update| self.merge_member_fact(now, update));
+        self.facts.doubts.recalled.extend(doubtful.members);
+        self.update_timers(now);
+    }
+
+    /// Describes the doubtful facts that this node has dropped, once.
+    #[doc(hidden)]
+    pub fn take_dropped_facts(&mut self) -> Option<String> {
+        self.facts.doubts.dropped.take()
+    }
+
+    /// Starts with the bans of an earlier run. Call it on a new engine. Changes with a larger epoch override them.
+    pub fn restore_bans(&mut self, now: Time, bans: Vec<Ban>, epoch: u32) {
+        if !bans.is_empty() {
+            self.restore_settings(now, bans, (epoch, None));
+        }
+    }
+
+    /// Starts with the bans and with [`Engine::settings_to_store`] of an earlier run. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_settings(
+        &mut self,
+        now: Time,
+        bans: Vec<Ban>,
+        (epoch, parameters): (u32, Option<Parameters>),
+    ) {
+        let ordinary = older::settings(epoch, bans, parameters);
+        self.restore_facts(now, StoredFacts { epoch, ordinary, doubtful: Facts::default() });
+    }
+
+    /// The epoch of the bans, and the parameters if an operator has set them.
+    #[doc(hidden)]
+    pub fn settings_to_store(&self) -> (u32, Option<Parameters>) {
+        let epoch = self.facts.settings.epoch_in_force();
+        (epoch, self.facts.settings.set_parameters().map(|set| Parameters { epoch, ..set }))
+    }
+
+    /// A peer has said whether it is established. Call it before merging anything from that peer.
+    pub(super) fn meet(
+        &mut self,
+        now: Time,
+        peer: MemberId,
+        introduced: Option<&Attributes>,
+        is_established: bool,
+    ) {
+        let table = &self.ground.table;
+        let attributes = introduced.or_else(|| Some(&**table.get(peer)?.attributes));
+        if !attributes.is_some_and(|attributes| is_other_host(table, attributes)) {
+            return;
+        }
+        self.follow_doubts(now);
+        if self.facts.doubts.meet(now, is_established) {
+            (self.facts.fetches.has_compared, self.facts.fetches.needs_parameters) = (false, true);
+            self.drop_doubtful_facts(now);
+        }
+    }
+
+    fn drop_doubtful_facts(&mut self, now: Time) {
+        let clocks = self.clocks(now);
+        let (bans, parameters) = self.facts.settings.drop_doubtful(clocks);
+        let mut dropped: Vec<String> =
+            bans.iter().map(|ban| format!("the ban of {}", ban.name)).collect();
+        dropped.extend(parameters.map(|it| format!("the detection time {:?}", it.detection_time)));
+        let missing = self.drop_recalled();
+        dropped.extend((missing > 0).then(|| format!("the list of missing members ({missing})")));
+        self.facts.doubts.dropped = (!dropped.is_empty()).then(|| dropped.join(", "));
+        self.enforce_settings(now);
+    }
+
+    /// Makes the doubtful facts ordinary when their time has come.
+    pub(super) fn follow_doubts(&mut self, now: Time) {
+        if self.facts.doubts.accepts(now) {
+            let clocks = self.clocks(now);
+            self.facts.settings.accept_doubtful(clocks);
+        }
+        self.miss_recalled(now);
+    }
+
+    /// A member has answered a ping of this node. `hash` is that of its facts, or 0.
+    pub(super) fn compare_facts(&mut self, now: Time, heartbeat: &Heartbeat, hash: u32) {
+        let peer = heartbeat.sender.id;
+        let is_ahead = heartbeat.epoch > self.epoch() && heartbeat.epoch <= self.epoch_max(now);
+        if !is_ahead && hash == 0 && self.facts.fetches.has_compared {
+            return;
+        }
+        let Some(address) = self.ground.table.peer_address(peer) else { return };
+        if older::is_older(&self.ground.table, peer) {
+            self.meet(now, peer, None, older::is_established(heartbeat));
+            return self.compare_with_older(now, peer, address, is_ahead);
+        }
+        let is_first = !self.facts.fetches.has_compared && self.is_on_other_host(peer);
+        let (own, fetches, cx) =
+            (self.facts.hash(), &mut self.facts.fetches, &mut self.ground.at(now));
+        if is_ahead && fetches.follows_epoch(cx, heartbeat.epoch)
+            || is_first && fetches.may_retry(cx)
+            || fetches.follows_hash(cx, own, hash)
+        {
+            fetches.begin(cx, peer, address);
+        }
+    }
+
+    /// An older member sends its settings in a table exchange, and its missing members only at a join.
+    fn compare_with_older(
+        &mut self,
+        now: Time,
+        peer: MemberId,
+        address: SocketAddr,
+        is_ahead: bool,
+    ) {
+        let needs_join = !self.facts.fetches.has_compared
+            && self.is_on_other_host(peer)
+            && older::are_all_peers_older(&self.ground.table);
+        let cx = &mut self.ground.at(now);
+        if needs_join && self.facts.fetches.may_retry(cx) {
+            self.facts.fetches.begin_with_older(cx, peer, address);
+        } else if is_ahead {
+            cx.open_exchange(peer, address);
+        }
+    }
+
+    /// A join has delivered a whole table. If all peers are older, there are no further facts to fetch.
+    pub(super) fn end_join_with_older(&mut self) {
+        self.facts.fetches.has_compared |= older::are_all_peers_older(&self.ground.table);
+    }
+
+    /// A peer has answered this node's hello.
+    ///
+    /// # Errors
+    /// Why this node cannot use the peer's parameters. A joining node has then merged nothing.
+    pub(super) fn learn_from_hello(
+        &mut self,
+        now: Time,
+        heartbeat: &Heartbeat,
+        hello: &Hello,
+        message: Option<&FactsMessage>,
+        is_joining: bool,
+    ) -> Result<(), String> {
+        let Some(theirs) = hello.parameters else { return Ok(()) };
+        let usable = self.ground.config.with_parameters(theirs).map(drop);
+        if is_joining {
+            usable.clone()?;
+            self.facts.settings.drop_stored_ban_of(self.ground.own.id);
+        }
+        let known_epoch = match theirs.epoch {
+            epoch if epoch > self.epoch_max(now) => u32::MAX,
+            // Otherwise a joiner with a larger epoch would replace the settings of older members.
+            _ if is_joining => 0,
+            _ => self.epoch(),
+        };
+        let translated = older::message(heartbeat, hello, known_epoch);
+        let message = message.unwrap_or(&translated);
+        let is_newcomer =
+            is_joining && (self.epoch() == 0 || !self.facts.doubts.is_established(now));
+        let introduced = hello.own.as_ref().and_then(|own| own.attributes.as_deref());
+        self.meet(now, heartbeat.sender.id, introduced, message.is_established);
+        let adopts = is_newcomer || theirs > self.facts.settings.parameters_to_send();
+        self.merge_facts(now, theirs, adopts, message);
+        usable
+    }
+
+    /// A hello has no claims, and at most one page of bans. Fetches the rest at once if it is news.
+    pub(super) fn fetch_after_hello(
+        &mut self,
+        now: Time,
+        peer: MemberId,
+        address: SocketAddr,
+        message: &FactsMessage,
+        is_ahead: bool,
+    ) {
+        let has_all =
+            message.cursor == 0 && [0, self.facts.members.hash()].contains(&message.members_hash);
+        if has_all {
+            self.facts.fetches.has_compared |= self.is_on_other_host(peer);
+        } else if is_ahead || !self.facts.fetches.has_compared {
+            self.facts.fetches.begin(&mut self.ground.at(now), peer, address);
+        }
+    }
+
+    /// The answer to a peer's fetch.
+    pub(super) fn answer_fetch(
+        &mut self,
+        now: Time,
+        peer: MemberId,
+        request: &FactsMessage,
+    ) -> FactsMessage {
+        self.meet(now, peer, None, request.is_established);
+        let parameters = Some(self.facts.settings.parameters_to_send());
+        FactsMessage { parameters, ..self.facts.answer(now, request) }
+    }
+
+    /// A peer has answered this node's fetch from `cursor` on.
+    pub(super) fn receive_page(
+        &mut self,
+        now: Time,
+        peer: MemberId,
+        address: SocketAddr,
+        cursor: u64,
+        page: &FactsMessage,
+    ) {
+        let Some(theirs) = page.parameters else { return };
+        self.meet(now, peer, None, page.is_established);
+        self.ground.stats.parameters_refused +=
+            u64::from(self.ground.config.with_parameters(theirs).is_err());
+        self.merge_facts(now, theirs, theirs.epoch > self.epoch(), page);
+        if page.cursor > cursor {
+            self.ground.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
+        } else {
+            self.facts.fetches.has_compared |= self.is_on_other_host(peer);
+        }
+    }
+
+    /// `adopts`: whether the peer's parameters apply if no operator has set any.
+    fn merge_facts(&mut self, now: Time, theirs: Parameters, adopts: bool, message: &FactsMessage) {
+        let (before, clocks) = ((self.facts.hash(), self.epoch()), self.clocks(now));
+        let is_admissible = theirs.epoch <= self.epoch_max(now);
+        let is_awaited =
+            message.is_established && std::mem::take(&mut self.facts.fetches.needs_parameters);
+        if (adopts || is_awaited)
+            && is_admissible
+            && self.ground.config.with_parameters(theirs).is_ok()
+        {
+            self.facts.settings.agree_on(theirs);
+        }
+        self.facts.settings.merge(clocks, if is_admissible { theirs.epoch } else { 0 }, message);
+        self.enforce_settings(now);
+        message.facts.members.iter().for_each(|update| self.merge_member_fact(now, update));
+        if (self.facts.hash(), self.epoch()) != before {
+            self.facts.fetches.end_backoff();
+        }
+    }
+
+    /// A later epoch could never be replaced.
+    fn epoch_max(&self, now: Time) -> u32 {
+        epoch_of(self.ground.table.max_generation(now))
+    }
+
+    fn is_on_other_host(&self, id: MemberId) -> bool {
+        let table = &self.ground.table;
+        table.get(id).is_some_and(|record| is_other_host(table, record.attributes))
+    }
+}

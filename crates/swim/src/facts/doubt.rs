@@ -1,0 +1,58 @@
+//! Decides on the doubtful facts of a state file, which may be outdated or belong to another cluster.
+//!
+//! ```text
+//!   start ── meets an established peer ──────────────> dropped, and this node is established
+//!     └───── meets another peer ── 3 s ──> accepted ── 2 s ──> established
+//! ```
+//! The two seconds let nodes that start together all accept their files before one of them is established.
+
+use std::time::Duration;
+
+use headcount_state::{Time, Update};
+
+const ACCEPTED_AFTER: Duration = Duration::from_secs(3);
+
+pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct Doubts {
+    first_meeting: Option<Time>,
+    has_met_established: bool,
+    is_decided: bool,
+    /// The file's doubtful claims, with their ages at the start. A live member appears as a failure without age.
+    pub(crate) recalled: Vec<Update>,
+    /// Whether the recalled members have had their time to appear.
+    pub(crate) has_waited: bool,
+    /// A description of the dropped facts, until the driver has logged it.
+    pub(crate) dropped: Option<String>,
+}
+
+impl Doubts {
+    /// This node has met a member on another host. Returns whether it must drop its doubtful facts.
+    pub(crate) fn meet(&mut self, now: Time, is_peer_established: bool) -> bool {
+        self.first_meeting.get_or_insert(now);
+        self.has_met_established |= is_peer_established;
+        is_peer_established && !std::mem::replace(&mut self.is_decided, true)
+    }
+
+    /// True once, when the doubtful facts become ordinary.
+    pub(crate) fn accepts(&mut self, now: Time) -> bool {
+        self.has_had_peer_for(now, ACCEPTED_AFTER) && !std::mem::replace(&mut self.is_decided, true)
+    }
+
+    pub(crate) fn is_decided(&self) -> bool {
+        self.is_decided
+    }
+
+    pub(crate) fn has_met_peer(&self) -> bool {
+        self.first_meeting.is_some()
+    }
+
+    pub(crate) fn is_established(&self, now: Time) -> bool {
+        self.has_met_established || self.has_had_peer_for(now, ESTABLISHED_AFTER)
+    }
+
+    fn has_had_peer_for(&self, now: Time, time: Duration) -> bool {
+        self.first_meeting.is_some_and(|met| now.since(met) >= time)
+    }
+}

@@ -1,0 +1,123 @@
+//! The merge of members' failures, returns and leaves.
+
+use std::time::Duration;
+
+use headcount_state::{Claim, DelayMap, MemberId, Status, Time, Update};
+use headcount_wire::facts::Facts;
+
+/// At most this many claims are kept.
+pub(super) const CLAIMS_MAX: usize = 16_384;
+
+/// Claims are compared in this many groups, so that a fetch transfers little besides the differences.
+const BUCKETS: usize = 64;
+
+/// The largest claim about each member that has failed or left, by the time of that event. A forgotten or banned
+/// member counts as left, which outranks its failure.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberFacts {
+    failures: DelayMap<MemberId, Box<Update>>,
+    /// Returns and leaves.
+    others: DelayMap<MemberId, Claim>,
+    /// For each bucket, the exclusive or of the hashes of its claims.
+    buckets: [u32; BUCKETS],
+}
+
+impl Default for MemberFacts {
+    fn default() -> MemberFacts {
+        // `merge` applies the limit to both maps together.
+        let capacity = CLAIMS_MAX + 1;
+        MemberFacts {
+            failures: DelayMap::new(capacity),
+            others: DelayMap::new(capacity),
+            buckets: [0; BUCKETS],
+        }
+    }
+}
+
+impl MemberFacts {
+    /// Returns whether the claim is larger than the known one. Of equal claims, the earlier time is kept.
+    pub(crate) fn merge(&mut self, now: Time, update: &Update) -> bool {
+        let (claim, since) = (Claim { over: None, ..update.claim }, now - update.age);
+        let known = self.claim(claim.id).map(|known| known.version);
+        let is_earlier = known == Some(claim.version) && Some(since) < self.since(claim.id);
+        let is_larger = Some(claim.version) > known;
+        if is_larger || is_earlier {
+            self.remove(claim.id);
+            self.buckets[bucket(claim.id)] ^= Facts::claim_hash(claim);
+            match claim.status() {
+                Status::Failed => self.failures.insert(claim.id, Box::new(update.clone()), since),
+                _ => self.others.insert(claim.id, claim, since),
+            }
+            if self.failures.len() + self.others.len() > CLAIMS_MAX {
+                self.drop_oldest(Time::MAX);
+            }
+        }
+        is_larger
+    }
+
+    /// Drops the claims whose event is at least `ttl` old.
+    pub(crate) fn expire(&mut self, now: Time, ttl: Duration) {
+        while now.since(Time::ZERO) >= ttl && self.drop_oldest(now - ttl) {}
+    }
+
+    /// Drops the oldest claim up to `time`; failures go last. Returns whether there was one.
+    fn drop_oldest(&mut self, time: Time) -> bool {
+        let other = self.others.pop_due(time).map(|(_, claim)| claim);
+        let claim = other.or_else(|| Some(self.failures.pop_due(time)?.1.claim));
+        claim.inspect(|claim| self.buckets[bucket(claim.id)] ^= Facts::claim_hash(*claim)).is_some()
+    }
+
+    fn remove(&mut self, id: MemberId) {
+        if let Some(claim) =
+            self.others.remove(id).or_else(|| Some(self.failures.remove(id)?.claim))
+        {
+            self.buckets[bucket(id)] ^= Facts::claim_hash(claim);
+        }
+    }
+
+    pub(crate) fn claim(&self, id: MemberId) -> Option<Claim> {
+        self.others.get(id).copied().or_else(|| Some(self.failures.get(id)?.claim))
+    }
+
+    fn since(&self, id: MemberId) -> Option<Time> {
+        self.others.due_at(id).or_else(|| self.failures.due_at(id))
+    }
+
+    /// The fact about a member, with its age.
+    pub(crate) fn get(&self, now: Time, id: MemberId) -> Option<Update> {
+        let failure = self.failures.get(id).map(|update| Update::clone(update));
+        let update = failure.or_else(|| self.others.get(id).copied().map(Update::claim))?;
+        Some(Update { age: now.since(self.since(id)?), ..update })
+    }
+
+    pub(crate) fn returns_and_leaves(&self, now: Time) -> impl Iterator<Item = Update> {
+        self.others.iter().filter_map(move |(id, _)| self.get(now, id))
+    }
+
+    /// The members in the buckets whose hashes differ from a peer's.
+    pub(super) fn differing(&self, theirs: &[u32]) -> impl Iterator<Item = MemberId> {
+        let ids =
+            self.failures.iter().map(|(id, _)| id).chain(self.others.iter().map(|(id, _)| id));
+        ids.filter(|id| {
+            theirs.get(bucket(*id)).is_some_and(|hash| *hash != self.buckets[bucket(*id)])
+        })
+    }
+
+    pub(super) fn buckets(&self) -> Vec<u32> {
+        self.buckets.to_vec()
+    }
+
+    pub(crate) fn hash(&self) -> u32 {
+        self.buckets.iter().fold(0, |all, hash| all ^ hash)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.failures.heap_bytes()
+            + self.failures.len() * size_of::<Update>()
+            + self.others.heap_bytes()
+    }
+}
+
+fn bucket(id: MemberId) -> usize {
+    (id.as_u64() >> (u64::BITS - BUCKETS.ilog2())) as usize
+}

@@ -1,0 +1,128 @@
+//! What a cluster knows besides its member table: bans, parameters and missing members. They are small versioned
+//! facts, whose merge is commutative, associative and idempotent.
+//!
+//! ```text
+//!   a command ── a larger epoch in acks ──┐
+//!   some acks ── another hash ────────────┼─> fetch the facts that differ ──> merge ──> in force
+//!   a join ───────────────────────────────┘                                     ^
+//!   state file ──> doubtful facts ── unless the first peers are established ────┘
+//! ```
+//! A node takes facts only from the answer on a stream that it opened itself, to a seed or to a member at its recorded
+//! address. It never believes a claim that a member was evicted, but only the ban.
+
+pub(crate) mod doubt;
+pub(crate) mod fetch;
+pub(crate) mod members;
+pub(crate) mod older;
+pub(crate) mod parameters;
+mod setting_facts;
+pub(crate) mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use headcount_state::{MemberId, Time};
+use headcount_wire::facts::{Facts, FactsMessage};
+use headcount_wire::{Ban, update_bytes};
+
+use crate::config::Config;
+use crate::lifecycle::{LifeCycle, Size};
+use doubt::Doubts;
+use fetch::Fetches;
+use members::MemberFacts;
+use settings::Settings;
+
+/// A page ends after this many bytes. It fits a frame together with the largest hello.
+const PAGE_BYTES: usize = 32 * 1024;
+
+/// The most bytes of an encoded ban fact, without its name and reason.
+const BAN_OVERHEAD_BYTES: usize = 52;
+
+/// The facts of one node, and the state of their exchange.
+#[derive(Debug)]
+pub(crate) struct ClusterFacts {
+    pub(crate) settings: Settings,
+    pub(crate) members: MemberFacts,
+    pub(crate) doubts: Doubts,
+    pub(crate) fetches: Fetches,
+    /// Counts the changes of missing members that the member table does not show.
+    pub(crate) changes: u64,
+}
+
+impl ClusterFacts {
+    pub(crate) fn new(config: &Config) -> ClusterFacts {
+        ClusterFacts {
+            settings: Settings::new(config.parameters()),
+            members: MemberFacts::default(),
+            doubts: Doubts::default(),
+            fetches: Fetches::default(),
+            changes: 0,
+        }
+    }
+
+    /// This node has been given the members of a running cluster, so it asks nobody.
+    pub(crate) fn set_established(&mut self, now: Time) {
+        self.doubts.meet(now, true);
+        self.fetches.has_compared = true;
+    }
+
+    /// A hash of the facts that are not doubtful. 0 if there are none.
+    pub(crate) fn hash(&self) -> u32 {
+        self.settings.hash() ^ self.members.hash()
+    }
+
+    /// This node's state, without any facts.
+    pub(crate) fn summary(&self, now: Time) -> FactsMessage {
+        FactsMessage {
+            is_established: self.doubts.is_established(now),
+            settings_hash: self.settings.hash(),
+            members_hash: self.members.hash(),
+            ..FactsMessage::default()
+        }
+    }
+
+    /// Asks for the facts that differ, from the member id `cursor` on.
+    pub(crate) fn request(&self, now: Time, cursor: u64) -> FactsMessage {
+        FactsMessage { buckets: self.members.buckets(), cursor, ..self.summary(now) }
+    }
+
+    /// One page of the facts that the caller may lack. A request without buckets gets no claims.
+    pub(crate) fn answer(&self, now: Time, request: &FactsMessage) -> FactsMessage {
+        let settings =
+            (request.settings_hash != self.settings.hash()).then(|| self.settings.ordinary());
+        let mut facts = match settings {
+            Some(settings) if request.cursor == 0 => settings.list_without_bans(),
+            _ => Facts::default(),
+        };
+        let banned = settings.into_iter().flat_map(|settings| settings.bans.keys().copied());
+        let ids = banned.chain(self.members.differing(&request.buckets));
+        let ids: BTreeSet<MemberId> = ids.filter(|id| id.as_u64() >= request.cursor).collect();
+
+        let ban_bytes = |ban: &Ban| ban.name.as_str().len() + ban.reason.len() + BAN_OVERHEAD_BYTES;
+        let mut bytes: usize = facts.older_bans.iter().map(ban_bytes).sum();
+        let mut cursor = 0;
+        for id in ids {
+            if bytes >= PAGE_BYTES {
+                cursor = id.as_u64();
+                break;
+            }
+            if let Some(fact) = settings.and_then(|settings| settings.bans.get(&id)) {
+                bytes += ban_bytes(&fact.ban);
+                facts.bans.push(fact.clone());
+            }
+            if let Some(update) = self.members.get(now, id).filter(|_| !request.buckets.is_empty())
+            {
+                bytes += update_bytes(&update);
+                facts.members.push(update);
+            }
+        }
+        FactsMessage { facts, cursor, ..self.summary(now) }
+    }
+}
+
+impl LifeCycle for Box<ClusterFacts> {
+    fn measure(&self, size: &mut Size) {
+        size.add_heap(self.members.heap_bytes());
+    }
+}

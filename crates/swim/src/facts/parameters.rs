@@ -1,0 +1,94 @@
+//! Converts between the cluster's parameters and a node's configuration.
+
+use std::time::Duration;
+
+use headcount_wire::Parameters;
+
+use crate::config::{Config, ConfigError, Detector};
+
+/// The detection time must have room for this many round trips in a row, even on slow links.
+const ROUND_TRIPS: u32 = 5;
+
+impl Detector {
+    /// The number of the detector in the protocol.
+    fn number(self) -> u32 {
+        match self {
+            Detector::Swim => 1,
+            Detector::Lifeguard => 2,
+            Detector::Observers => 3,
+        }
+    }
+
+    fn from_number(number: u32) -> Option<Detector> {
+        Detector::ALL.into_iter().find(|detector| detector.number() == number)
+    }
+}
+
+impl Config {
+    /// This configuration with other cluster parameters. Intervals follow the period.
+    fn with_detection(
+        &self,
+        detector: Detector,
+        detection_time: Duration,
+        period: Duration,
+    ) -> Config {
+        let growth = self.period_max.as_secs_f64() / self.period.as_secs_f64();
+        let config = self.clone().with_period(period);
+        Config { detector, detection_time, period_max: period.mul_f64(growth), ..config }
+    }
+
+    pub(crate) fn parameters(&self) -> Parameters {
+        let Config { detector, detection_time, period, .. } = *self;
+        Parameters {
+            epoch: 0,
+            detector: detector.number(),
+            detection_time,
+            period,
+            changed_by: None,
+        }
+    }
+
+    /// The parameters for an operator's `set`, if they are in range and the links are fast enough.
+    pub(crate) fn new_parameters(
+        &self,
+        detector: Detector,
+        detection_time: Duration,
+        round_trip: Duration,
+    ) -> Result<Parameters, ConfigError> {
+        let period = self.clone().with_detection_time(detection_time).period;
+        let config = self.with_detection(detector, detection_time, period);
+        config.check()?;
+        check_against_links(detection_time, round_trip)?;
+        Ok(config.parameters())
+    }
+
+    /// This node's configuration with these parameters, or why it cannot use them.
+    pub(crate) fn with_parameters(&self, parameters: Parameters) -> Result<Config, String> {
+        let Parameters { detector, detection_time, period, .. } = parameters;
+        let Some(detector) = Detector::from_number(detector) else {
+            return Err(format!(
+                "the cluster uses detector number {detector}, which this version does not have; \
+                 update this node"
+            ));
+        };
+        let config = self.with_detection(detector, detection_time, period);
+        let unusable =
+            |error| format!("this node cannot use the parameters of the cluster: {error}");
+        config.check().map(|()| config).map_err(unusable)
+    }
+}
+
+/// Checks that the links are fast enough for a detection time. There must be time to ping a
+/// member again, and to ask others about it.
+fn check_against_links(detection_time: Duration, round_trip: Duration) -> Result<(), ConfigError> {
+    let min = round_trip * ROUND_TRIPS;
+    if detection_time >= min {
+        return Ok(());
+    }
+    let range = format!(
+        "at least {min:.1?}: round trips on this node's links take up to {round_trip:.1?}, and \
+             there must be time for {ROUND_TRIPS}"
+    );
+    let value = format!("{detection_time:?}");
+    Err(ConfigError { field: "detection_time", value, range })
+}

@@ -1,0 +1,106 @@
+//! Bans, parameters and missing members, as versioned facts that merge. Internal to the engine and its state file.
+
+use headcount_state::{Claim, Status, Update};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::ban::Ban;
+use crate::encode::Message;
+use crate::error::DecodeError;
+use crate::parameters::Parameters;
+use crate::{proto, update};
+
+/// The first protocol version with facts.
+pub const FACTS_VERSION: u32 = 2;
+
+/// A name's latest ban, or its lifting. The larger value wins.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BanFact {
+    /// The time of the command. It exceeds the stamp that it replaces.
+    pub stamp_ms: u64,
+    /// The epoch that the command began.
+    pub epoch: u32,
+    /// A lifting ends at time 0.
+    pub ban: Ban,
+    /// The latest end of any ban seen for this name.
+    pub keep_until_ms: u64,
+}
+
+/// A list of facts, as it is sent or stored.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    pub bans: Vec<BanFact>,
+    /// The stamp and the parameters of the latest `set`.
+    pub set: Option<(u64, Parameters)>,
+    /// The latest parameters from an older release.
+    pub older_parameters: Option<Parameters>,
+    /// The latest whole list of bans from an older release.
+    pub older_bans: Vec<Ban>,
+    /// The epoch of `older_bans`.
+    pub older_epoch: u32,
+    /// Failures, returns and leaves, with their ages.
+    pub members: Vec<Update>,
+}
+
+/// The message `Facts` of `stream.proto`, which describes the fields.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FactsMessage {
+    pub is_established: bool,
+    pub settings_hash: u32,
+    pub members_hash: u32,
+    pub buckets: Vec<u32>,
+    pub cursor: u64,
+    pub parameters: Option<Parameters>,
+    pub facts: Facts,
+}
+
+impl Facts {
+    /// A hash of the encoded list. 0 if it is empty.
+    pub fn hash(&self) -> u32 {
+        let mut bytes = Vec::new();
+        Message(&mut bytes).facts(self);
+        if bytes.is_empty() { 0 } else { xxh3_64(&bytes) as u32 }
+    }
+
+    /// A hash of a claim's member and version.
+    pub fn claim_hash(claim: Claim) -> u32 {
+        let members = vec![Update::claim(Claim { over: None, ..claim })];
+        Facts { members, ..Facts::default() }.hash()
+    }
+}
+
+impl FactsMessage {
+    pub(crate) fn from_proto(message: proto::Facts) -> Result<FactsMessage, DecodeError> {
+        let ban = |fact: proto::BanFact| -> Result<BanFact, DecodeError> {
+            let proto::BanFact { ban, stamp_ms, epoch, keep_until_ms } = fact;
+            let ban = Ban::from_proto(ban.ok_or(DecodeError::invalid("facts.bans"))?)?;
+            Ok(BanFact { stamp_ms, epoch, ban, keep_until_ms })
+        };
+        let members = update::all_from_proto(message.members)?;
+        let is_fact = |update: &Update| match update.claim.status() {
+            Status::Failed => update.attributes.is_some(),
+            status => matches!(status, Status::Alive | Status::Left),
+        };
+        if !members.iter().all(is_fact) {
+            return Err(DecodeError::invalid("facts.members"));
+        }
+        Ok(FactsMessage {
+            is_established: message.established,
+            settings_hash: message.settings_hash,
+            members_hash: message.members_hash,
+            buckets: message.buckets,
+            cursor: message.cursor,
+            parameters: message.parameters.map(Parameters::from_proto),
+            facts: Facts {
+                bans: message.bans.into_iter().map(ban).collect::<Result<_, _>>()?,
+                set: message.set.map(|set| (message.set_stamp_ms, Parameters::from_proto(set))),
+                older_parameters: message.older_parameters.map(Parameters::from_proto),
+                older_bans: Ban::all_from_proto(message.older_bans)?,
+                older_epoch: message.older_epoch,
+                members,
+            },
+        })
+    }
+}

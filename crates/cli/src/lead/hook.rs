@@ -2,13 +2,18 @@
 //!
 //! ```text
 //! guard ──> `headcount lead-hook` ──> sh -c COMMAND ──> ..
+//!                                 └─> sh -c KILL_SWITCH
 //! ```
 //!
 //! The process in the middle has the guard's lock, and ends the command if the guard dies. So nobody gets the lock
 //! while a command of a dead guard still runs. What a command leaves running when it exits is a service: that stays,
 //! and has no lock.
+//!
+//! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock too, then ends the
+//! command. Both signal only their own process group, so they cannot hit a reused process id.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -26,6 +31,10 @@ const LINES: usize = 3;
 
 /// How often the process in the middle checks that the guard is still its parent.
 const PARENT_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+
+/// Kills its process group when its standard input closes. It is a shell script that does not name this program, so
+/// that killing processes by that name spares it.
+const KILL_SWITCH: &str = "trap '' HUP INT QUIT TERM; read -r line; kill -s KILL 0";
 
 /// A running command.
 pub(super) struct Running {
@@ -95,8 +104,23 @@ pub(crate) fn run_command(command: &str) -> io::Result<u8> {
         // It fails for no process.
         let _ = kill_current_process_group(Signal::KILL);
     });
-    let mut shell = std::process::Command::new("sh");
-    let status = shell.args(["-c", command]).stdin(Stdio::null()).status()?;
+    let mut kill_switch = start_kill_switch()?;
+    let status = shell(command).stdin(Stdio::null()).status();
+    kill_switch.kill()?;
+    kill_switch.wait()?;
+    let status = status?;
     let signal = std::os::unix::process::ExitStatusExt::signal(&status).unwrap_or(0);
     Ok(u8::try_from(status.code().unwrap_or(128 + signal)).unwrap_or(u8::MAX))
+}
+
+fn start_kill_switch() -> io::Result<std::process::Child> {
+    // The kill switch prints nothing, so its standard output can hold the lock.
+    let lock = io::stdin().as_fd().try_clone_to_owned()?;
+    shell(KILL_SWITCH).stdin(Stdio::piped()).stdout(lock).stderr(Stdio::null()).spawn()
+}
+
+fn shell(script: &str) -> std::process::Command {
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script]);
+    shell
 }

@@ -131,6 +131,26 @@ fn a_service_that_follows_for_long_leads_when_its_leader_has_gone() {
     drop(leader);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn killing_all_processes_of_lead_ends_an_unfinished_hook_but_no_service() {
+    let voter = Voter::start();
+    let demote = "test -e service || { sleep 120 > /dev/null 2>&1 & echo $! > service; }";
+    let promote = "echo $PPID > runner; cut -d ' ' -f 4 /proc/$PPID/stat > guard; \
+                   sleep 1000 & echo $! > inner; wait";
+    let options = ["--command-timeout", "1h", "--on-demote", demote, "--on-promote", promote];
+    let mut candidate = voter.candidate_with(&options);
+    let [inner, runner, guard, service] =
+        ["inner", "runner", "guard", "service"].map(|file| process(&voter, file));
+    // So that no process can react to the death of another.
+    assert!(signal("STOP", candidate.id()) && signal("STOP", guard));
+    assert!(signal("KILL", runner) && signal("KILL", guard));
+    candidate.kill();
+    assert_eq!(voter.candidate_with(&["--cleanup"]).wait(), Some(0));
+    eventually("the hook has ended", || !runs(inner));
+    assert!(runs(service) && signal("KILL", service));
+}
+
 /// On macOS, `poll` does not report that the reader of a pipe has gone.
 #[test]
 fn a_command_ends_with_its_guard_even_if_its_output_stays_open() {

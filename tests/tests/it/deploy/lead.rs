@@ -171,6 +171,18 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
 }
 
 #[test]
+fn invalid_settings_fail_the_start_of_the_unit() {
+    let host = Host::start();
+    for (settings, code) in
+        [("", 0), ("LEASE=15s", 0), ("LEASE=15x", 2), ("LEASE=1ms", 2), ("COMMAND_TIMEOUT=", 2)]
+    {
+        let output = host.commands("ExecStartPre", settings)[0].output().expect("it runs");
+        assert_eq!(output.status.code(), Some(code), "{settings}: {output:?}");
+    }
+    assert_eq!(host.role(), "", "no hook has run");
+}
+
+#[test]
 fn doctor_reports_a_fence_hook_that_does_not_exist() {
     let host = Host::start();
     let fence = host.path().join("cache/fence");

@@ -264,6 +264,27 @@ def test_the_service_is_demoted_when_lead_is_killed(guest, leading, victims):
     assert "TWO PRIMARIES" not in guest.run(f"journalctl --unit={LEAD}")
 
 
+def test_an_unfinished_hook_ends_when_lead_is_killed_and_a_service_does_not(guest, leading):
+    hangs_once = "#!/bin/sh\n[ -e /root/hook.pid ] || { echo $$ >/root/hook.pid; sleep infinity; }\n"
+    guest.put("/etc/headcount/cache/promote", hangs_once, "755")
+    guest.run(f"echo COMMAND_TIMEOUT=4m >>/etc/headcount/cache/lead.env; systemctl restart {LEAD}")
+    eventually(lambda: guest.run("test -s hook.pid"))
+    # The leader of the hook's process group is `headcount lead-hook`.
+    runner = guest.run("ps -o pgid= -p $(cat hook.pid)").strip()
+    parents = f"{leading.show('MainPID', LEAD)} {guest.run(f'ps -o ppid= -p {runner}')}"
+    guest.run(f": >hooks.log; kill -STOP {parents}; kill -KILL {runner} {parents}")
+    eventually(lambda: "demote" in hooks_run(guest))
+    guest.run(f"pgrep --pgroup {runner} --runstates D,R,S,T", fails=True)
+    guest.run("kill -0 $(cat service.pid)")
+
+
+@pytest.mark.parametrize("setting", ["LEASE=15x", "COMMAND_TIMEOUT=soon"])
+def test_an_invalid_setting_fails_the_start_of_lead(guest, leading, setting):
+    guest.run(f"systemctl stop {LEAD}; echo {setting} >/etc/headcount/cache/lead.env")
+    guest.run(f"systemctl start {LEAD}", fails=True)
+    eventually(lambda: setting.split("=")[1] in guest.run(f"journalctl --unit={LEAD}"))
+
+
 def test_a_restart_of_lead_in_a_pause_leaves_the_service_alone(guest, leading):
     assert "--lease 15s" in guest.run(f"ps -ww -o args= -p {leading.show('MainPID', LEAD)}")
     guest.run(f"headcount pause cache; systemctl restart {LEAD}")

@@ -47,6 +47,38 @@ groups:
           summary: "{{ $labels.job }}: only {{ $value | humanizePercentage }} of the recently contacted peers have the same view"
           description: "`headcount view --census` names the members that differ. A member may be flapping."
 
+      - alert: HeadcountNoLeader
+        expr: max by (job) (headcount_problems{kind="no_leader"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: a group has no leader"
+          description: "`headcount doctor` names the group, and says why no candidate leads."
+
+      - alert: HeadcountFailoverAtRisk
+        expr: max by (job, kind) (headcount_problems{kind=~"cannot_lead|hook_warning|no_failover|no_follower"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a group may be unable to fail over: {{ $labels.kind }}"
+          description: "`headcount doctor` on the hosts of the group says what to do."
+
+      - alert: HeadcountStillPaused
+        expr: max by (job) (headcount_problems{kind="group_paused"}) > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a group has been paused for 12 hours, and does not fail over"
+          description: "If its maintenance is over, run `headcount resume GROUP`."
+
+      - alert: HeadcountNetworkFault
+        expr: max by (job, kind) (headcount_problems{kind=~"failed_but_heard|keys_differ|no_streams|partially_reachable|unreachable"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: some traffic between members does not arrive: {{ $labels.kind }}"
+          description: "`headcount doctor` on an agent that reports the problem names the members."
+
   - name: headcount-agent
     rules:
       - alert: HeadcountNoAgents
@@ -114,9 +146,17 @@ groups:
           summary: "{{ $labels.instance }} has been drained for 12 hours"
           description: "If its maintenance is over, run `headcount undrain` there."
 
+      - alert: HeadcountAgentImpaired
+        expr: headcount_problems{kind=~"address_lost|late|overloaded|socket"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.kind }}"
+          description: "`headcount doctor` there says what to do."
+
       # These do not heal by themselves.
       - alert: HeadcountMisconfigured
-        expr: headcount_problems{kind=~"clock|configuration|displaced|history_file|key_file|maps_full|mtu|no_datagrams|not_reached|seed_foreign|seed_source|seed_without_common_key|state_file|table_full|unknown_voter|voters"} > 0
+        expr: headcount_problems{kind=~"clock|configuration|displaced|history_file|key_file|local_address|maps_full|mtu|name_conflict|no_datagrams|not_reached|quoted_name|seed_foreign|seed_source|seed_without_common_key|shared_address|state_file|table_full|unknown_variables|unknown_voter|voters|will_used"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:

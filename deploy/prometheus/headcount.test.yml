@@ -122,3 +122,31 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 13h
         exp_samples: [{labels: '{alertname="HeadcountStillDrained"}', value: 1}]
+
+  - name: a group without a leader raises one alert soon, and other lasting problems later
+    interval: 1m
+    input_series:
+      - {series: 'up{job="headcount", instance="a"}', values: '1x800'}
+      - {series: 'headcount_problems{job="headcount", instance="b", kind="no_leader"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="no_leader"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="no_failover"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="address_lost"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="no_streams"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="keys_differ"}', values: '1x60 0x740'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="group_paused"}', values: '1x800'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="HeadcountNoLeader"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HeadcountNoLeader"}', value: 1}
+          - {labels: '{alertname="HeadcountFailoverAtRisk"}', value: 1}
+          - {labels: '{alertname="HeadcountAgentImpaired"}', value: 1}
+          - {labels: '{alertname="HeadcountNetworkFault"}', value: 2}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13h
+        exp_samples:
+          - {labels: '{alertname="HeadcountStillPaused"}', value: 1}

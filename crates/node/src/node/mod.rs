@@ -208,6 +208,14 @@ impl Node {
         self.inner.shared.report.load().health
     }
 
+    /// The names of the members that are proven dead, including missing members whose records have expired.
+    #[doc(hidden)]
+    pub fn proven_dead(&self) -> Vec<String> {
+        let listing = self.listing();
+        let proven = listing.iter().filter(|member| member.is_proven_dead());
+        proven.map(|member| member.name().to_string()).collect()
+    }
+
     pub(crate) fn listing(&self) -> crate::shared::listing::Listing {
         self.inner.shared.listing()
     }

@@ -82,12 +82,10 @@ pub(super) async fn members(
     Ok(Json(members))
 }
 
-/// The names of the failed members whose crash is proven by fast crash detection, until their tombstones expire
+/// The names of the failed members whose crash is proven by fast crash detection, for as long as they are listed
 #[utoipa::path(get, path = "/v1/proven-dead", responses((status = 200, body = Vec<String>)))]
 pub(super) async fn proven_dead(State(app): State<Arc<App>>) -> Json<Vec<String>> {
-    let members = app.node.members();
-    let proven = members.iter().filter(|member| member.is_proven_dead());
-    Json(proven.map(|member| member.name().to_string()).collect())
+    Json(app.node.proven_dead())
 }
 
 /// One member

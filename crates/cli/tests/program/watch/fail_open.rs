@@ -85,3 +85,20 @@ fn a_proven_crash_is_not_held() {
     folder.wait_for("servers", " down;");
     assert_eq!(a.request("GET", "/v1/proven-dead", "").1, r#"["w1"]"#);
 }
+
+#[test]
+fn a_crash_stays_proven_after_its_tombstone_has_expired() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--period", "3s", "--tombstone-ttl", "3s"]);
+    let only = backend(&a, 1);
+    let has_metric = |line: &str| a.request("GET", "/metrics", "").1.lines().any(|it| it == line);
+    eventually("fast crash detection is active", || has_metric("headcount_wills_taken_total 1"));
+    only.kill();
+    eventually("the tombstone expires", || {
+        has_metric(r#"headcount_events_total{event="forgotten"} 1"#)
+    });
+    assert_eq!(a.request("GET", "/v1/proven-dead", "").1, r#"["w1"]"#);
+    let mut watcher = folder.watch(&format!("{FLAGS} --fail-open --allow-empty --once"), "");
+    assert_eq!(watcher.wait(), Some(0));
+    assert!(folder.read("servers").contains(" down;"), "{}", folder.read("servers"));
+}

@@ -37,6 +37,8 @@ pub(super) struct FailOpen {
     /// The listed members, and since when each is held. `None` before the first view.
     listed: Option<BTreeMap<String, Option<Instant>>>,
     outage: Option<Outage>,
+    /// The generation of each member that is proven dead. An agent loses its proofs when it restarts.
+    proven_dead: BTreeMap<String, u64>,
 }
 
 /// A time in which more than half of the members are silent.
@@ -56,18 +58,29 @@ impl FailOpen {
         now: Instant,
     ) -> Exceptions {
         let Selection { view, members, .. } = selection;
+        let is_proven = |member: &&MemberView| {
+            facts.proven_dead.contains(&member.name)
+                || self.proven_dead.get(&member.name) == Some(&member.generation)
+        };
+        let down = members.values().map(|member| &member.view).filter(|member| is_down(member));
+        self.proven_dead =
+            down.filter(is_proven).map(|it| (it.name.clone(), it.generation)).collect();
+        let spread_s = (facts.detection_time * SPREAD_FACTOR).as_secs_f64();
         // Members that are long gone say nothing about the network now.
         members.retain(|name, member| {
             let member = &member.view;
-            let is_recent = member.status != FORGOTTEN && member.since_s < HOLD_MAX.as_secs_f64();
+            // A crash soon after others gets no proof, but its host refuses connections. A firewall may do so too, so
+            // such a member counts until a partition would have shown, and in the first view.
+            let has_crashed = is_refused(member) && self.listed.is_some();
+            let recent_s = if has_crashed { spread_s } else { HOLD_MAX.as_secs_f64() };
+            let is_recent = member.status != FORGOTTEN && member.since_s < recent_s;
             let is_listed = self.listed.as_ref().is_some_and(|listed| listed.contains_key(name));
-            !is_down(member) || (!facts.proven_dead.contains(name) && (is_recent || is_listed))
+            !is_down(member) || (!self.proven_dead.contains_key(name) && (is_recent || is_listed))
         });
         let pool: Vec<_> = members.values().map(|member| &member.view).collect();
         let is_outage = self.holds_for_outage(&pool, facts.detection_time, now);
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
         let any_is_suspect = view.members.iter().any(|it| State::of(it) == State::Suspect);
-        let spread_s = (facts.detection_time * SPREAD_FACTOR).as_secs_f64();
 
         let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
         for member in pool {
@@ -128,12 +141,18 @@ fn is_down(member: &MemberView) -> bool {
     member.status == FORGOTTEN || State::of(member) == State::Down
 }
 
+fn is_refused(member: &MemberView) -> bool {
+    member.accusation.as_ref().is_some_and(|it| it.reason.as_deref() == Some("refused"))
+}
+
 fn is_silent(member: &MemberView) -> bool {
     is_down(member) || member.unreachable || State::of(member) == State::Suspect
 }
 
 #[cfg(test)]
 mod tests {
+    use headcount::view::AccusationView;
+
     use super::*;
     use crate::show::summary::tests::{member, view};
     use crate::watch::selection::Selector;
@@ -147,6 +166,12 @@ mod tests {
             '?' => with("suspect"),
             'F' | 'K' | 'X' => with("failed"),
             '9' => MemberView { since_s: 540.0, ..with("failed") },
+            'P' => {
+                let reason = Some("refused".to_owned());
+                let refused =
+                    AccusationView { by: None, reason, last_ack_s: None, confirmed_by: Vec::new() };
+                MemberView { since_s: 20.0, accusation: Some(refused), ..with("failed") }
+            }
             'O' => MemberView { since_s: 3_600.0, ..with("failed") },
             'U' => MemberView { unreachable: true, ..with("alive") },
             'R' => MemberView { recovering: true, ..with("alive") },
@@ -161,7 +186,7 @@ mod tests {
     }
 
     /// Each step is `SECOND STATES LISTED`, with one state for each of the members a, b, c and so on. The detection
-    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`.
+    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`. The ports of `P` are closed.
     fn assert_steps(steps: &str) {
         let (mut fail_open, start) = (FailOpen::default(), Instant::now());
         let selector = Selector { fails_open: true, ..Selector::default() };
@@ -193,6 +218,19 @@ mod tests {
         assert_steps("0 ++++++ abcdef, 1 +LDSCK a");
         assert_steps("0 ++++ abcd, 1 KKK+ d");
         assert_steps("0 +++D abc, 1 FFFd abc, 2 KFFd bc");
+    }
+
+    #[test]
+    fn a_proof_that_the_agent_has_lost_counts_until_the_member_returns() {
+        assert_steps("0 +++++ abcde, 1 KKK++ de, 2 FFF++ de, 3 FFFF+ e");
+        assert_steps("0 + a, 1 K -, 2 + a, 3 F a");
+    }
+
+    #[test]
+    fn a_member_with_closed_ports_stops_counting_unless_it_is_held() {
+        assert_steps("0 +++ abc, 1 F++ bc, 21 PF+ c");
+        assert_steps("0 +++ abc, 1 FF+ abc, 21 PP+ abc");
+        assert_steps("0 PP+ abc, 1 PP+ abc");
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Runs a command with a time limit.
 
 use std::ffi::{OsStr, OsString};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use rustix::process::{WaitOptions, wait};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
@@ -64,6 +66,21 @@ impl Command {
         Ok(Command { name, program, arguments: vec!["-c".into(), line.into()], time_limit })
     }
 
+    fn start(&self, variables: &[(String, String)]) -> io::Result<Child> {
+        let start = |command: &mut tokio::process::Command| {
+            command.args(&self.arguments).envs(variables.iter().cloned()).stdin(Stdio::piped());
+            Child::start(command, log_queue::write, log_queue::write)
+        };
+        match start(&mut tokio::process::Command::new(&self.program)) {
+            // As with execvp(3), a file without `#!` is a shell script. The shell does not parse the arguments.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
+                let mut shell = tokio::process::Command::new("/bin/sh");
+                start(shell.args(["-c", r#"exec "$0" "$@""#]).arg(&self.program))
+            }
+            started => started,
+        }
+    }
+
     /// Runs the command with these variables and this standard input. Its output goes to the log.
     pub(super) async fn run(
         &self,
@@ -71,9 +88,7 @@ impl Command {
         input: String,
     ) -> Result<(), String> {
         let (program, begun) = (&self.name, Instant::now());
-        let mut command = tokio::process::Command::new(&self.program);
-        command.args(&self.arguments).envs(variables).stdin(Stdio::piped());
-        let child = Child::start(&mut command, log_queue::write, log_queue::write);
+        let child = self.start(&variables);
         let mut child = KillOnDrop(child.map_err(|it| format!("{program} cannot start: {it}"))?);
         let stdin = child.0.take_stdin();
         let writer = tokio::spawn(async move {

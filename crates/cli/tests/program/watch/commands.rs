@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, assert_refused, eventually, signal};
+use crate::support::{Agent, assert_refused, eventually, program, signal};
 
 /// The names in one list of a document.
 fn names(document: &Value, list: &str) -> String {
@@ -118,6 +118,24 @@ fn a_serf_handler_gets_its_variables_and_columns() {
     event("leave c\t127.0.0.1\t\t");
     b.kill();
     event("failed b\t127.0.0.1\tweb\trole=web,v=2");
+}
+
+#[test]
+fn a_script_without_a_shebang_runs_and_its_arguments_stay_text() {
+    let folder = Folder::new();
+    let _a = folder.agent(&[]);
+    folder.write("source", r#"read -r name rest; echo "$SERF_EVENT $name $# $1" >>runs"#);
+    // A file that this process has written may still be open in the child of another test, and could not run.
+    let mut install = Command::new("sh");
+    install.args(["-ec", "mkdir bin; cp source bin/handler; chmod +x bin/handler"]);
+    assert_eq!(folder.spawn("install", &mut install).expect("a shell").wait(), Some(0));
+    for handler in ["bin/handler", "handler"] {
+        let mut watch = program();
+        watch.args(["watch", "--agent=unix:agent.sock", "--once", "--format=serf", "--"]);
+        watch.args([handler, "$(exit); *"]).env("PATH", folder.path("bin"));
+        assert_eq!(folder.spawn("watch", &mut watch).expect("it is built").wait(), Some(0));
+    }
+    assert_eq!(folder.read("runs"), "member-join a 1 $(exit); *\n".repeat(2));
 }
 
 #[test]

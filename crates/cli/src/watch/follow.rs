@@ -68,7 +68,8 @@ async fn read_views(
 ) {
     let (mut waiting, mut addresses) = (Condition::default(), Condition::default());
     let (mut holding, mut failing) = (Condition::default(), Condition::default());
-    let (mut trust, mut fail_open) = (Trust::default(), FailOpen::default());
+    let (mut trust, mut fail_open) =
+        (Trust::new(selector.unreachable_as_failed), FailOpen::default());
     loop {
         let begun = Instant::now();
         let read = read_view(agent, selector.fails_open).await;

@@ -50,7 +50,7 @@ Without --status, only members that are up or suspect are selected. Without a co
 template, each change is printed as one line of JSON.
 
 Examples:
-  headcount watch --status down -- ./alert
+  headcount watch --status down --unreachable-as-failed -- ./alert
   headcount watch --serving --tag role=api --address-tag http \\
       --template nginx --write /etc/nginx/api.servers -- nginx -s reload";
 
@@ -85,6 +85,11 @@ pub(crate) struct Args {
     /// none serves. Default: on for --serving with the templates nginx and haproxy, unless --allow-empty is given
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
     fail_open: Option<bool>,
+
+    /// Reports members that the agent cannot reach as failed, even if the agent is isolated. For alerts and Serf
+    /// handlers; turns --fail-open off. Default: the last selection stays while the agent is isolated
+    #[arg(long)]
+    unreachable_as_failed: bool,
 
     /// Shell command that checks the new file in its place, before the command runs. If it fails, the old file returns
     #[arg(long, value_name = "COMMAND", requires = "write")]
@@ -156,6 +161,12 @@ impl Args {
                 let problem = "applies to a file of serving members; use --serving and --write, without --status";
                 Err(Failure::input("--fail-open", problem))
             }
+            Some(true) if self.unreachable_as_failed => {
+                let problem =
+                    "keeps the members that --unreachable-as-failed drops; use only one of them";
+                Err(Failure::input("--fail-open", problem))
+            }
+            None if self.unreachable_as_failed => Ok(false),
             chosen => Ok(chosen.unwrap_or(can && is_proxy && !self.allow_empty)),
         }
     }
@@ -188,7 +199,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let handler = Handler::new(args.file()?, command, args.format);
     let (mut signals, hangups) = (Signals::listen()?, signals::hangups()?);
     log_queue::start(log_queue::Format::Text)?;
-    let selector = Selector { filter: args.filter, address_tag: args.address_tag, fails_open };
+    let selector = Selector {
+        filter: args.filter,
+        address_tag: args.address_tag,
+        fails_open,
+        unreachable_as_failed: args.unreachable_as_failed,
+    };
     let selections = follow::start(args.agent, selector);
     // In a task of its own, so that a blocked standard output or disk cannot delay the exit.
     let mut work = match args.once {

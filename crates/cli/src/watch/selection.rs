@@ -19,6 +19,8 @@ pub(super) struct Selector {
     pub(super) address_tag: Option<String>,
     /// Also selects the members that do not serve, unless they have left. `FailOpen` then chooses among them.
     pub(super) fails_open: bool,
+    /// Gives unreachable members the status `failed`. An isolated agent declares no failures itself.
+    pub(super) unreachable_as_failed: bool,
 }
 
 /// A member, as the command gets it.
@@ -54,9 +56,14 @@ impl Selector {
     /// The `forgotten` members are not in the view, and count as down.
     pub(super) fn select<'a>(
         &self,
-        view: View,
+        mut view: View,
         forgotten: impl Iterator<Item = &'a MemberView>,
     ) -> Selection {
+        for member in &mut view.members {
+            if self.unreachable_as_failed && member.unreachable && State::of(member).is_live() {
+                *member = with_status(member, "failed");
+            }
+        }
         let (mut members, mut without_address) = (Members::new(), Vec::new());
         let Selector { filter, .. } = self;
         let is_wanted = |member: &MemberView| match self.fails_open {

@@ -21,6 +21,8 @@ const FORGOTTEN_TTL: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Default)]
 pub(super) struct Trust {
+    /// Whether the view of an isolated agent can be used.
+    accepts_isolation: bool,
     /// The other live members in the last trusted view.
     peers: Vec<MemberView>,
     /// The members that were down in that view, and the generation of its agent.
@@ -34,6 +36,10 @@ pub(super) struct Trust {
 }
 
 impl Trust {
+    pub(super) fn new(accepts_isolation: bool) -> Trust {
+        Trust { accepts_isolation, ..Trust::default() }
+    }
+
     /// The error says why the view cannot be used.
     pub(super) fn check(&mut self, view: &View, now: Instant) -> Result<(), String> {
         let grace = self.grace.take();
@@ -48,6 +54,7 @@ impl Trust {
         let doubt = Doubt::all(view)
             .chain((!is_member).then_some(Doubt::NotJoined))
             .chain(reaches_none.then_some(Doubt::Isolated))
+            .filter(|doubt| !(self.accepts_isolation && *doubt == Doubt::Isolated))
             .find(|doubt| !(waits_to_rejoin && *doubt == Doubt::NotJoined));
         if let Some(doubt) = doubt {
             return Err(format!("{}; run `headcount doctor`", doubt.sentence(view)));

@@ -165,6 +165,10 @@ fn flags_that_cannot_work_are_refused_at_the_start() {
         ("--address-tag t --template haproxy --write HERE/a+b.cfg", "letters, digits"),
         ("--fail-open --serving", "--write"),
         ("--fail-open --template hosts --write HERE/f", "--serving"),
+        (
+            "--fail-open --unreachable-as-failed --serving --template hosts --write HERE/f",
+            "--unreachable-as-failed",
+        ),
         ("--validate true", "--write"),
         ("--timeout 1s", "--once"),
         ("--format serf", "COMMAND"),

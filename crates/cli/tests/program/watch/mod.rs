@@ -3,6 +3,7 @@
 mod commands;
 mod fail_open;
 mod files;
+mod isolation;
 #[cfg(feature = "system-tests")]
 mod nginx;
 mod templates;

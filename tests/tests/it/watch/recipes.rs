@@ -176,8 +176,37 @@ fn the_nginx_recipe_loses_no_request() {
 
 #[test]
 fn the_haproxy_recipe_loses_no_request() {
+    if !has(&["socat"]) {
+        return;
+    }
     let recipe = proxy_recipe("HAProxy", "/etc/haproxy/haproxy.cfg", "/etc/haproxy/api.cfg");
     run("the_haproxy_recipe_loses_no_request", "haproxy", &recipe);
+}
+
+#[test]
+fn the_haproxy_recipe_confirms_each_of_several_simultaneous_reloads() {
+    const RELOADS: &str = r#"
+        ask() { echo 'show proc' | socat -t 10 - UNIX-CONNECT:/run/haproxy-master.sock; }
+        for _ in $(seq 600); do ask | grep -q master && break; sleep 0.1; done
+        for _ in 1 2 3 4 5; do reload & all="$all $!"; done
+        for it in $all; do wait $it; done
+        ask | grep -F ' 5 [failed: 0]'
+        echo invalid >/etc/haproxy/api.cfg
+        reload || code=$?
+        [ "$code" = 1 ]"#;
+    if !has(&["nginx", "haproxy", "socat"]) {
+        return;
+    }
+    program(); // A build may need the network.
+    in_namespace("the_haproxy_recipe_confirms_each_of_several_simultaneous_reloads", |net| {
+        let [lb] = net.hosts([HOSTS[0]]);
+        let recipe = proxy_recipe("HAProxy", "/etc/haproxy/haproxy.cfg", "/etc/haproxy/api.cfg");
+        let (start, watch) = recipe.script.trim_end().rsplit_once('\n').expect("several lines");
+        let reload = watch.split_once(" -- ").expect("a command").1;
+        let script = format!("{start}\nreload() {{ timeout 60 {reload}; }}{RELOADS}");
+        let output = shell(&lb, &script).output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+    });
 }
 
 #[test]

@@ -65,6 +65,21 @@ fn an_agent_notifies_systemd_before_it_has_joined() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("notify");
     let systemd = UnixDatagram::bind(&path).expect("a socket");
+    assert_notifies(&systemd, &path.display().to_string());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_agent_notifies_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::SocketAddr;
+
+    let name = format!("headcount-test-{}", std::process::id());
+    let address = SocketAddr::from_abstract_name(&name).expect("a short name");
+    assert_notifies(&UnixDatagram::bind_addr(&address).expect("a socket"), &format!("@{name}"));
+}
+
+fn assert_notifies(systemd: &UnixDatagram, address: &str) {
     systemd.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
     let receive = || {
         let mut message = [0; 256];
@@ -74,7 +89,7 @@ fn an_agent_notifies_systemd_before_it_has_joined() {
     let mut command = Command::new(program());
     command.args(["agent", "--name", "a", "--cluster", "end-to-end", "--period", "200ms"]);
     command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--seed", "127.0.0.1:9"]);
-    command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000");
+    command.env("NOTIFY_SOCKET", address).env("WATCHDOG_USEC", "400000");
     let agent = Agent::spawn("a", command);
 
     let first = receive();

@@ -49,6 +49,7 @@ async fn apply(
     };
     let (before, after) = (configuration.options(), &update.options);
     let (mut changed, mut waiting, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    let has_new_tags = update.keys.iter().any(|key| key == "tag");
     for key in &update.keys {
         let result = match key.as_str() {
             "tag" => change_tags(node, &before, after).await,
@@ -59,7 +60,7 @@ async fn apply(
             | "check_interval"
             | "check_timeout"
             | "check_success_threshold"
-            | "check_failure_threshold" => serving.set_checks(after.checks()).await,
+            | "check_failure_threshold" => serving.set_checks(after.checks(), has_new_tags).await,
             "log_level" => {
                 log.set_filter(after.log_level());
                 Ok(())

@@ -87,6 +87,13 @@ struct Inputs {
     tasks: JoinSet<()>,
 }
 
+impl Inputs {
+    fn serving(&self) -> Serving {
+        let checks = self.checks.iter().map(|check| check.attempts.effective_state());
+        decide(self.is_drained, self.requested, checks)
+    }
+}
+
 struct Check {
     target: Target,
     attempts: Attempts,
@@ -107,7 +114,7 @@ impl ServingControl {
             failed_attempts: Counter::default(),
         }));
         control.note_drain(startup.is_drained);
-        control.replace_checks(&mut control.inputs(), startup.checks);
+        control.replace_checks(&mut control.inputs(), startup.checks, false);
         let own = control.clone();
         node.try_serve(CHECKS_SERVICE, move |_| {
             std::future::ready(serde_json::to_vec(&own.view()).map(Into::into))
@@ -134,10 +141,17 @@ impl ServingControl {
         self.publish_change(is_rechecking).await
     }
 
-    /// Applies new settings. A check that stays keeps its state.
-    pub(crate) async fn set_checks(&self, settings: Settings) -> Result<(), NodeError> {
+    /// Applies new settings. A check that stays keeps its state. A member that serves keeps serving until the first
+    /// attempt of a new check, unless it `has_new_tags`, which may announce a service that is not up yet.
+    pub(crate) async fn set_checks(
+        &self,
+        settings: Settings,
+        has_new_tags: bool,
+    ) -> Result<(), NodeError> {
         if self.inputs().settings != settings {
-            self.replace_checks(&mut self.inputs(), settings);
+            let inputs = &mut *self.inputs();
+            let keeps_serving = !has_new_tags && inputs.serving() == Serving::Serving;
+            self.replace_checks(inputs, settings, keeps_serving);
         }
         self.publish().await.map(drop)
     }
@@ -209,7 +223,7 @@ impl ServingControl {
                 check.attempts.forget_successes();
             }
             let settings = inputs.settings.clone();
-            self.replace_checks(inputs, settings);
+            self.replace_checks(inputs, settings, false);
         }
         is_rechecking
     }
@@ -229,7 +243,7 @@ impl ServingControl {
     }
 
     /// Every check makes its next attempt at once.
-    fn replace_checks(&self, inputs: &mut Inputs, settings: Settings) {
+    fn replace_checks(&self, inputs: &mut Inputs, settings: Settings, presumes_passing: bool) {
         let mut before = std::mem::take(&mut inputs.checks);
         inputs.tasks = JoinSet::new();
         for target in &settings.targets {
@@ -239,7 +253,7 @@ impl ServingControl {
             let kept = before.extract_if(.., |check| check.target == *target).next();
             inputs.checks.push(kept.unwrap_or_else(|| Check {
                 target: target.clone(),
-                attempts: Attempts::default(),
+                attempts: Attempts::new(presumes_passing),
                 since: Instant::now(),
                 reporter: self.0.node.problem_reporter(),
             }));
@@ -302,11 +316,7 @@ impl ServingControl {
         // A separate task, so that a change of the inputs takes effect even if the caller is cancelled.
         let task = tokio::spawn(async move {
             let _turn = control.0.publishing.lock().await;
-            let serving = {
-                let inputs = control.inputs();
-                let checks = inputs.checks.iter().map(|check| check.attempts.state);
-                decide(inputs.is_drained, inputs.requested, checks)
-            };
+            let serving = control.inputs().serving();
             control.0.node.set_serving(serving).await.map(|()| serving)
         });
         task.await.unwrap_or(Err(NodeError::Stopped))

@@ -360,6 +360,31 @@ fn sighup_changes_the_checks() {
 }
 
 #[test]
+fn a_new_check_stops_a_serving_member_only_if_it_fails_or_comes_with_new_tags() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let flags = ["--check-interval=1h", "--check-timeout=1h", "--check-success-threshold=2"];
+    let a = Agent::start("a", &[&flags[..], &["--config", file.path().to_str().unwrap()]].concat());
+    let reload = |text: &str| {
+        let reloads = || a.log().matches("SIGHUP: check").count();
+        let before = reloads();
+        fs::write(&file, text).unwrap();
+        a.signal("HUP");
+        eventually("a reload", || reloads() > before);
+        serving(&a)
+    };
+    let check = |reply| format!("check = {:?}\n", Service::start(reply).url());
+    assert_eq!(reload(&check(SILENT)), "serving");
+    reload(&check(OK));
+    eventually("the first attempt is enough", || a.log().contains("/health passes"));
+    assert_eq!(serving(&a), "serving");
+    reload(&check(BROKEN));
+    becomes(&a, "starting");
+    assert_eq!(reload(&check(SILENT)), "starting", "it did not serve before");
+    assert_eq!(reload(""), "serving");
+    assert_eq!(reload(&(check(SILENT) + "tag = { role = 'api' }")), "starting");
+}
+
+#[test]
 fn explain_says_when_a_member_does_not_report_its_checks() {
     let b = agent("b", &[]);
     let a = agent("a", &["--seed", &b.gossip]);

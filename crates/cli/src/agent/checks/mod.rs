@@ -83,16 +83,28 @@ pub(crate) struct Attempts {
     pub(crate) error: Option<String>,
     successes: u32,
     failures: u32,
+    is_presumed_passing: bool,
 }
 
 impl Attempts {
-    /// Counts one attempt. Returns whether the state has changed.
+    /// A check that is presumed to pass keeps its member in service until its first attempt, and passes if that succeeds.
+    pub(crate) fn new(is_presumed_passing: bool) -> Attempts {
+        Attempts { is_presumed_passing, ..Attempts::default() }
+    }
+
+    /// The state that decides whether the member serves.
+    pub(crate) fn effective_state(&self) -> CheckState {
+        if self.is_presumed_passing { CheckState::Passing } else { self.state }
+    }
+
+    /// Counts one attempt. Returns whether the state or the effective state has changed.
     pub(crate) fn record(&mut self, result: Result<(), String>, settings: &Settings) -> bool {
         let before = self.state;
+        let was_presumed = std::mem::take(&mut self.is_presumed_passing);
         match result {
             Ok(()) => {
                 self.successes = self.successes.saturating_add(1);
-                if self.successes >= settings.success_threshold {
+                if was_presumed || self.successes >= settings.success_threshold {
                     self.state = CheckState::Passing;
                 }
                 // A pending check keeps its failures. Otherwise a flapping service would never be reported.
@@ -108,13 +120,13 @@ impl Attempts {
                 }
             }
         }
-        self.state != before
+        was_presumed || self.state != before
     }
 
     /// Discards the successes so far, so that only new attempts can make the check pass.
     pub(crate) fn forget_successes(&mut self) {
         self.successes = 0;
-        if self.state == CheckState::Passing {
+        if self.effective_state() == CheckState::Passing {
             *self = Attempts::default();
         }
     }

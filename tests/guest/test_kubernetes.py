@@ -20,6 +20,9 @@ DOCKER = """docker() {
 }
 """
 
+# Docker exists only in the guest. Beside it, `docker run --rm IMAGE` runs the binary that the image was built from.
+DOCKER_RUN = 'docker() { ./headcount "${@:4}"; }\n'
+
 
 @pytest.fixture(scope="module")
 def applied(guest):
@@ -33,7 +36,7 @@ def applied(guest):
     control_plane.start(guest)
     state = '{.metadata.name},{.status.podIP},{.status.containerStatuses[0].state.waiting.reason}{"\\n"}'
     Process("pods", "bash", "-c", f"{KUBECTL}kubectl get pods --watch -o jsonpath='{state}'")
-    return shell(KUBECTL + IMAGE + APPLY, cwd=RELEASE)
+    return shell(KUBECTL + DOCKER_RUN + IMAGE + APPLY, cwd=RELEASE)
 
 
 @pytest.fixture

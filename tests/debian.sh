@@ -44,4 +44,12 @@ for file in LICENSE-{APACHE,MIT} man/headcount.1 completions/headcount deploy/do
     deploy/kubernetes/kustomization.yaml; do
     test -s "tarball/$file"
 done
+cmp "$root/README.md" tarball/README.md
+for file in README.md THIRD-PARTY-NOTICES; do
+    zcat "deb/usr/share/doc/headcount/$file.gz" | cmp - "tarball/$file"
+done
+# A copyright line, an indirect dependency with a second license, and a crate that has no license file.
+for notice in 'Copyright .* Tokio Contributors' '^matchit .*LICENSE.httprouter' '^openraft '; do
+    grep --quiet "$notice" tarball/THIRD-PARTY-NOTICES
+done
 echo "the Debian package and the tarball have the expected files"

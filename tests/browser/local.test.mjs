@@ -103,6 +103,18 @@ test("a healed cluster takes a new node, and a paused node returns", async () =>
   await page.locator("#agreement").getByText("1 view among 6 nodes: converged").waitFor();
 });
 
+test("an isolated node shows its peers as unreachable, and the diagonal shows each side as up", async () => {
+  await press("Partition", ["n5"], "Partitioned n5");
+  await becomes(matrix, ["n1-n4, n6 5 nodes up down", "n5 unreachable up"]);
+  const counts = () => page.locator("#counts li").allTextContents();
+  await becomes(counts, ["6 members", "1 up", "5 unreachable", "0 suspect", "0 down"]);
+  const serving = await page.locator("#list td.serving").allTextContents();
+  assert.deepEqual(serving.sort(), ["serving", ...Array(5).fill("unknown")]);
+  assert.equal(await page.locator("#list td.since time").count(), 1);
+  await press("Heal", [], "Healed");
+  await page.locator("#verdict").getByText("All 6 members are up").waitFor();
+});
+
 test("both sides of a partition of 50 nodes are on the first screen, and a click opens a group", async () => {
   const names = Array.from({ length: 50 }, (_, index) => `n${index + 1}`);
   const nodes = names.map((name, index) => ({

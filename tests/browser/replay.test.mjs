@@ -127,16 +127,16 @@ for (const nodes of SIZES.split(" ").map(Number)) {
       assert.deepEqual(
         rows.map((row) => row.slice(1)),
         [
-          ["down", "up", "left"],
           ["up", "down", "left"],
+          ["down", "up", "left"],
         ],
       );
-      assert.match(titles[1], new RegExp(`^n0(-|, )n${small - 1} ${small} members$`));
+      assert.match(titles[2], new RegExp(`^n0(-|, )n${small - 1} ${small} members$`));
       const box = await page.locator("#matrix table").boundingBox();
       assert.ok(box.y + box.height <= 720 && box.x + box.width <= 1280, JSON.stringify(box));
       await save(page, `partition-${nodes}`);
       await page.locator("#matrix tbody button").last().click();
-      assert.deepEqual((await table(page))[2], ["n0", "up", "down", "left"]);
+      assert.deepEqual((await table(page))[2], ["n0", "down", "up", "left"]);
       await page.getByRole("button", { name: "Close groups" }).click();
       assert.equal((await table(page)).length, 3);
 

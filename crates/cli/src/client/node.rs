@@ -210,13 +210,13 @@ fn problems_of_table(view: &View) -> Vec<Problem> {
 
 /// The part of the health that a member table shows.
 pub(super) fn health_of_table(view: &View) -> HealthView {
-    let Counts { all, up, suspect, down } = Counts::of(view);
+    let Counts { all, suspect, down, .. } = Counts::of(view);
     HealthView {
         node: view.node.clone(),
         joined: view.joined,
         level: UNKNOWN_LEVEL.to_owned(),
-        share: (up + suspect) as f64 / all.max(1) as f64,
-        present: up + suspect,
+        share: (all - down) as f64 / all.max(1) as f64,
+        present: all - down,
         suspect,
         missing: down,
         cause: None,

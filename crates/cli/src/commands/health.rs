@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount::Problem;
+use headcount::health::HealthLevel;
 use headcount::view::{ContactView, HealthView, MemberView, View};
 
 use crate::api::UNKNOWN_LEVEL;
@@ -16,7 +17,7 @@ use crate::show::state::{State, sentence};
 use crate::show::summary::{agreement, doubt, explain, with_remedy};
 use crate::show::table;
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::{Verdict, is_sure};
+use crate::show::verdict::{Counts, Verdict, is_sure};
 
 /// At most this many bad links are listed.
 const LINKS_MAX: usize = 10;
@@ -101,6 +102,15 @@ fn lost_zones(view: &View) -> Vec<&str> {
     zones(|state| state == State::Down).difference(&zones(State::is_live)).copied().collect()
 }
 
+/// The level that the counts call for, if the reported level is better. That lasts a second after a crash.
+fn pending_level(health: &HealthView) -> Option<HealthLevel> {
+    let rank = |level: &str| {
+        ["HEALTHY", "DEGRADED", "CRITICAL", "FAILED"].iter().position(|it| *it == level)
+    };
+    let counted = HealthLevel::of(health.present, health.present + health.missing);
+    (rank(&counted.to_string())? > rank(&health.level)?).then_some(counted)
+}
+
 fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
@@ -109,14 +119,23 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
     let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && *missing == 0;
-    let title = if recovers { "RECOVERING" } else { level };
+    let pending = pending_level(health);
+    let title = match pending {
+        Some(_) => "WAITING",
+        None if recovers => "RECOVERING",
+        None => level,
+    };
     let colour = match title {
         "HEALTHY" if Verdict::of(view).tone == State::Up => Colour::Green,
-        "HEALTHY" | "DEGRADED" | "RECOVERING" | UNKNOWN_LEVEL => Colour::Yellow,
+        "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };
     let (all, percent) = (present + missing, (share * 100.0).floor());
     let suspects = if *suspect > 0 { format!(", {suspect} suspect") } else { String::new() };
+    let suspects = match Counts::of(view).unreachable {
+        0 => suspects,
+        unreachable => format!("{suspects}, {unreachable} unreachable"),
+    };
     let agreement = agreement(health.agree, health.of, view);
     let summary = match all {
         1 => "this node is the only member".to_owned(),
@@ -124,6 +143,12 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
     };
     let summary = terminal.wrap(&format!("{title}  {summary}"), 2);
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
+    lines.extend(pending.map(|pending| {
+        terminal.wrap(
+            &format!("this node waits a second for a restart; without one, the level is {pending}"),
+            2,
+        )
+    }));
     let unreachable = view.members.iter().filter(|member| member.unreachable).count();
     let cause = match health.cause.as_deref() {
         Some("cut_off") if unreachable * 2 >= *missing => Some(
@@ -337,5 +362,17 @@ mod tests {
         let text =
             shown(&HealthView { cause: Some("cut_off".to_owned()), ..health.clone() }, &view);
         assert!(text.contains("\nzone east is gone or cut off\n"), "{text}");
+    }
+
+    #[test]
+    fn a_level_that_waits_for_a_restart_is_not_called_healthy() {
+        let (health, view) = critical();
+        let health = HealthView { level: "HEALTHY".to_owned(), ..health };
+        let text = shown(&health, &view);
+        assert!(text.starts_with("WAITING  2 of 3 members are up"), "{text}");
+        assert!(text.contains("for a restart; without one, the level is CRITICAL"), "{text}");
+        assert!(
+            shown(&HealthView { present: 19, ..health }, &view).starts_with("HEALTHY  19 of 20")
+        );
     }
 }

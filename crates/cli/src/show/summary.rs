@@ -34,7 +34,7 @@ pub(crate) fn old_release(view: &View) -> Option<&Problem> {
 
 /// The cluster in one line: its members by state, and whether the peers agree.
 fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
-    let Counts { all, up, suspect, down } = Counts::of(view);
+    let Counts { all, up, unreachable, suspect, down } = Counts::of(view);
     let part = |count: usize, state: State| {
         let colour = state.colour().filter(|_| count > 0);
         Cell { text: format!("{count} {}", state.word()), colour }
@@ -43,6 +43,11 @@ fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
         escape_controls(&view.cluster).into(),
         plural(all as u64, "member").into(),
         part(up, State::Up),
+        State::Impaired.cell(if unreachable > 0 {
+            format!("{unreachable} unreachable")
+        } else {
+            String::new()
+        }),
         part(suspect, State::Suspect),
         part(down, State::Down),
         agreement.into(),

@@ -64,11 +64,20 @@ pub(crate) fn is_sure(view: &View) -> bool {
     Doubt::of(view).is_none()
 }
 
+/// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
+/// marks them only after a detection time.
+pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
+    let is_isolated = || Doubt::all(view).any(|doubt| doubt == Doubt::Isolated);
+    member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))
+}
+
 /// Numbers of members, without those that left.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Counts {
     pub(crate) all: usize,
     pub(crate) up: usize,
+    /// Alive, but not counted as `up`.
+    pub(crate) unreachable: usize,
     pub(crate) suspect: usize,
     pub(crate) down: usize,
 }
@@ -76,9 +85,10 @@ pub(crate) struct Counts {
 impl Counts {
     pub(crate) fn of(view: &View) -> Counts {
         let count = |state| having(view, state).count();
-        let (up, suspect) = (count(State::Up) + count(State::Impaired), count(State::Suspect));
+        let (alive, suspect) = (count(State::Up) + count(State::Impaired), count(State::Suspect));
         let down = count(State::Down).max(view.failed_lately);
-        Counts { all: up + suspect + down, up, suspect, down }
+        let unreachable = unreachable_in(view).count();
+        Counts { all: alive + suspect + down, up: alive - unreachable, unreachable, suspect, down }
     }
 }
 
@@ -99,17 +109,21 @@ impl Verdict {
             return Verdict { tone: State::Down, text: doubt.sentence(view), next: None };
         }
         match Counts::of(view) {
-            Counts { all, suspect: 0, down: 0, .. } => Verdict::all_up(view, all),
+            Counts { all, unreachable: 0, suspect: 0, down: 0, .. } => Verdict::all_up(view, all),
             counts => Verdict::trouble(view, counts),
         }
     }
 
-    fn trouble(view: &View, Counts { suspect, down, .. }: Counts) -> Verdict {
+    fn trouble(view: &View, Counts { unreachable, suspect, down, .. }: Counts) -> Verdict {
         let tone = if down > 0 { State::Down } else { State::Suspect };
         let parts = [(State::Down, down), (State::Suspect, suspect)].into_iter();
         let parts = parts.filter(|(_, count)| *count > 0);
-        let parts: Vec<_> = parts.map(|(state, count)| who_is(view, state, count)).collect();
-        let next = match having(view, tone).next() {
+        let mut parts: Vec<_> =
+            parts.map(|(state, count)| who_is(having(view, state), state.word(), count)).collect();
+        parts.extend(
+            (unreachable > 0).then(|| who_is(unreachable_in(view), "unreachable", unreachable)),
+        );
+        let next = match having(view, tone).chain(unreachable_in(view)).next() {
             Some(member) if down <= 1 => {
                 format!("headcount explain {}", shell_operand(&member.name))
             }
@@ -148,10 +162,14 @@ fn having(view: &View, state: State) -> impl Iterator<Item = &MemberView> {
     view.members.iter().filter(move |member| State::of(member) == state)
 }
 
+fn unreachable_in(view: &View) -> impl Iterator<Item = &MemberView> {
+    view.members.iter().filter(|member| is_unreachable(member, view))
+}
+
 /// Names or counts the members of one state. The view may list fewer than `count`.
-fn who_is(view: &View, state: State, count: usize) -> String {
-    let members: Vec<&MemberView> = having(view, state).collect();
-    let what = format!("{} {}", if count == 1 { "is" } else { "are" }, state.word());
+fn who_is<'a>(members: impl Iterator<Item = &'a MemberView>, state: &str, count: usize) -> String {
+    let members: Vec<&MemberView> = members.collect();
+    let what = format!("{} {state}", if count == 1 { "is" } else { "are" });
     let all_listed = members.len() == count;
     if all_listed && count <= NAMES_MAX {
         let names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
@@ -226,5 +244,17 @@ mod tests {
             assert!(verdict.tone == tone && verdict.text.ends_with(end), "{verdict:?}");
             assert_eq!(verdict.next, next.map(|command| format!("headcount {command}")));
         }
+    }
+
+    #[test]
+    fn unreachable_members_do_not_count_as_up() {
+        let mut cut = well();
+        cut.members[1].unreachable = true;
+        assert_eq!(Verdict::of(&cut).text, "n2 is unreachable");
+        assert!(
+            heading(&cut, &Terminal::PLAIN).contains("2 members  1 up  1 unreachable  0 suspect")
+        );
+        let Counts { all, up, unreachable, .. } = Counts::of(&troubled("isolated"));
+        assert_eq!((all, up, unreachable), (2, 1, 1));
     }
 }

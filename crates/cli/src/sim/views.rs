@@ -39,7 +39,7 @@ pub(super) fn of(simulation: &Simulation) -> Views {
         let name = member_name(label);
         let name = if names.insert(name) { name } else { label };
         views.set_side(name, simulation.side(node));
-        let table = fingerprint(simulation, node).ok_or(node);
+        let table = fingerprint_with_reach(simulation, node).ok_or(node);
         holders.entry(table).or_insert((node, Vec::new())).1.push(name);
     }
     for (node, observers) in holders.into_values() {
@@ -71,4 +71,12 @@ pub(super) fn fingerprint(simulation: &Simulation, node: usize) -> Option<Finger
     let verifies = engine.occupancy().iter().any(|it| it.name == "verifications" && it.len > 0);
     let summary = engine.table().summary();
     (!verifies).then_some([summary.sync, summary.dead])
+}
+
+/// As [`fingerprint`], and also `None` if the node cannot reach some members, which its table does not show.
+pub(super) fn fingerprint_with_reach(simulation: &Simulation, node: usize) -> Option<Fingerprint> {
+    let engine = simulation.engine(node)?;
+    let reaches_all =
+        !engine.is_isolated() && engine.table().own_attributes().unreachable.is_empty();
+    fingerprint(simulation, node).filter(|_| reaches_all)
 }

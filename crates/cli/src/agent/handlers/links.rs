@@ -1,6 +1,6 @@
 //! `GET /v1/links`: how the members see each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 use super::App;
 use super::look::VIEW_DEADLINE;
 use crate::show::state;
+use crate::show::verdict::is_unreachable;
 use crate::show::views::{Seen, Views};
 
 /// At most this many members appear. A larger matrix is too large to read.
@@ -63,6 +64,8 @@ struct SeenView {
     name: String,
     /// The status that it has in the first one's view. Null if it is unknown there.
     status: Option<String>,
+    /// Whether it is alive there, but the first member is known not to reach it.
+    unreachable: bool,
     /// Round-trip time of pings, in milliseconds. Null if it was not measured lately.
     latency_ms: Option<f64>,
     /// Mean difference between successive round trips. Null if it was not measured lately.
@@ -119,9 +122,9 @@ where
     let (mut reports, mut silent) = (Vec::new(), Vec::new());
     let mut views = Views::default();
     for (name, answer) in live.into_iter().zip(answers) {
-        if let Some(view) = answer {
-            views.add(name, view.members.iter().map(Seen::from));
-            reports.push(report(&view, &names));
+        if let Some(answer) = answer {
+            views.add(name, answer.members.iter().map(Seen::from));
+            reports.push(report(&answer, &names, &unreachable_from(name, view)));
         } else {
             views.add_silent(name, "no answer");
             silent.push(name.to_owned());
@@ -131,7 +134,16 @@ where
     LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent, summary }
 }
 
-fn report(view: &RemoteDocument, names: &[&str]) -> LinkReportView {
+/// The members that `reporter` cannot reach. Its answer does not tell them, but it publishes some by gossip.
+fn unreachable_from<'a>(reporter: &str, view: &'a View) -> BTreeSet<&'a str> {
+    let members = view.members.iter().filter(|member| match reporter == view.node {
+        true => is_unreachable(member, view),
+        false => member.unreachable_from.iter().any(|name| name == reporter),
+    });
+    members.map(|member| member.name.as_str()).collect()
+}
+
+fn report(view: &RemoteDocument, names: &[&str], unreachable: &BTreeSet<&str>) -> LinkReportView {
     let status: BTreeMap<&str, &str> =
         view.members.iter().map(|member| (member.name.as_str(), member.status.as_str())).collect();
     let links: BTreeMap<&str, &LinkView> = view
@@ -144,6 +156,7 @@ fn report(view: &RemoteDocument, names: &[&str]) -> LinkReportView {
         SeenView {
             name: (*name).to_owned(),
             status: status.get(name).map(|status| (*status).to_owned()),
+            unreachable: status.get(name) == Some(&"alive") && unreachable.contains(name),
             latency_ms: link.and_then(|link| link.latency_ms),
             jitter_ms: link.filter(|link| link.latency_ms.is_some()).map(|link| link.jitter_ms),
             loss: link.map(|link| link.loss),

@@ -4,7 +4,7 @@ import { $, h, patch } from "./dom.js";
 import { logItem } from "./events.js";
 import { quality } from "./ring.js";
 import { contactsOf, member as find, set, state } from "./store.js";
-import { STATUS, capitalised, count, milliseconds, servingOf } from "./words.js";
+import { STATUS, capitalised, count, lookOfLink, milliseconds, servingOf, statusOf } from "./words.js";
 import { addressed, memberLink, memberLinks, percent, sentence, since, time } from "./words.js";
 
 /** More members are counted. */
@@ -46,14 +46,14 @@ const linksTo = (name) =>
 
 /** What the other members say of it, from their own views. */
 function opinions({ name }) {
-  const said = linksTo(name).map(([node, { status }]) => ({ node, status }));
-  const groups = [...Map.groupBy(said, ({ status }) => status)].sort((a, b) => b[1].length - a[1].length);
+  const said = linksTo(name).map(([node, link]) => ({ node, ...lookOfLink(link) }));
+  const groups = [...Map.groupBy(said, ({ text }) => text)].sort((a, b) => b[1].length - a[1].length);
   if (groups.length === 0) return null;
-  const say = ([status, group]) =>
+  const say = ([text, group]) =>
     h(
       "li",
-      { key: status ?? "unknown" },
-      h("b", { class: `sign ${status ?? "left"}` }, STATUS[status] ?? "unknown"),
+      { key: text },
+      h("b", { class: `sign ${text === "unknown" ? "left" : group[0].tone}` }, text),
       group.length === 1 ? " in the view of " : " in the views of ",
       group.length <= NAMES_MAX ? memberLinks(group.map(({ node }) => node)) : count(group.length, "member"),
     );
@@ -135,7 +135,7 @@ export function drawDrawer() {
   const member = find(selected);
   const changed = drawer.dataset.member !== selected;
   drawer.dataset.member = selected;
-  const sign = member && h("b", { class: `sign ${member.words.look}` }, STATUS[member.status]);
+  const sign = member && h("b", { class: `sign ${member.words.look}` }, statusOf(member));
   patch($("drawer-title"), h("span", null, selected), sign);
   const parts = member
     ? [lead(member), advice(selected, member.words), SECTIONS.map((section) => section(member))]

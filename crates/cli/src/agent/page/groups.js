@@ -97,7 +97,23 @@ function title(axis, { names, noun, step }, { indices }) {
   return h("th", { scope }, h("button", { ...attributes, title: "Open this group" }, label));
 }
 
-/** The table. The most widely held view is the first row, and the members in the worst state are the first column. */
+/**
+ * Puts the columns in the order of the rows, so that the diagonal shows how each side sees itself. The least urgent
+ * columns stay last if they will be merged.
+ * @param {number[][]} sets The indices of equal columns, the most urgent first.
+ * @param {number[]} own For each row, the column of its first node.
+ */
+function alongRows(sets, own) {
+  if (own.length < 2) return sets;
+  const place = (/** @type {number[]} */ set) => {
+    const row = own.findIndex((column) => set.includes(column));
+    return row < 0 ? own.length : row;
+  };
+  const unmerged = sets.length > GROUPS_MAX.columns ? GROUPS_MAX.columns - 1 : sets.length;
+  return [...sets.slice(0, unmerged).sort((a, b) => place(a) - place(b)), ...sets.slice(unmerged)];
+}
+
+/** The table. The most widely held view is the first row. */
 export function groupedTable(/** @type {Grid} */ { rows, columns, look }) {
   if (rows.names.length === 0) return h("p", { class: "note" }, "No node has a view.");
   const texts = rows.names.map((_, row) => columns.names.map((_, column) => look(row, column).text));
@@ -107,7 +123,8 @@ export function groupedTable(/** @type {Grid} */ { rows, columns, look }) {
     .map((set) => ({ set, urgency: worst(set) }))
     .sort((a, b) => a.urgency - b.urgency)
     .map(({ set }) => set);
-  const across = arrange("columns", columns.names, members);
+  const own = views.map(([row]) => columns.names.indexOf(rows.names[row]));
+  const across = arrange("columns", columns.names, alongRows(members, own));
   const line = (/** @type {Group} */ group) =>
     h(
       "tr",

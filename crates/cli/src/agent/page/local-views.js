@@ -4,7 +4,7 @@
 /**
  * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
  * @typedef {{name: string, status: string | null}} Seen
- * @typedef {{verdict: string, summary: string, members: Seen[],
+ * @typedef {{verdict: string, summary: string, members: Seen[], unreachable_from?: Record<string, string[]>,
  *   groups: {observers: string[], differences: Seen[]}[]}} Views
  * @typedef {{nodes: LocalNode[], views: Views}} Cluster The answer to `GET /local`.
  * @typedef {{node: string, view_id: string | null | undefined, links: Seen[]}} Report
@@ -23,6 +23,7 @@ export const withLocalViews =
   (links) => {
     const viewIds = new Map(nodes.map(({ name, view_id }) => [name, view_id]));
     const asked = new Map(links?.reports.map((report) => [report.node, report.links]));
+    const cut = new Map(Object.entries(views.unreachable_from ?? {}));
     const live = new Set();
     const own = views.groups.flatMap(({ observers, differences }) => {
       const statuses = new Map([...views.members, ...differences].map(({ name, status }) => [name, status]));
@@ -30,7 +31,10 @@ export const withLocalViews =
       return observers.map((node) => {
         const measured = new Map(asked.get(node)?.map((link) => [link.name, link]));
         const others = [...statuses].filter(([name, status]) => name !== node && status !== "unknown");
-        const seen = others.map(([name, status]) => ({ ...measured.get(name), name, status }));
+        const seen = others.map(([name, status]) => {
+          const unreachable = status === "alive" && cut.get(name)?.includes(node);
+          return { ...measured.get(name), name, status, unreachable };
+        });
         return { node, view_id: viewIds.get(node), links: seen };
       });
     });

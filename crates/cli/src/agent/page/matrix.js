@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { groupedTable } from "./groups.js";
 import { short } from "./names.js";
 import { state } from "./store.js";
-import { STATUS, list, memberLink, milliseconds, percent, time } from "./words.js";
+import { list, lookOfLink, memberLink, milliseconds, percent, time } from "./words.js";
 
 /** At most this many columns. Larger clusters show the members with the worst values. */
 const COLUMNS_MAX = 40;
@@ -51,8 +51,7 @@ function statuses(rows) {
   const columns = [...new Set(listed)].sort(collator.compare);
   const look = (row, column) => {
     const { node, by } = rows[row];
-    const status = node === columns[column] ? "alive" : by.get(columns[column])?.status;
-    return status ? { tone: status, text: STATUS[status] ?? status } : { tone: "none", text: "unknown" };
+    return lookOfLink(node === columns[column] ? { status: "alive" } : (by.get(columns[column]) ?? {}));
   };
   const names = rows.map(({ node }) => node);
   return groupedTable({ rows: { names, noun: "node" }, columns: { names: columns, noun: "member" }, look });

@@ -2,7 +2,7 @@
 
 import { $, h, patch } from "./dom.js";
 import { state } from "./store.js";
-import { STATUS, count, memberLink, servingOf, since } from "./words.js";
+import { conditionsOf, count, memberLink, servingOf, since, statusOf } from "./words.js";
 
 /** At most this many rows are drawn. The filter finds the others. */
 const ROWS_MAX = 200;
@@ -14,8 +14,8 @@ const RANK = ["failed", "suspect", "strained", "alive", "left"];
 const tagsOf = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key}=${value}`);
 
 const searchable = (member) => {
-  const { name, status, zone, address } = member;
-  return [name, STATUS[status], zone, servingOf(member), address, ...member.words.conditions, ...tagsOf(member)]
+  const { name, zone, address } = member;
+  return [name, statusOf(member), zone, servingOf(member), address, ...member.words.conditions, ...tagsOf(member)]
     .join(" ")
     .toLowerCase();
 };
@@ -27,11 +27,12 @@ const COLUMNS = [
     "Status",
     "status",
     (member) => [
-      h("b", { class: `sign ${member.words.look}` }, STATUS[member.status]),
-      member.words.conditions.map((condition) => h("small", null, ` ${condition}`)),
+      h("b", { class: `sign ${member.words.look}` }, statusOf(member)),
+      conditionsOf(member).map((condition) => h("small", null, ` ${condition}`)),
     ],
   ],
-  ["For", "since", since],
+  // The view tells since when a member is alive, but not since when it is unreachable.
+  ["For", "since", (member) => (member.words.unreachable ? "" : since(member))],
   ["Zone", "zone", ({ zone }) => zone],
   ["Serving", "serving", servingOf],
   ["Address", "address", ({ address }) => address],

@@ -38,9 +38,10 @@ function drawProblems({ problems }) {
 }
 
 function drawCounts(view) {
-  const { all, up, suspect, down } = view.counts;
+  const { all, up, unreachable, suspect, down } = view.counts;
   const parts = [
     ["alive", up],
+    ["strained", unreachable],
     ["suspect", suspect],
     ["failed", down],
   ];
@@ -49,6 +50,7 @@ function drawCounts(view) {
   const items = [
     item("all", all, all === 1 ? "member" : "members"),
     item("alive", up, "up"),
+    unreachable > 0 && item("strained", unreachable, "unreachable"),
     item("suspect", suspect, "suspect"),
     item("failed", down, "down"),
   ];

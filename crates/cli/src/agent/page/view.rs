@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::api::groups::GroupView;
 use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason_of};
 use crate::show::summary::agreement;
-use crate::show::verdict::{Counts, Verdict, is_sure};
+use crate::show::verdict::{Counts, Verdict, is_sure, is_unreachable};
 
 /// A larger bound on the share of members that differ says nothing.
 const BOUND_MAX: f64 = 0.25;
@@ -31,6 +31,7 @@ pub(crate) struct PageView {
 #[derive(Serialize)]
 struct Words {
     look: State,
+    unreachable: bool,
     conditions: Vec<&'static str>,
     reason: Option<String>,
     accusers: Vec<String>,
@@ -74,6 +75,7 @@ impl Words {
         let claims = member.history.iter().zip(before);
         Words {
             look,
+            unreachable: is_unreachable(member, view),
             conditions: member.conditions(),
             reason: accusation.map(|it| reason_of(member, it)),
             accusers: accusation.map(accusers).unwrap_or_default(),

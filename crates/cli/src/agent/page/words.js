@@ -6,9 +6,23 @@ import { state } from "./store.js";
 /** Statuses as operators name them. */
 export const STATUS = { alive: "up", suspect: "suspect", failed: "down", left: "left" };
 
-/** The serving state of a member. One that is down or has left serves nobody, whatever it last said. */
-export const servingOf = ({ status, serving }) =>
-  status === "alive" || status === "suspect" ? serving.replace("_", " ") : "";
+/** The status of a member in a word. */
+export const statusOf = ({ status, words }) => (words.unreachable ? "unreachable" : STATUS[status]);
+
+/** The conditions of a member that `statusOf` does not tell. */
+export const conditionsOf = (member) => member.words.conditions.filter((it) => it !== statusOf(member));
+
+/** The tone and the text of what one member says of another. */
+export function lookOfLink({ status, unreachable }) {
+  if (unreachable) return { tone: "strained", text: "unreachable" };
+  return status ? { tone: status, text: STATUS[status] ?? status } : { tone: "none", text: "unknown" };
+}
+
+/** The serving state of a member. What it last said counts only while it is live and can be reached. */
+export function servingOf({ status, serving, unreachable, words }) {
+  if (status !== "alive" && status !== "suspect") return "";
+  return unreachable || words.unreachable ? "unknown" : serving.replace("_", " ");
+}
 
 const UNITS = [
   [86_400, "d"],

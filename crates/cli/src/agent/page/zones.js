@@ -1,7 +1,10 @@
 // Numbers of members as bars, for the whole cluster and by zone.
 
 import { h, s } from "./dom.js";
-import { STATUS } from "./words.js";
+import { statusOf } from "./words.js";
+
+/** The parts of a zone's bar: the word for each tone. */
+const PARTS = { failed: "down", suspect: "suspect", strained: "unreachable", alive: "up" };
 
 /** A bar with a part for each status. `parts` are pairs of a status and a number. */
 export function bar(parts) {
@@ -23,11 +26,11 @@ export function bar(parts) {
 /** The members of each zone, for clusters too large for a ring. */
 export function zones(members) {
   const items = [...Map.groupBy(members, ({ zone }) => zone)].map(([zone, inside]) => {
-    const parts = ["failed", "suspect", "alive"].map((status) => [
+    const parts = Object.entries(PARTS).map(([status, word]) => [
       status,
-      inside.filter((member) => member.status === status).length,
+      inside.filter((member) => statusOf(member) === word).length,
     ]);
-    const words = parts.filter(([, number]) => number).map(([status, number]) => `${number} ${STATUS[status]}`);
+    const words = parts.filter(([, number]) => number).map(([status, number]) => `${number} ${PARTS[status]}`);
     return h(
       "li",
       { key: `zone ${zone}` },

@@ -7,7 +7,7 @@ use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason_of, remarks};
 use crate::show::table::{Cell, drop_columns, fit_cells};
 use crate::show::terminal::Terminal;
-use crate::show::verdict::is_sure;
+use crate::show::verdict::{is_sure, is_unreachable};
 
 /// At most this many members of one state are listed unless the user asks for more.
 const ROWS_MAX: usize = 20;
@@ -171,13 +171,22 @@ fn wide_row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
         member.address.to_string().into(),
         latency.map_or_else(String::new, |ms| format!("{ms:.2} ms")).into(),
         member.zone.as_str().into(),
-        // What an unreachable member last said about itself may be long out of date.
-        if member.unreachable { "unknown".to_owned() } else { member.serving.replace('_', " ") }
-            .into(),
+        serving(member, view).into(),
         tags.collect::<Vec<_>>().join(" ").into(),
         member.generation.to_string().into(),
         remarks.into(),
     ]
+}
+
+/// What a member last said about itself counts only while it is live and can be reached.
+fn serving(member: &MemberView, view: &View) -> String {
+    if !State::of(member).is_live() {
+        String::new()
+    } else if member.unreachable || is_unreachable(member, view) {
+        "unknown".to_owned()
+    } else {
+        member.serving.replace('_', " ")
+    }
 }
 
 #[cfg(test)]
@@ -258,5 +267,15 @@ mod tests {
             View { joined: false, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };
         let text = shown(&outside, &Selection::All, false);
         assert!(text.starts_with("? n2  up") && !text.contains("n1"), "{text}");
+    }
+
+    #[test]
+    fn only_a_live_and_reachable_member_is_shown_as_serving() {
+        let cut = MemberView { unreachable: true, ..member("n4", "alive") };
+        let members =
+            vec![member("n1", "alive"), accused("n2", "failed"), member("n3", "left"), cut];
+        for row in shown(&view(members), &Selection::All, true).lines().skip(1) {
+            assert_eq!(row.contains("serving"), row.starts_with("● n1"), "{row}");
+        }
     }
 }

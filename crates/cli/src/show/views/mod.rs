@@ -26,12 +26,14 @@ pub(crate) struct Seen<'a> {
     pub(crate) status: &'a str,
     pub(crate) serving: &'a str,
     pub(crate) tags: &'a Tags,
+    /// The observer cannot reach the member. This does not make views differ.
+    pub(crate) unreachable: bool,
 }
 
 impl<'a> From<&'a MemberView> for Seen<'a> {
     fn from(member: &'a MemberView) -> Seen<'a> {
         let MemberView { name, status, serving, tags, .. } = member;
-        Seen { name, status, serving, tags }
+        Seen { name, status, serving, tags, unreachable: member.unreachable }
     }
 }
 
@@ -42,6 +44,7 @@ impl<'a> From<&'a Member> for Seen<'a> {
             status: member.status().as_str(),
             serving: member.serving().as_str(),
             tags: member.tags(),
+            unreachable: member.is_unreachable(),
         }
     }
 }
@@ -67,7 +70,13 @@ impl Entry {
     }
 
     fn unknown(name: &str) -> Entry {
-        Entry::new(Seen { name, status: "unknown", serving: "", tags: &Tags::new() })
+        Entry::new(Seen {
+            name,
+            status: "unknown",
+            serving: "",
+            tags: &Tags::new(),
+            unreachable: false,
+        })
     }
 
     fn is_live(&self) -> bool {
@@ -108,6 +117,8 @@ pub(crate) struct Views {
     silent: BTreeMap<String, String>,
     /// The side of the network that each observer is on, if the caller controls the network.
     sides: BTreeMap<String, usize>,
+    /// For each member, the observers that list it as alive and cannot reach it.
+    unreachable_from: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Views {
@@ -116,18 +127,28 @@ impl Views {
         self.add_shared([observer], members);
     }
 
-    /// Adds a view that several nodes are known to hold.
+    /// Adds a view that several nodes are known to hold. `members` is as the first of them lists it.
     pub(crate) fn add_shared<'a, 'b>(
         &mut self,
         observers: impl IntoIterator<Item = &'b str>,
         members: impl IntoIterator<Item = Seen<'a>>,
     ) {
-        let numbers: Vec<usize> = members.into_iter().map(|seen| self.number_of(seen)).collect();
+        let observers: Vec<String> = observers.into_iter().map(str::to_owned).collect();
+        let mut numbers = Vec::new();
+        for seen in members {
+            numbers.push(self.number_of(seen));
+            if seen.unreachable && seen.status == "alive" {
+                self.unreachable_from
+                    .entry(seen.name.to_owned())
+                    .or_default()
+                    .extend(observers.first().cloned());
+            }
+        }
         let (mut live, gone): (Vec<usize>, Vec<usize>) =
             numbers.into_iter().partition(|number| self.entries[*number].is_live());
         live.sort_unstable();
         let group = self.groups.entry(live).or_default();
-        group.observers.extend(observers.into_iter().map(str::to_owned));
+        group.observers.extend(observers);
         group.gone.extend(gone);
     }
 
@@ -263,6 +284,8 @@ struct Document<'a> {
     /// The largest first.
     groups: Vec<GroupDocument<'a>>,
     silent: Vec<SilentDocument<'a>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreachable_from: &'a BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Serialize)]
@@ -302,6 +325,7 @@ impl Serialize for Views {
             summary: self.summary(evidence),
             members: first.iter().flatten().map(|number| &self.entries[*number]).collect(),
             groups: groups.collect(),
+            unreachable_from: &self.unreachable_from,
             silent: silent
                 .map(|name| SilentDocument { name, reason: &self.silent[name] })
                 .collect(),
@@ -320,7 +344,7 @@ mod tests {
     static NO_TAGS: Tags = Tags::new();
 
     fn seen<'a>(name: &'a str, status: &'a str) -> Seen<'a> {
-        Seen { name, status, serving: "serving", tags: &NO_TAGS }
+        Seen { name, status, serving: "serving", tags: &NO_TAGS, unreachable: false }
     }
 
     /// The views of n0 and the following nodes. `status` gets the numbers of the observer and the member.
@@ -338,9 +362,9 @@ mod tests {
     fn a_partition_has_one_row_and_one_column_for_each_side() {
         let views = cluster(30, |a, b| if (a < 10) == (b < 10) { "alive" } else { "failed" });
         let expected = "30 nodes: partitioned into 2 views\n\
-                        seen by  n0-n9  n10-n29\n\
-                        n10-n29  down   up\n\
-                        n0-n9    up     down";
+                        seen by  n10-n29  n0-n9\n\
+                        n10-n29  up       down\n\
+                        n0-n9    down     up";
         assert_eq!(views.text(&Terminal::PLAIN), expected);
         assert!(!views.is_converged());
     }
@@ -374,7 +398,7 @@ mod tests {
             views.add("b", [seen("a", "alive"), other]);
             let text = views.text(&Terminal::PLAIN);
             assert!(
-                views.distinct() == 2 && text.contains(&format!("\nb        {shown}")),
+                views.distinct() == 2 && text.contains(&format!("\nb        up  {shown}")),
                 "{text}"
             );
         }
@@ -471,5 +495,17 @@ mod tests {
             "silent": [{"name": "d", "reason": "no answer"}],
         });
         assert_eq!(serde_json::to_value(&views).unwrap(), expected);
+    }
+
+    #[test]
+    fn an_unreachable_member_is_shown_apart_and_keeps_its_status_in_json() {
+        let mut views = Views::default();
+        views.add("a", [seen("a", "alive"), seen("b", "failed")]);
+        views.add("b", [Seen { unreachable: true, ..seen("a", "alive") }, seen("b", "alive")]);
+        let text = views.text(&Terminal::PLAIN);
+        assert!(text.ends_with("\na        up           down\nb        unreachable  up"), "{text}");
+        let document = json!(views);
+        assert_eq!(document["unreachable_from"], json!({"a": ["b"]}));
+        assert_eq!(document["groups"][1]["live"], 2);
     }
 }

@@ -1,4 +1,4 @@
-//! The views as text. What is wrong comes first, and is never cut off.
+//! The views as text. What is wrong is never cut off.
 
 use std::collections::BTreeMap;
 
@@ -90,6 +90,14 @@ impl Views {
         }
         let worst = |statuses: &[Status]| statuses.iter().map(|(state, _)| *state).min();
         columns.sort_by_key(|(_, statuses)| worst(statuses));
+        if rows.len() > 1 {
+            // In the order of the rows, so that the diagonal shows how each side sees itself.
+            columns.sort_by_cached_key(|(names, _)| {
+                let is_own =
+                    |row: &Row<'_>| row.observers.first().is_some_and(|it| names.contains(it));
+                rows.iter().position(is_own).unwrap_or(rows.len())
+            });
+        }
         let names_width = terminal.width / (columns.len() + 1).min(5);
         let label = |names: &[&str], width| ranges(names.iter().copied(), width);
         let mut table = vec![vec![Cell::from("seen by")]];
@@ -141,6 +149,15 @@ impl Views {
             return (State::Left, "unknown".to_owned());
         };
         let mut remarks = Vec::new();
+        if let Some(cut) = self.unreachable_from.get(name) {
+            match row.observers.iter().filter(|observer| cut.contains(**observer)).count() {
+                0 => {}
+                all if all == row.observers.len() => {
+                    return (State::Impaired, "unreachable".to_owned());
+                }
+                _ => remarks.push("partially reachable".to_owned()),
+            }
+        }
         if let Some(serving) = &entry.serving {
             remarks.extend((serving != "serving").then(|| serving.replace('_', " ")));
             let all = self.members.get(name).into_iter().flatten().map(|it| &self.entries[*it]);

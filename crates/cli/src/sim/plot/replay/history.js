@@ -17,7 +17,12 @@ const LOOKS = STATUSES.map((tone) => ({ tone, text: /** @type {Record<string, st
 const UNKNOWN = { tone: "none", text: "unknown" };
 
 /** @param {number} state */
-const decode = (state) => ({ status: (state - 1) % 4, serving: ((state - 1) >> 2) % 4, tags: (state - 1) >> 4 });
+const decode = (state) => ({
+  status: (state - 1) % 4,
+  serving: ((state - 1) >> 2) % 4,
+  unreachable: ((state - 1) >> 4) % 2 === 1,
+  tags: (state - 1) >> 5,
+});
 
 /** The views at one time. */
 export class Views {
@@ -74,7 +79,8 @@ export class Views {
   look(/** @type {number} */ observer, /** @type {number} */ member) {
     const stateAt = (/** @type {number} */ row) => (row < 0 ? 0 : this.cells[member * this.listed.length + row]);
     if (stateAt(observer) === 0) return UNKNOWN;
-    const { status, serving, tags } = decode(stateAt(observer));
+    const { status, serving, unreachable, tags } = decode(stateAt(observer));
+    if (status === 0 && unreachable) return { tone: "strained", text: "unreachable" };
     const own = stateAt(this.own[member]);
     const outdated = own > 0 && decode(own).status === 0 && decode(own).tags !== tags;
     const remark = status === 0 ? (SERVING[serving] ?? (outdated ? "old tags" : null)) : null;

@@ -26,7 +26,7 @@ const SERVING: [Serving; 4] =
     [Serving::Serving, Serving::Starting, Serving::Draining, Serving::NotServing];
 
 /// What an observer says about a member. 0: it does not list the member, or does not run. Otherwise
-/// 1 + status + 4 * serving state + 16 * the number of the member's tags.
+/// 1 + status + 4 * serving state + 16 if it is unreachable + 32 * the number of the member's tags.
 type State = u32;
 
 /// A member and an observer, by their numbers.
@@ -148,7 +148,7 @@ impl Recorder {
             self.observers.push(Observer { label, ..Observer::default() });
         }
         let row = &mut self.observers[observer];
-        let fingerprint = views::fingerprint(simulation, node);
+        let mut fingerprint = views::fingerprint_with_reach(simulation, node);
         if fingerprint.is_some() && fingerprint == row.fingerprint {
             return;
         }
@@ -157,6 +157,8 @@ impl Recorder {
             if let Some(&number) = self.numbers.get(member.name().as_str()) {
                 states[number] = self.members[number].state(&member);
             }
+            // The member can become reachable without a change of the table.
+            fingerprint = fingerprint.filter(|_| !(member.is_live() && member.is_unreachable()));
         }
         for (number, state) in states.iter().enumerate() {
             if row.states.get(number).unwrap_or(&0) != state {
@@ -203,7 +205,7 @@ impl Subject {
             self.tags.insert(member.tags().clone(), number);
             number
         });
-        1 + status + 4 * serving + 16 * tags
+        1 + status + 4 * serving + 16 * State::from(member.is_unreachable()) + 32 * tags
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod health;
 pub(crate) mod leaders;
 pub(crate) mod restarts;
 pub(crate) mod state;
+pub(crate) mod versions;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;

@@ -9,6 +9,7 @@ use headcount::text::{clean, shell_word};
 use headcount::view::{HealthView, MemberView, RemoteDocument, View};
 use headcount::{Builder, Node, Problem};
 
+use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
 use crate::client::DEADLINE;
 use crate::failure::Failure;
@@ -133,19 +134,29 @@ impl NodeClient {
         Ok(document(self.inspect_member(view, name).await?.view))
     }
 
+    /// As [`NodeClient::view_of`], with the version vector.
+    pub(super) async fn versioned_view_of(
+        &self,
+        view: &View,
+        name: &str,
+    ) -> Result<VersionedView, Failure> {
+        let found = self.inspect_member(view, name).await?;
+        Ok(VersionedView::new(document(found.view), &found.records))
+    }
+
     /// The release that a member of `view` runs. Fails as [`NodeClient::view_of`].
     pub(super) async fn release_of(
         &self,
         view: &View,
         name: &str,
     ) -> Result<Option<String>, Failure> {
-        Ok(match name == view.node {
-            true => self.inspect().await?.release,
-            false => self.inspect_member(view, name).await?.release,
-        })
+        Ok(self.inspect_member(view, name).await?.release)
     }
 
     async fn inspect_member(&self, view: &View, name: &str) -> Result<Inspection, Failure> {
+        if name == view.node {
+            return self.inspect().await;
+        }
         let Some(member) = view.members.iter().find(|member| member.name == name) else {
             let remedy = format!("`headcount members --all{}` lists all", self.flags);
             return Err(Failure::Input(format!("no member is called {name}; {remedy}")));

@@ -7,6 +7,7 @@ use crate::api::AGENT_VARIABLE;
 use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
+use crate::api::versions::VersionedView;
 use crate::client::connect::AgentAddress;
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
 use crate::client::{Agent, member_path};
@@ -78,6 +79,18 @@ impl Source {
         match self {
             Source::Agent(agent) => agent.view_of(name).await,
             Source::Node(node) => node.view_of(view, name).await,
+        }
+    }
+
+    /// As [`Source::view_of`], with the version vector.
+    pub(crate) async fn versioned_view_of(
+        &self,
+        view: &View,
+        name: &str,
+    ) -> Result<VersionedView, Failure> {
+        match self {
+            Source::Agent(agent) => agent.get(&format!("{}/view", member_path(name))).await,
+            Source::Node(node) => node.versioned_view_of(view, name).await,
         }
     }
 

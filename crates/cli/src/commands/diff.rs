@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use headcount::view::{MemberView, RemoteDocument};
+use headcount::view::MemberView;
 use serde::Serialize;
 
+use crate::api::versions::{MemberVersion, VersionedView};
 use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
@@ -42,6 +43,44 @@ struct Difference<'a> {
     /// What the first one sees. Null if it does not know the member.
     one: Option<&'a MemberView>,
     other: Option<&'a MemberView>,
+    /// Null also if the agent is too old to tell versions.
+    one_version: Option<&'a MemberVersion>,
+    other_version: Option<&'a MemberVersion>,
+    /// Null if the versions do not tell.
+    newer: Option<Newer>,
+}
+
+/// The view that has news for the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Newer {
+    One,
+    Other,
+    Both,
+}
+
+impl Newer {
+    /// A view that lacks a member has no version of it, and is behind.
+    fn of(one: Option<&MemberVersion>, other: Option<&MemberVersion>) -> Option<Newer> {
+        let has_news = match (one, other) {
+            (Some(one), Some(other)) => (one.has_news_for(other)?, other.has_news_for(one)?),
+            _ => (one.is_some(), other.is_some()),
+        };
+        match has_news {
+            (true, true) => Some(Newer::Both),
+            (true, false) => Some(Newer::One),
+            (false, true) => Some(Newer::Other),
+            (false, false) => None,
+        }
+    }
+
+    fn describe(self, here: &str, there: &str) -> String {
+        match self {
+            Newer::One => format!("{there} is behind {here}"),
+            Newer::Other => format!("{here} is behind {there}"),
+            Newer::Both => "each has news for the other".to_owned(),
+        }
+    }
 }
 
 /// Prints in what the views of two members differ.
@@ -52,21 +91,24 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, one, other, json } = args;
     let source = source.open().await?;
     let view = source.view().await?;
-    let (one, other) =
-        tokio::try_join!(source.view_of(&view, &one), source.view_of(&view, &other))?;
-    let found = differences(&one.members, &other.members);
+    let (one, other) = tokio::try_join!(
+        source.versioned_view_of(&view, &one),
+        source.versioned_view_of(&view, &other)
+    )?;
+    let found = differences(&one, &other);
     if json {
         output::json(&found)?;
     } else {
         output::line(&text(&one, &other, &Terminal::now()))?;
     }
-    let well = found.is_empty() && one.joined && other.joined;
+    let well = found.is_empty() && one.view.joined && other.view.joined;
     if well { Ok(()) } else { Err(Failure::Reported) }
 }
 
 /// In what the views of two members differ, and why.
-pub(crate) fn text(one: &RemoteDocument, other: &RemoteDocument, terminal: &Terminal) -> String {
-    let found = differences(&one.members, &other.members);
+fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> String {
+    let found = differences(one, other);
+    let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
     let mut lines = Vec::new();
     for view in [one, other].into_iter().filter(|view| !view.joined) {
@@ -77,21 +119,40 @@ pub(crate) fn text(one: &RemoteDocument, other: &RemoteDocument, terminal: &Term
         count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
     };
     lines.push(terminal.wrap(&summary, 2));
-    lines.extend(
-        found
-            .iter()
-            .take(LINES_MAX)
-            .map(|difference| terminal.wrap(&format!("  {}", difference.describe(here, there)), 4)),
-    );
+    lines.extend(order(&found, here, there).map(|order| terminal.wrap(&order, 2)));
+    for difference in found.iter().take(LINES_MAX) {
+        lines.push(terminal.wrap(&format!("  {}", difference.describe(here, there)), 4));
+        for (node, version) in [(here, difference.one_version), (there, difference.other_version)] {
+            lines.extend(
+                version.map(|version| terminal.wrap(&format!("    at {node}: {version}"), 6)),
+            );
+        }
+    }
     if let more @ 1.. = found.len().saturating_sub(LINES_MAX) {
         lines.push(terminal.wrap(&format!("  and {more} more: headcount diff --json"), 4));
     }
     lines.join("\n")
 }
 
+/// How the version vectors relate. `None` without a difference.
+fn order(found: &[Difference<'_>], here: &str, there: &str) -> Option<String> {
+    let join = |one: Option<Newer>, other: Option<Newer>| {
+        if one? == other? { one } else { Some(Newer::Both) }
+    };
+    let has_versions = found.iter().any(|it| it.one_version.or(it.other_version).is_some());
+    Some(match found.iter().map(|difference| difference.newer).reduce(join)? {
+        Some(newer) => newer.describe(here, there),
+        None if has_versions => "the order is unknown".to_owned(),
+        None => {
+            "the order is unknown: the agent is too old to tell versions; try --node".to_owned()
+        }
+    })
+}
+
 /// The members that two views show differently. Members that neither believes alive do not count: their records
 /// expire at different times.
-fn differences<'a>(one: &'a [MemberView], other: &'a [MemberView]) -> Vec<Difference<'a>> {
+fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Difference<'a>> {
+    let (one, other) = (&here.view.members, &there.view.members);
     let mut members: BTreeMap<&str, (Option<&MemberView>, Option<&MemberView>)> = BTreeMap::new();
     one.iter().for_each(|member| members.entry(&member.name).or_default().0 = Some(member));
     other.iter().for_each(|member| members.entry(&member.name).or_default().1 = Some(member));
@@ -99,16 +160,29 @@ fn differences<'a>(one: &'a [MemberView], other: &'a [MemberView]) -> Vec<Differ
         let mut known = [one, other].into_iter().flatten();
         known.any(|member| State::of(member).is_live()) && !same(*one, *other)
     });
-    pairs.map(|(name, (one, other))| Difference { name, one, other }).collect()
+    let difference = |(name, (one, other)): (&'a str, _)| {
+        let (one_version, other_version) = (here.versions.get(name), there.versions.get(name));
+        Difference {
+            name,
+            one,
+            other,
+            one_version,
+            other_version,
+            newer: Newer::of(one_version, other_version),
+        }
+    };
+    pairs.map(difference).collect()
 }
 
 fn same(one: Option<&MemberView>, other: Option<&MemberView>) -> bool {
     let (Some(one), Some(other)) = (one, other) else {
         return false;
     };
-    let claim =
-        |member: &MemberView| (member.status.clone(), member.generation, member.incarnation);
     claim(one) == claim(other) && attributes(one) == attributes(other)
+}
+
+fn claim(member: &MemberView) -> (&str, u64, u32) {
+    (&member.status, member.generation, member.incarnation)
 }
 
 /// The attributes of a member in words.
@@ -141,7 +215,14 @@ impl Difference<'_> {
                 (shown, seen) = (one.join(", "), other.join(", "));
             }
         }
-        let why = why((one, here), (other, there));
+        let why = match self.newer {
+            // The age of a status says nothing about a change of attributes.
+            Some(newer) if newer == Newer::Both || claim(one) == claim(other) => {
+                newer.describe(here, there)
+            }
+            None if claim(one) == claim(other) => "either may be newer".to_owned(),
+            newer => why((one, here), (other, there), newer),
+        };
         format!("{name}: {shown} at {here}, {seen} at {there}; {why}")
     }
 }
@@ -151,16 +232,18 @@ fn state(member: &MemberView) -> String {
 }
 
 /// Which of the two is behind, and by what.
-fn why(one: (&MemberView, &str), other: (&MemberView, &str)) -> String {
+fn why(one: (&MemberView, &str), other: (&MemberView, &str), known: Option<Newer>) -> String {
     let life = |(member, _): &(&MemberView, &str)| (member.generation, member.incarnation);
-    let (newer, older) = if life(&one) >= life(&other) { (one, other) } else { (other, one) };
+    let is_first = |guess: bool| known.map_or(guess, |newer| newer == Newer::One);
+    let (newer, older) =
+        if is_first(life(&one) >= life(&other)) { (one, other) } else { (other, one) };
     if newer.0.generation > older.0.generation {
         return format!("{} knows its latest start, and {} an earlier one", newer.1, older.1);
     }
     if newer.0.incarnation > older.0.incarnation {
         return format!("{} knows its latest answer, and {} does not yet", newer.1, older.1);
     }
-    let (latest, by) = if one.0.since_s <= other.0.since_s { one } else { other };
+    let (latest, by) = if is_first(one.0.since_s <= other.0.since_s) { one } else { other };
     let ago = age(latest.since_s);
     match latest.since_s < SPREAD_S {
         true => format!("{by} learned the latest {ago} ago, and the news is on its way"),
@@ -172,18 +255,22 @@ fn why(one: (&MemberView, &str), other: (&MemberView, &str)) -> String {
 
 #[cfg(test)]
 mod tests {
+    use headcount::view::RemoteDocument;
+    use serde_json::json;
+
     use super::*;
     use crate::show::summary::tests::{accused, member};
 
-    fn remote(node: &str, members: Vec<MemberView>) -> RemoteDocument {
+    fn remote(node: &str, members: Vec<MemberView>) -> VersionedView {
         let view_id = "00000000000000ff".to_owned();
-        RemoteDocument {
+        let view = RemoteDocument {
             node: node.to_owned(),
             joined: true,
             view_id,
             members,
             contacts: Vec::new(),
-        }
+        };
+        VersionedView { view, versions: BTreeMap::new() }
     }
 
     fn shown(one: Vec<MemberView>, other: Vec<MemberView>) -> String {
@@ -203,7 +290,9 @@ mod tests {
     fn a_difference_names_both_sides_and_its_reason() {
         let failed = MemberView { since_s: 3.0, ..accused("n3", "failed") };
         let text = shown(vec![failed], vec![member("n3", "alive")]);
-        let expected = "n1 and n2 differ in 1 member\n  n3: down for 3 s at n1, up for 12 min at n2; n1 \
+        let expected = "n1 and n2 differ in 1 member\n\
+                        the order is unknown: the agent is too old to tell versions; try --node\n  \
+                        n3: down for 3 s at n1, up for 12 min at n2; n1 \
                         learned the latest 3 s ago, and the news is on its way";
         assert_eq!(text, expected);
         let restarted = MemberView { generation: 8, since_s: 3.0, ..member("n3", "alive") };
@@ -230,5 +319,44 @@ mod tests {
             text.contains("n3: serving at n1, draining at n2; n2 knows its latest answer"),
             "{text}"
         );
+    }
+
+    /// Each record is a name, a status, an incarnation and a counter of attribute changes.
+    fn versioned(node: &str, records: &[(&str, &str, u32, u32)]) -> VersionedView {
+        let mut all = remote(node, Vec::new());
+        for &(name, status, incarnation, counter) in records {
+            all.view.members.push(MemberView {
+                incarnation,
+                zone: counter.to_string(),
+                ..member(name, status)
+            });
+            let version = json!({
+                "generation": 7, "instance": "1", "incarnation": incarnation, "status": status,
+                "attributes": {"generation": 7, "instance": "1", "counter": counter, "digest": 0},
+            });
+            all.versions.insert(name.to_owned(), serde_json::from_value(version).unwrap());
+        }
+        all
+    }
+
+    #[test]
+    fn the_version_vectors_tell_which_view_is_behind() {
+        let one = versioned("n1", &[("a", "alive", 1, 1), ("gone", "failed", 0, 0)]);
+        for (other, order) in [
+            (vec![("a", "alive", 1, 2)], "n1 is behind n2"),
+            (vec![("a", "failed", 1, 1)], "n1 is behind n2"),
+            (vec![("a", "failed", 1, 0)], "each has news for the other"),
+            (vec![("a", "left", 0, 1)], "n1 is behind n2"),
+            (vec![("a", "suspect", 0, 1), ("gone", "left", 0, 0)], "n2 is behind n1"),
+            (vec![("a", "suspect", 1, 0)], "each has news for the other"),
+            (vec![("b", "alive", 0, 0)], "each has news for the other"),
+        ] {
+            let text = text(&one, &versioned("n2", &other), &Terminal::PLAIN);
+            assert_eq!(text.lines().nth(1), Some(order), "{text}");
+            assert!(
+                text.contains("\n    at n1: generation 7, incarnation 1, alive, attributes 1"),
+                "{text}"
+            );
+        }
     }
 }

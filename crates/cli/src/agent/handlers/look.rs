@@ -21,6 +21,7 @@ use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
 use crate::api::restarts::{CaughtUp, ReleaseView};
+use crate::api::versions::VersionedView;
 use crate::filter::Filter;
 use crate::show::state;
 use crate::show::verdict::is_sure;
@@ -106,6 +107,8 @@ pub(super) async fn member(
 }
 
 /// What another member sees. This agent asks it
+///
+/// The answer also has `versions`, the version vector of the view by the names of the members.
 #[utoipa::path(
     get,
     path = "/v1/members/{name}/view",
@@ -115,8 +118,9 @@ pub(super) async fn member(
 pub(super) async fn view_of(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-) -> Result<Json<RemoteDocument>, Refusal> {
-    Ok(Json(RemoteDocument::new(&ask(&app, &name).await?, &app.node)))
+) -> Result<Json<VersionedView>, Refusal> {
+    let view = ask(&app, &name).await?;
+    Ok(Json(VersionedView::new(RemoteDocument::new(&view, &app.node), &view.members)))
 }
 
 /// The release that a member runs. This agent asks it

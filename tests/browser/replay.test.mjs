@@ -109,6 +109,17 @@ test("faults and events are marked, and the controls move between them", () =>
     await assertAccessible(page, "#spread");
   }));
 
+const TAG_AND_CUT = '[{kind="tag",at="5s",nodes=["n1"],tags={v="2"}},{kind="partition",at="9s",sides=[["n0"]]}]';
+
+test("a tag change spreads, and an isolated node shows its peers as unreachable", () =>
+  replay("tags", ["--nodes", "7", "--set", `faults=${TAG_AND_CUT}`], "light", async (page, slider) => {
+    await slider.fill("25000");
+    assert.deepEqual((await table(page)).at(-1), ["n0", "unreachable", "up"]);
+    await page.getByRole("button", { name: "n1 changes its tags at 5 s" }).click();
+    await page.getByText("6 of 6 know").waitFor();
+    await save(page.locator("#spread"), "tags");
+  }));
+
 for (const nodes of SIZES.split(" ").map(Number)) {
   const small = nodes * 0.4;
   const faults = `[{kind="leave",at="1s",nodes=["n${nodes}"]},{kind="partition",at="4s",sides=[["n0-n${small - 1}"]]}]`;

@@ -272,11 +272,34 @@ impl Recorder {
         self.spread().into_iter().for_each(|spread| spread.changed(at, member, version));
     }
 
+    pub(crate) fn tags_changed(
+        &mut self,
+        truth: &GroundTruth,
+        at: Time,
+        process: usize,
+        version: AttributesVersion,
+    ) {
+        if let Some(updates) = self.0.as_mut().and_then(|it| it.updates.as_mut()) {
+            updates.tags_changed(truth, at, process, version);
+        }
+    }
+
     /// A node has reported a member, so it may have new attributes of it.
-    pub(crate) fn attributes_seen(&mut self, at: Time, node: usize, event: &Event, table: &Table) {
-        let (Some(spread), Some(member)) = (self.spread(), event.member()) else { return };
-        if let Some(record) = table.get(member.id()) {
-            spread.note_version(at, node, member.id(), record.attributes.version);
+    pub(crate) fn attributes_seen(
+        &mut self,
+        truth: &GroundTruth,
+        event: &ObservedEvent,
+        table: &Table,
+    ) {
+        let (Some(recording), Some(member)) = (self.0.as_mut(), event.subject) else { return };
+        let Some(version) = table.get(member).map(|record| record.attributes.version) else {
+            return;
+        };
+        if let Some(spread) = &mut recording.spread {
+            spread.note_version(event.at, event.observer, member, version);
+        }
+        if let Some(updates) = &mut recording.updates {
+            updates.observe_attributes(truth, event, version);
         }
     }
 

@@ -15,10 +15,12 @@ pub enum EventKind {
     /// A member changed its attributes.
     Updated,
     /// A member is suspected.
+    #[serde(alias = "suspect")]
     Suspected,
     /// A suspicion was refuted.
     Refuted,
     /// A member was declared failed.
+    #[serde(alias = "down")]
     Failed,
     /// A failed member is back, with the same process.
     Recovered,

@@ -1,11 +1,12 @@
-//! How the news of a join, a failure or a leave travels: when each node learned it, from whom, and by which route.
+//! How the news of a join, a failure, a leave or a tag change travels: when each node learned it, from whom, and by
+//! which route.
 //!
 //! A node has learned an update when its engine reports the event. The source is the first message that the node
 //! received at that instant and that carries the update. Without such a message, the node observed it itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headcount_state::{Instance, MemberId, Status, Time, Update};
+use headcount_state::{AttributesVersion, MemberId, Status, Time, Update};
 use headcount_wire::{
     AttributesPool, Body, ClusterId, Frame, decode_datagram, decode_frame_with_datagrams,
 };
@@ -27,6 +28,7 @@ enum Kind {
     Join,
     /// A running process was declared failed, as behind a partition.
     Silence,
+    Tags,
 }
 
 /// How an update reached a node.
@@ -48,7 +50,7 @@ pub(crate) struct SpreadReport {
     member: String,
     /// The node of the member.
     node: usize,
-    /// When the process started or ended. For a silence, when it was first declared failed.
+    /// When the process started, ended or changed its tags. For a silence, when it was first declared failed.
     at_us: u64,
     /// The other nodes that ran at that time.
     audience: Vec<usize>,
@@ -68,8 +70,26 @@ struct Arrival {
 struct Followed {
     subject: Process,
     at: Time,
+    /// For a tag change, the first version of the attributes that has it.
+    version: Option<AttributesVersion>,
     informed: BTreeSet<usize>,
     arrivals: Vec<Arrival>,
+}
+
+impl Followed {
+    fn new(subject: Process, at: Time, version: Option<AttributesVersion>) -> Followed {
+        Followed { subject, at, version, informed: BTreeSet::new(), arrivals: Vec::new() }
+    }
+
+    fn arrived(&mut self, event: &ObservedEvent, from: Option<usize>, route: Route) {
+        self.informed.insert(event.observer);
+        self.arrivals.push(Arrival {
+            node: event.observer,
+            at_us: event.at.as_micros(),
+            from,
+            route,
+        });
+    }
 }
 
 /// A message that a node has received.
@@ -94,7 +114,7 @@ pub(super) struct UpdateSpread {
     cluster: ClusterId,
     /// Of the joins that form the cluster, only the last one is followed.
     initial_nodes: usize,
-    /// By kind, and then by process and generation.
+    /// By kind, and then by process and generation, or by process and the number of the tag change.
     followed: BTreeMap<Kind, BTreeMap<(usize, u64), Followed>>,
     /// The messages that arrived at `now`. They are decoded only when needed.
     received: Vec<Received>,
@@ -163,34 +183,72 @@ impl UpdateSpread {
         if !is_news || !is_in_audience(truth.process(event.process)?, &subject, at) {
             return None;
         }
-        let (from, route) = self.source(event.observer, kind, subject.member, life.instance);
-        let new = || Followed { subject, at, informed: BTreeSet::new(), arrivals: Vec::new() };
+        let tells = |Update { claim, .. }: &Update| {
+            let is_live = matches!(claim.status(), Status::Alive | Status::Suspect);
+            claim.life().instance == life.instance && is_live == (kind == Kind::Join)
+        };
+        // Every message proves that its sender runs.
+        let (from, route) = self.source(event.observer, |content| {
+            content.updates.iter().any(tells)
+                || (kind == Kind::Join && content.sender == subject.member)
+        });
+        let new = || Followed::new(subject, at, None);
         let followed = self.followed.entry(kind).or_default().entry(key).or_insert_with(new);
-        followed.informed.insert(event.observer);
-        let at_us = event.at.as_micros();
-        followed.arrivals.push(Arrival { node: event.observer, at_us, from, route });
+        followed.arrived(event, from, route);
+        Some(())
+    }
+
+    pub(super) fn tags_changed(
+        &mut self,
+        truth: &GroundTruth,
+        at: Time,
+        process: usize,
+        version: AttributesVersion,
+    ) {
+        let changes = self.followed.entry(Kind::Tags).or_default();
+        if let Some(subject) = truth.process(process).filter(|_| changes.len() < UPDATES_MAX) {
+            changes.insert(
+                (process, changes.len() as u64),
+                Followed::new(*subject, at, Some(version)),
+            );
+        }
+    }
+
+    /// The observer of `event` has this version of the subject's attributes, and so all earlier tag changes.
+    pub(super) fn observe_attributes(
+        &mut self,
+        truth: &GroundTruth,
+        event: &ObservedEvent,
+        version: AttributesVersion,
+    ) -> Option<()> {
+        self.advance(event.at);
+        let (member, process) = (event.subject?, truth.number(event.life?.instance)?);
+        let observer = truth.process(event.process)?;
+        let is_news = |change: &Followed| {
+            change.version <= Some(version)
+                && !change.informed.contains(&event.observer)
+                && is_in_audience(observer, &change.subject, change.at)
+        };
+        let keys = (process, 0)..(process + 1, 0);
+        self.followed.get(&Kind::Tags)?.range(keys.clone()).find(|(_, change)| is_news(change))?;
+        let tells = |update: &Update| {
+            update.claim.id == member
+                && update.attributes.as_ref().is_some_and(|it| it.version == version)
+        };
+        let (from, route) =
+            self.source(event.observer, |content| content.updates.iter().any(tells));
+        let changes = self.followed.get_mut(&Kind::Tags)?.range_mut(keys);
+        for (_, change) in changes.filter(|(_, change)| is_news(change)) {
+            change.arrived(event, from, route);
+        }
         Some(())
     }
 
     /// The sender and the route of the message from which `node` has just learned an update.
-    fn source(
-        &self,
-        node: usize,
-        kind: Kind,
-        member: MemberId,
-        instance: Instance,
-    ) -> (Option<usize>, Route) {
-        let tells = |Update { claim, .. }: &Update| {
-            let is_live = matches!(claim.status(), Status::Alive | Status::Suspect);
-            claim.life().instance == instance && is_live == (kind == Kind::Join)
-        };
-        // Every message proves that its sender runs.
-        let carries = |content: &Content| {
-            content.updates.iter().any(tells) || (kind == Kind::Join && content.sender == member)
-        };
+    fn source(&self, node: usize, carries: impl Fn(&Content) -> bool) -> (Option<usize>, Route) {
         let mut messages = self.received.iter().filter(|message| message.node == node);
         let found = messages.find_map(|message| {
-            Some((Some(message.from), self.contents(message).into_iter().find(carries)?.route))
+            Some((Some(message.from), self.contents(message).into_iter().find(&carries)?.route))
         });
         found.unwrap_or((None, Route::Observation))
     }
@@ -229,7 +287,8 @@ impl UpdateSpread {
     pub(super) fn reports(&self, truth: &GroundTruth, names: &Names) -> Vec<SpreadReport> {
         let mut ranked = Vec::new();
         for (kind, of_kind) in &self.followed {
-            let mut of_kind: Vec<&Followed> = of_kind.values().collect();
+            let mut of_kind: Vec<&Followed> =
+                of_kind.values().filter(|it| !it.arrivals.is_empty()).collect();
             of_kind.sort_by_key(|followed| followed.at);
             ranked.extend(of_kind.into_iter().enumerate().map(|(rank, it)| (rank, *kind, it)));
         }

@@ -81,6 +81,7 @@ impl Expect {
 #[serde(deny_unknown_fields)]
 pub struct EventRule {
     /// The event.
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub kind: EventKind,
     /// The subjects: node labels, or `faulted` for all nodes that a fault affected. Each pair of
     /// observer and subject counts separately. Left out: all events of the kind count together, per
@@ -115,6 +116,7 @@ pub struct StatusRule {
     #[serde(default, skip_serializing_if = "is_default")]
     pub by: Option<Vec<String>>,
     /// The expected status.
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub shown: Shown,
     /// Share of pairs of observer and member that must match. Default 1: all.
     #[serde(default = "all")]
@@ -126,14 +128,17 @@ pub struct StatusRule {
 #[serde(rename_all = "snake_case")]
 pub enum Shown {
     /// Alive.
+    #[serde(alias = "up")]
     Alive,
     /// Suspect.
     Suspect,
     /// Failed.
+    #[serde(alias = "down")]
     Failed,
     /// Left.
     Left,
     /// Unknown: forgotten, or never known.
+    #[serde(alias = "unknown")]
     Absent,
     /// Alive or suspect.
     Here,
@@ -146,6 +151,7 @@ pub enum Shown {
     /// Alive, but unreachable from the observer.
     Unreachable,
     /// Alive, but unreachable from some members.
+    #[serde(alias = "partially_reachable")]
     Partial,
 }
 

@@ -20,7 +20,7 @@ use headcount_wire::ClusterId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::network::Latency;
-use crate::util::duration;
+use crate::util::{duration, named};
 
 pub use error::ScenarioError;
 pub use expect::{EventRule, Expect, MetricRule, Shown, StatusRule};
@@ -49,6 +49,7 @@ pub struct Scenario {
     pub description: String,
     /// How long a run takes.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub class: Class,
     /// Number of initial nodes: `n0`, `n1`, ... 1 to 1,000,000.
     pub nodes: usize,
@@ -199,9 +200,7 @@ macro_rules! by_name {
             where
                 D: Deserializer<'de>,
             {
-                let name = String::deserialize(input)?;
-                let unknown = || serde::de::Error::unknown_variant(&name, NAMES);
-                $setting::from_name(&name).map(Some).ok_or_else(unknown)
+                named::one_of(input, NAMES).map($setting::from_name)
             }
 
             pub(super) fn serialize<S>(
@@ -269,6 +268,7 @@ fn set<T>(field: &mut T, value: Option<T>) {
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkSettings {
     /// Latency of a datagram. Default: uniform, 500 us to 1,500 us.
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub latency: Latency,
     /// Packet loss. 0 to 1, default 0.
     pub loss: f64,

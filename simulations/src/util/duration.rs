@@ -1,8 +1,9 @@
-//! Durations as text: `"200ms"`, `"1.5s"`, `"10min"`.
+//! Durations as text: `"200ms"`, `"1.5s"`, `"10min"`, `"1m 30s"`.
 
 use std::fmt;
 use std::time::Duration;
 
+use humantime::parse_duration;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -13,22 +14,30 @@ const UNITS: [(&str, f64); 6] =
 /// The longest valid duration: 10,000 days.
 const MOST_MICROS: f64 = 8.64e14;
 
-/// Parses a number with a unit, and rounds it to microseconds.
+/// Parses a number with a unit, or whatever the flags of the program take, and rounds it to microseconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let help = || {
+    let micros = micros_of_one_unit(text).or_else(|| micros_of_flag(text)).ok_or_else(|| {
         format!(
-            "`{text}` is not a duration; write a number and a unit (us, ms, s, min, h, d), as in \"200ms\""
+            "`{text}` is not a duration; write a number and a unit (us, ms, s, m, h, d), as in \"200ms\""
         )
-    };
-    let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).ok_or_else(help)?;
-    let (number, unit) = text.split_at(unit_at);
-    let value: f64 = number.trim_end().parse().map_err(|_| help())?;
-    let (_, length) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(help)?;
-    let micros = value * length;
+    })?;
     if !(0.0..=MOST_MICROS).contains(&micros) {
         return Err(format!("`{text}` is out of range; use 0s to 10000d"));
     }
     Ok(Duration::from_micros(micros.round() as u64))
+}
+
+/// Unlike a flag, the number may have a sign, and any fraction.
+fn micros_of_one_unit(text: &str) -> Option<f64> {
+    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
+    let (_, length) = UNITS.iter().find(|(name, _)| *name == unit)?;
+    Some(number.trim_end().parse::<f64>().ok()? * length)
+}
+
+fn micros_of_flag(text: &str) -> Option<f64> {
+    // Lower case comes second, since `M` is a month and `m` a minute.
+    let parsed = parse_duration(text).or_else(|_| parse_duration(&text.to_lowercase()));
+    Some(parsed.ok()?.as_nanos() as f64 / 1e3)
 }
 
 /// Formats a duration in the largest unit that keeps it a whole number. Many microseconds become a decimal fraction.
@@ -117,6 +126,10 @@ mod tests {
             ("101220us", 101_220, "101.22ms"),
             ("1101220us", 1_101_220, "1.10122s"),
             ("2d", 172_800_000_000, "2d"),
+            ("2m", 120_000_000, "2min"),
+            ("1m 30s", 90_000_000, "90s"),
+            ("5S", 5_000_000, "5s"),
+            (".5s", 500_000, "500ms"),
             ("0s", 0, "0s"),
         ] {
             let duration = parse(text).unwrap();
@@ -127,7 +140,8 @@ mod tests {
 
     #[test]
     fn invalid_durations_are_refused_with_advice() {
-        for text in ["", "5", "ms", "5 weeks", "five s", "-1s", "1e99d", "NaNs", "5sm"] {
+        for text in ["", "5", "ms", "5 moons", "99 years", "five s", "-1s", "1e99d", "NaNs", "5sm"]
+        {
             let error = parse(text).unwrap_err();
             assert!(error.contains("write a number") || error.contains("use 0s"), "{error}");
         }

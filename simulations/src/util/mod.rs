@@ -3,6 +3,7 @@
 pub(crate) mod bit_set;
 pub(crate) mod duration;
 pub(crate) mod id_map;
+pub(crate) mod named;
 pub(crate) mod pair_map;
 pub(crate) mod random;
 

@@ -44,6 +44,12 @@ fn status<'a>(moment: &'a Value, node: &str, member: &str) -> &'a str {
     entries.find(|it| it["name"] == member).map_or("unknown", |it| text(&it["status"]))
 }
 
+fn data_of(page: &str) -> Value {
+    let html = fs::read_to_string(page).expect("a page");
+    let data = html.split("id=\"replay-data\">").nth(1).and_then(|it| it.split('<').next());
+    serde_json::from_str(data.expect("the data")).expect("JSON")
+}
+
 #[test]
 fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -51,9 +57,7 @@ fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table()
         ["news.toml", "news.html"].map(|it| folder.path().join(it).display().to_string());
     fs::write(&file, SCENARIO).expect("written");
     assert_eq!(headcount(&["sim", "plot", &file, "--seed", "1", "--out", &page]).code, Some(0));
-    let html = fs::read_to_string(&page).expect("a page");
-    let data = html.split("id=\"replay-data\">").nth(1).and_then(|it| it.split('<').next());
-    let data: Value = serde_json::from_str(data.expect("the data")).expect("JSON");
+    let data = data_of(&page);
     let updates = items(&data["history"]["updates"]);
     let at_us = |arrival: &Value| arrival["at_us"].as_u64().expect("a time");
 
@@ -118,4 +122,28 @@ fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table()
     }
     assert!(["crash", "join", "leave"].iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
     assert_eq!(routes, BTreeSet::from(["exchange", "gossip", "observation", "ping"]));
+}
+
+#[test]
+fn each_tag_change_reaches_every_node_from_a_node_that_knew_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let page = folder.path().join("tags.html").display().to_string();
+    let faults = r#"faults=[{kind="tag",at="5s",until="7s",interval="2s",nodes=["n1"],tags={v="{n}"}},{kind="drain",at="9s",nodes=["n2"]}]"#;
+    let ended = headcount(&[
+        "sim", "plot", "--nodes", "12", "--set", faults, "--seed", "1", "--out", &page,
+    ]);
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    let data = data_of(&page);
+    let changes: Vec<_> =
+        items(&data["history"]["updates"]).iter().filter(|it| it["kind"] == "tags").collect();
+    assert_eq!(changes.len(), 2);
+    for change in changes {
+        let mut informed = vec![&change["node"]];
+        for arrival in items(&change["arrivals"]) {
+            assert!(informed.contains(&&arrival["from"]), "{arrival}");
+            assert!(arrival["at_us"].as_u64() > change["at_us"].as_u64(), "{arrival}");
+            informed.push(&arrival["node"]);
+        }
+        assert_eq!(informed.len(), 12);
+    }
 }

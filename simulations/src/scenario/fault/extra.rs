@@ -26,6 +26,7 @@ use crate::util::duration;
 #[non_exhaustive]
 pub struct ExtraFault {
     /// What happens.
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub kind: ExtraFaultKind,
     /// When it begins.
     #[serde(with = "duration")]
@@ -41,6 +42,7 @@ pub struct ExtraFault {
     pub random: usize,
     /// The only protocol that a firewall rejects. Default: both.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "crate::util::named::optional_variant")]
     pub protocol: Option<Protocol>,
 }
 

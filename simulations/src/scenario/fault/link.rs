@@ -41,6 +41,7 @@ node_faults! {
         rate: f64,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
@@ -59,6 +60,7 @@ node_faults! {
         loss_bad: f64,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
@@ -68,15 +70,18 @@ node_faults! {
         bytes: usize,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
     /// A packet filter blocks a protocol.
     BlockFault {
         /// The protocol.
+        #[serde(deserialize_with = "crate::util::named::variant")]
         protocol: Protocol,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
@@ -91,9 +96,11 @@ node_faults! {
     /// Datagrams and streams take longer.
     LatencyFault {
         /// Added to the latency of the network.
+        #[serde(deserialize_with = "crate::util::named::variant")]
         latency: Latency,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
@@ -106,15 +113,18 @@ node_faults! {
         by: Duration,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 
     /// Streams fail; datagrams get through.
     StreamFault {
         /// How they fail.
+        #[serde(deserialize_with = "crate::util::named::variant")]
         how: StreamTrouble,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::named::variant")]
         direction: Direction,
     }
 }

@@ -8,7 +8,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::scenario::write::is_default;
-use crate::util::duration;
+use crate::util::{duration, named};
 
 node_faults! {
     /// Nodes change their own attributes, once or repeatedly.
@@ -101,8 +101,7 @@ mod serving {
         D: Deserializer<'de>,
     {
         const NAMES: [&str; 4] = ["starting", "serving", "draining", "not_serving"];
-        let name = String::deserialize(input)?;
-        name.parse().map(Some).map_err(|_| D::Error::unknown_variant(&name, &NAMES))
+        named::one_of(input, &NAMES)?.parse().map(Some).map_err(D::Error::custom)
     }
 
     pub(super) fn serialize<S>(serving: &Option<Serving>, output: S) -> Result<S::Ok, S::Error>

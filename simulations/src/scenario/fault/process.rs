@@ -61,6 +61,7 @@ pub struct FreezeFault {
     pub random: usize,
     /// What their timers do meanwhile.
     #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub timers: FrozenTimers,
     /// Processing time of each message of the backlog. Default 10 us.
     #[serde(default = "drain", with = "duration")]

@@ -21,14 +21,29 @@ pub(in crate::scenario) fn list<'de, D: Deserializer<'de>>(
 }
 
 fn fault(mut fields: Table) -> Result<Fault, String> {
+    if let Some(kind) = fields.get_mut("kind").filter(|kind| !kind.is_str()) {
+        // Only the error about an unknown name lists the kinds.
+        *kind = kind.to_string().into();
+    }
     let kind = match fields.get("kind").and_then(Value::as_str) {
         Some("kill") => Some("crash"),
         Some("pause") => Some("freeze"),
-        Some("power-off" | "power_off") => {
+        Some("power-off" | "power_off" | "power off") => {
             if *fields.entry("silent").or_insert(true.into()) == false.into() {
                 return Err("a power-off is always silent; use the kind `kill`".to_owned());
             }
             Some("crash")
+        }
+        Some("add") => Some("join"),
+        Some("tag") => Some("update"),
+        Some("drain") => {
+            if *fields.entry("serving").or_insert("draining".into()) != "draining".into() {
+                return Err("a drain always sets `draining`; use the kind `update`".to_owned());
+            }
+            Some("update")
+        }
+        Some(end @ ("heal" | "resume")) => {
+            return Err(format!("`{end}` is not a fault; set `until` in the fault that it ends"));
         }
         _ => None,
     };
@@ -36,7 +51,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     fields.try_into().map_err(|error: toml::de::Error| {
         error.message().replacen(
             "one of `crash`,",
-            "one of `kill`, `power-off`, `pause`, `crash`,",
+            "one of `add`, `tag`, `drain`, `kill`, `power-off`, `pause`, `crash`,",
             1,
         )
     })

@@ -77,7 +77,8 @@ impl Simulation {
                 let observed =
                     ObservedEvent::of(&event, &running.engine, now, node, running.process);
                 self.world.recorder.event(now, node, &event);
-                self.world.recorder.attributes_seen(now, node, &event, running.engine.table());
+                let (truth, table) = (&self.world.ground_truth, running.engine.table());
+                self.world.recorder.attributes_seen(truth, &observed, table);
                 self.record_event(observed);
                 if matches!(&event, Event::Failed(member) if member.is_proven_dead()) {
                     self.world.checkers.false_failures.proven(&self.world.ground_truth, &observed);

@@ -76,9 +76,10 @@ impl Simulation {
     ) -> bool {
         let Some(running) = self.world.nodes[index].running.as_mut() else { return false };
         let now = running.clock.local(self.world.now);
+        let tags_before = running.engine.table().own_attributes().tags.clone();
         let mut changes: Vec<OwnAttributes> = Vec::new();
         if !update.tags.is_empty() {
-            let mut tags = running.engine.table().own_attributes().tags.clone();
+            let mut tags = tags_before.clone();
             let numbered = |value: &String| value.replace("{n}", &number.to_string());
             tags.extend(update.tags.iter().map(|(key, value)| (key.clone(), numbered(value))));
             changes.push(OwnAttributes::Tags(tags));
@@ -88,6 +89,10 @@ impl Simulation {
             changes.into_iter().try_for_each(|change| running.engine.set_own(now, change));
         let own = running.engine.table();
         self.world.recorder.changed(self.world.now, own.own_id(), own.own_attributes().version);
+        if own.own_attributes().tags != tags_before {
+            let (truth, version) = (&self.world.ground_truth, own.own_attributes().version);
+            self.world.recorder.tags_changed(truth, self.world.now, running.process, version);
+        }
         if let Err(error) = changed {
             self.fault_log.had_no_effect(format!("node {index} cannot change: {error}"));
         }

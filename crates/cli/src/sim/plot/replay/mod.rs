@@ -51,7 +51,7 @@ pub(super) fn section(scenario: &Scenario, seed: u64, history: &History) -> Stri
         "<section>\n<h2>Who sees whom</h2>\n<p>A replay of the run with seed {seed}. Each row is \
          a view that some nodes share.</p>\n<div id=\"replay\"><noscript>The replay needs JavaScript. \
          <code>headcount sim run --at</code> prints the same in a terminal.</noscript></div>\n\
-         <h2>How an update spreads</h2>\n<p>Choose a join, a failure or a leave of that run. Each \
+         <h2>How an update spreads</h2>\n<p>Choose a join, a failure, a leave or a tag change of that run. Each \
          line is the message from which a node first learned of it.</p>\n<div id=\"spread\"></div>\n\
          <script type=\"application/json\" id=\"replay-data\">{data}</script>\n\
          <script type=\"importmap\">{imports}</script>\n\

@@ -11,7 +11,7 @@ import { player } from "./player.js";
  *   arrivals: Arrival[]}} Update `audience` has the nodes that ran at `at_us`. `arrivals` is in order of time.
  */
 
-const KINDS = { crash: "crashes", leave: "leaves", join: "joins", silence: "is declared down" };
+const KINDS = { crash: "crashes", leave: "leaves", join: "joins", silence: "is declared down", tags: "changes its tags" };
 const ROUTES = { observation: "own observation", gossip: "gossip", ping: "ping", exchange: "table exchange" };
 
 const RADIUS = 160;
@@ -111,14 +111,17 @@ function ring(/** @type {Update} */ update, /** @type {number} */ shown, /** @ty
 function curve(/** @type {Update} */ { arrivals, audience }, /** @type {number} */ shown) {
   const { left, right, top, bottom } = PLOT;
   const after = arrivals.map(({ at_us }) => at_us - arrivals[0].at_us);
-  const end = 10 ** Math.ceil(Math.log10(Math.max(10_000, after.at(-1) ?? 0)));
+  const end = 10 ** Math.ceil(Math.log10(Math.max(100, after.at(-1) ?? 0)));
+  // The scale is about linear below this time, so a spread of milliseconds fills the plot as one of seconds does.
+  const unit = Math.min(1_000, end / 10);
   const x = (/** @type {number} */ us) =>
-    (left + ((right - left) * Math.log1p(us / 1e3)) / Math.log1p(end / 1e3)).toFixed(1);
+    (left + ((right - left) * Math.log1p(us / unit)) / Math.log1p(end / unit)).toFixed(1);
   const y = (/** @type {number} */ nodes) => (bottom - ((bottom - top) * nodes) / audience.length).toFixed(1);
   const steps = (/** @type {number[]} */ times) =>
     `M${left} ${bottom}${times.map((us, index) => `H${x(us)}V${y(index + 1)}`).join("")}`;
   const times = [0];
-  for (let us = end > 1e6 ? 10_000 : 1_000; us <= end; us *= 10) times.push(us);
+  for (let us = end > 1e6 ? 10_000 : unit; us <= end; us *= 10) times.push(us);
+  if (end <= 10_000) times.push(3 * unit);
   const timeTick = (/** @type {number} */ us) => [
     s("path", { class: "grid", d: `M${x(us)} ${top}V${bottom}` }),
     s("text", { x: x(us), y: bottom + 14, "text-anchor": "middle" }, us ? span(us) : "0"),
@@ -173,7 +176,7 @@ function list(/** @type {Update} */ { arrivals }, /** @type {string[]} */ labels
 
 /** The section with its controls. */
 export function spread(/** @type {Update[]} */ updates, /** @type {string[]} */ labels) {
-  if (updates.length === 0) return h("p", { class: "note" }, "No member joined, failed or left in this run.");
+  if (updates.length === 0) return h("p", { class: "note" }, "No member joined, failed, left or changed its tags in this run.");
   // The joins that form a cluster are less interesting than what happens to it later.
   let chosen = updates.find(({ at_us }) => at_us > 0) ?? updates[0];
   const [choices, summary, picture] = [h("div", { class: "choices" }), h("p"), h("div", { class: "picture" })];
@@ -216,7 +219,7 @@ export function spread(/** @type {Update[]} */ updates, /** @type {string[]} */ 
   }
 
   for (const update of updates) {
-    const text = `${update.member} ${KINDS[update.kind]} at ${Number((update.at_us / 1e6).toFixed(1))} s`;
+    const text = `${update.member} ${KINDS[update.kind]} at ${Number((update.at_us / 1e6).toFixed(3))} s`;
     choices.appendChild(h("button", { type: "button" }, text)).addEventListener("click", () => choose(update));
   }
   choose(chosen);

@@ -93,6 +93,11 @@ fn banned(ban: &BanView) -> String {
     )
 }
 
+/// The text about a member that has no service checks.
+pub(crate) fn without_checks(member: &MemberView, view: &View, terminal: &Terminal) -> String {
+    text(member, None, view, terminal)
+}
+
 fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Terminal) -> String {
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;

@@ -15,7 +15,7 @@ use crate::local::network::{FIRST_SIDE, HostId};
 use crate::show::names::ranges;
 
 /// A list of names in a message takes at most this many columns.
-const NAMES_WIDTH: usize = 40;
+pub(crate) const NAMES_WIDTH: usize = 40;
 
 /// The kind of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ fn heal(cluster: &Cluster) -> String {
 }
 
 /// The hosts of one node, or of a range such as `n3-n5`.
-fn find_range(cluster: &Cluster, text: &str) -> Result<RangeInclusive<HostId>, Refusal> {
+pub(crate) fn find_range(cluster: &Cluster, text: &str) -> Result<RangeInclusive<HostId>, Refusal> {
     let ends =
         text.split_once('-').filter(|(first, last)| number(first).and(number(last)).is_some());
     let (first, last) = ends.unwrap_or((text, text));

@@ -1,6 +1,5 @@
 //! `headcount local --keep`: the cluster keeps running, and the user breaks it at a prompt or over HTTP.
 
-use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::agent::http;
 use crate::failure::Failure;
 use crate::local::cluster::{CLUSTER, Cluster};
+use crate::local::descriptors::LowDescriptors;
 use crate::local::prompt;
 use crate::local::server::Server;
 use crate::local::shared::SharedCluster;
@@ -22,13 +22,15 @@ use crate::signals::Signals;
 /// Without a prompt nothing reads the events of the nodes, so they are dropped at this interval.
 const DROP_EVENTS_EVERY: Duration = Duration::from_secs(10);
 
-/// Serves the cluster until a signal or `quit`, and then stops it. `program` starts this program.
+/// Serves the cluster until a signal or `quit`, and then stops it. `program` starts this program. Without
+/// `for_prompt` there is no prompt.
 ///
 /// # Errors
 /// The signal handlers cannot be installed, or the output cannot be written.
 pub(crate) async fn run(
     cluster: Cluster,
     listener: TcpListener,
+    for_prompt: Option<LowDescriptors>,
     program: &str,
     json: bool,
 ) -> Result<(), Failure> {
@@ -44,9 +46,10 @@ pub(crate) async fn run(
         output::line(&text)?
     }
     let interact = async {
-        let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
         // The cluster outlives a terminal that fails.
-        if has_terminal && !json && prompt::run(&cluster).await.is_ok() {
+        if let Some(descriptors) = for_prompt
+            && prompt::run(&cluster, descriptors).await.is_ok()
+        {
             return;
         }
         loop {

@@ -2,59 +2,90 @@
 //! the background would stop the whole process.
 
 use std::time::Duration;
-use std::{fmt, io, thread};
+use std::{io, thread};
 
-use dialoguer::console::Term;
-use dialoguer::theme::Theme;
-use dialoguer::{BasicHistory, Input};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
-use tokio::sync::{mpsc, oneshot};
+use rustyline::error::ReadlineError;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
-const PROMPT: &str = "local> ";
+use crate::local::descriptors::LowDescriptors;
+use crate::local::editor::Editor;
+use crate::output;
 
 /// Interval between two checks for the foreground.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// The arrow keys recall this many lines.
-const HISTORY_LINES: usize = 200;
+/// At most this many texts wait for a terminal that takes no output.
+const TEXTS_MAX: usize = 256;
 
 /// The line editor. It runs on a thread of its own.
 pub(crate) struct Keyboard {
-    requests: mpsc::Sender<oneshot::Sender<io::Result<String>>>,
+    requests: mpsc::Sender<oneshot::Sender<rustyline::Result<String>>>,
+    texts: mpsc::Sender<String>,
     /// The settings of the terminal without the editor.
     settings: Termios,
 }
 
 /// Whether the standard input is a terminal that has this process in the foreground.
-pub(crate) fn is_foreground() -> bool {
+fn is_foreground() -> bool {
     tcgetpgrp(io::stdin()).is_ok_and(|group| group == rustix::process::getpgrp())
 }
 
 impl Keyboard {
-    /// Waits until this process is in the foreground.
-    pub(crate) async fn open() -> io::Result<Keyboard> {
+    /// Waits until this process is in the foreground. Tab completes `names`.
+    pub(crate) async fn open(
+        names: watch::Receiver<Vec<String>>,
+        descriptors: LowDescriptors,
+    ) -> io::Result<Keyboard> {
         while !is_foreground() {
             sleep(CHECK_EVERY).await;
         }
+        let (mut editor, mut printer) =
+            Editor::new(names, descriptors).map_err(io::Error::other)?;
         let (requests, mut waiting) = mpsc::channel::<oneshot::Sender<_>>(1);
         thread::Builder::new().name("keyboard".to_owned()).spawn(move || {
-            let mut history = BasicHistory::new().max_entries(HISTORY_LINES).no_duplicates(true);
             while let Some(reply) = waiting.blocking_recv() {
-                let editor = Input::with_theme(&Prompt).allow_empty(true);
-                let line = editor.history_with(&mut history).interact_text_on(&Term::stdout());
                 // Nobody waits for it if the program is ending.
-                let _ = reply.send(line.map_err(io::Error::from));
+                let _ = reply.send(editor.read());
             }
         })?;
-        Ok(Keyboard { requests, settings: tcgetattr(io::stdin())? })
+        // The printer can block until the next line is requested.
+        let (texts, mut unprinted) = mpsc::channel::<String>(TEXTS_MAX);
+        thread::Builder::new().name("printer".to_owned()).spawn(move || {
+            while let Some(text) = unprinted.blocking_recv() {
+                // If the terminal is gone, the editor reports that.
+                match &mut printer {
+                    Some(printer) => _ = printer.print(text),
+                    None => _ = output::raw(&text),
+                }
+            }
+        })?;
+        Ok(Keyboard { requests, texts, settings: tcgetattr(io::stdin())? })
     }
 
-    /// Shows the prompt, and reads one line. Ctrl-C raises SIGINT.
-    pub(crate) async fn line(&self) -> io::Result<String> {
+    /// Shows the prompt, and reads one line. `None` after Ctrl-C or SIGINT, which the editor handles while it reads.
+    pub(crate) async fn line(&self) -> io::Result<Option<String>> {
         let (reply, line) = oneshot::channel();
         self.requests.send(reply).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        line.await.map_err(io::Error::other)?
+        match line.await.map_err(io::Error::other)? {
+            Ok(line) => Ok(Some(line)),
+            Err(ReadlineError::Interrupted) => Ok(None),
+            // Ctrl-D, or bytes that are no UTF-8.
+            Err(ReadlineError::Eof) if is_foreground() => Ok(Some(String::new())),
+            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                Ok(Some(String::new()))
+            }
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    /// Prints whole lines above the prompt, so that half a command stays as the user has typed it.
+    pub(crate) fn print(&self, text: String) {
+        if !text.is_empty() && is_foreground() {
+            // A stuck terminal must not stop the cluster.
+            let _ = self.texts.try_send(text);
+        }
     }
 }
 
@@ -63,25 +94,8 @@ impl Drop for Keyboard {
     fn drop(&mut self) {
         if is_foreground() {
             // These fail only if the terminal is gone.
-            let _ = Term::stdout().clear_line();
+            let _ = output::raw("\r\x1b[K");
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.settings);
         }
-    }
-}
-
-struct Prompt;
-
-impl Theme for Prompt {
-    fn format_input_prompt(&self, f: &mut dyn fmt::Write, _: &str, _: Option<&str>) -> fmt::Result {
-        f.write_str(PROMPT)
-    }
-
-    fn format_input_prompt_selection(
-        &self,
-        f: &mut dyn fmt::Write,
-        _: &str,
-        line: &str,
-    ) -> fmt::Result {
-        write!(f, "{PROMPT}{line}")
     }
 }

@@ -3,8 +3,12 @@
 
 mod action;
 mod cluster;
+mod command;
 mod commentary;
 mod demo;
+mod descriptors;
+mod editor;
+mod execute;
 mod keep;
 mod keyboard;
 mod network;
@@ -18,6 +22,7 @@ mod snapshot;
 mod steps;
 mod transport;
 
+use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -89,6 +94,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     // A port in use is reported before the demo.
     let address = args.http.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
     let listener = args.keep.then(|| agent::http::bind("http", address)).transpose()?;
+    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    let for_prompt =
+        (args.keep && has_terminal && !args.json).then(descriptors::LowDescriptors::reserve);
     let screen = Screen::new(args.json);
     let pace = if args.fast || !screen.is_live() { Pace::Fast } else { Pace::ForReaders };
     let mut demo = Demo::new(&args, pace, screen);
@@ -101,7 +109,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     };
     result.and(printed)?;
     if let Some(listener) = listener {
-        return keep::run(demo.cluster, listener, program(), args.json).await;
+        return keep::run(demo.cluster, listener, for_prompt, program(), args.json).await;
     }
     demo.cluster.stop().await;
     Ok(())

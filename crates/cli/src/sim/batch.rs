@@ -8,7 +8,10 @@ use std::sync::{Once, mpsc};
 use std::thread;
 use std::time::Instant;
 
+use headcount::member::Time;
 use headcount_sim::{Report, Scenario, ScenarioError, Simulation};
+
+use crate::sim::progress::Runs;
 
 /// One scenario with one seed.
 #[derive(Clone, Copy)]
@@ -59,8 +62,16 @@ pub fn run<J: Sync, T: Send>(
 
 /// Runs a scenario to its end, with all checks.
 pub fn play(job: &Job<'_>) -> Result<Report, ScenarioError> {
+    play_among(job, &Runs::default())
+}
+
+/// As [`play`], and shows how far the run is.
+pub(super) fn play_among(job: &Job<'_>, runs: &Runs) -> Result<Report, ScenarioError> {
     let begun = Instant::now();
-    Ok(Simulation::new(job.scenario, job.seed)?.run().took(begun.elapsed()))
+    let run = runs.begin(job.scenario, job.seed);
+    let mut simulation = Simulation::new(job.scenario, job.seed)?;
+    run.run_until(&mut simulation, Time::ZERO + job.scenario.duration);
+    Ok(simulation.run().took(begun.elapsed()))
 }
 
 /// Runs `work`. Converts a panic into an error text with its location.

@@ -118,12 +118,13 @@ fn scenarios(args: &Args) -> Result<[Scenario; 2], Failure> {
 fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
     let jobs = batch::jobs([a, b].map(|scenario| (scenario, args.seeds.clone())));
     let mut progress = Progress::new(jobs.len());
+    let runs = progress.runs();
     let mut sides: [Vec<Report>; 2] = [Vec::new(), Vec::new()];
     let mut broken = BTreeMap::new();
     batch::run(
         &jobs,
         memory::jobs(args.jobs, processors(), [a, b]),
-        batch::play,
+        |job| batch::play_among(job, &runs),
         |number, result| {
             progress.step(result.as_ref().is_ok_and(|report| report.outcome().is_good()));
             match result {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::sim::batch::{self, Job};
+use crate::sim::progress::Progress;
 use crate::sim::source::{Source, read, unusable};
 
 /// Stands for the check of a run that panicked or could not start.
@@ -131,7 +132,10 @@ fn failing_check(scenario: &Scenario, args: &Args) -> Result<String, Failure> {
 }
 
 pub(super) fn failed_checks(scenario: &Scenario, seed: u64) -> Vec<String> {
-    match batch::attempt(|| batch::play(&Job { scenario, seed })) {
+    let progress = Progress::new(1);
+    let result = batch::attempt(|| batch::play_among(&Job { scenario, seed }, &progress.runs()));
+    progress.end();
+    match result {
         Ok(report) => {
             let failed = report.checks.into_iter().filter(|check| !check.pass);
             failed.map(|check| check.name).collect()

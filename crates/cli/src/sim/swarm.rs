@@ -76,8 +76,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     args.changes.draw(args.seeds.start).map_err(unusable)?;
     let seeds: Vec<u64> = args.seeds.clone().collect();
     let mut progress = Progress::new(seeds.len());
+    let runs = progress.runs();
     let (mut virtual_s, mut met, mut failures) = (0.0, Met::new(), Vec::new());
-    let work = |seed: &u64| batch::play(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed });
+    let work = |seed: &u64| {
+        batch::play_among(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)
+    };
     batch::run(&seeds, args.jobs.unwrap_or_else(processors), work, |number, result| {
         if let Ok(report) = &result {
             virtual_s += report.virtual_s;

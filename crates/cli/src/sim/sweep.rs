@@ -144,10 +144,12 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
     let row_of = |job: &Job<'_>| scenarios.iter().position(|s| std::ptr::eq(s, job.scenario));
     let jobs: Vec<Job<'a>> = batch::jobs(scenarios.iter().map(|s| (s, seeds(s))));
     let mut progress = Progress::new(jobs.len());
+    let runs = progress.runs();
     let mut failures: Vec<(usize, Unexpected<'a>)> = Vec::new();
     let mut hashes = BTreeMap::new();
     let threads = memory::jobs(args.jobs, processors(), scenarios);
-    batch::run(&jobs, threads, batch::play, |number, result| {
+    let play = |job: &Job<'_>| batch::play_among(job, &runs);
+    batch::run(&jobs, threads, play, |number, result| {
         let job = jobs[number];
         if let Some(row) = row_of(&job) {
             rows[row].counts.add(&result);

@@ -295,6 +295,7 @@ impl Session {
     fn start(command: &str) -> Option<Session> {
         let mut script = Command::new("script");
         script.args(["-qec", command, "/dev/null"]).env("NO_COLOR", "1").env("SHELL", "/bin/sh");
+        script.env("TERM", "xterm");
         let mut process =
             Running(script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?);
         let (mut stdout, screen) = (process.0.stdout.take()?, Arc::<Mutex<Vec<u8>>>::default());
@@ -335,7 +336,16 @@ fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
     session.expect("", "local> ");
     session.expect("kill n3\n", ": n3 failed");
     session.expect("\x1b[A\n", "error: n3 is killed; restart it first");
-    session.expect("\x04restat n3\x1b[D\x1b[D\x1b[D\x1b[Dr\n", "1 view among 3 nodes: converged");
+    // The editor drops keys that it reads together with Ctrl-D, so these are typed until they arrive.
+    eventually("the next prompt", || {
+        session.screen().rsplit("restart it first").next().is_some_and(|it| it.contains("local> "))
+    });
+    session.expect("\x04", "");
+    eventually("it reads on", || {
+        session.expect("?\n", "");
+        session.screen().contains("For example")
+    });
+    session.expect("restat n3\x1b[D\x1b[D\x1b[D\x1b[Dr\n", "1 view among 3 nodes: converged");
     session.expect("nodes\n", "running");
     session.expect("\x03", "");
     assert_eq!(session.process.wait(), Some(0));
@@ -375,4 +385,87 @@ fn a_job_in_the_background_neither_prompts_nor_reads_until_it_is_in_the_foregrou
     session.expect("for the shell\n", "local> ");
     session.expect("quit\n", "");
     assert_eq!(session.process.wait(), Some(0));
+}
+
+/// The prompt of a cluster of three nodes. `wrapper` is a command that starts the program.
+#[cfg(feature = "system-tests")]
+fn at_the_prompt(wrapper: &str, test: impl FnOnce(&mut Session)) {
+    let command =
+        format!("exec {wrapper} {PROGRAM} local --nodes 3 --steps converge --fast --keep");
+    let Some(mut session) = Session::start(&command) else {
+        return headcount_skip::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "local> ");
+    test(&mut session);
+    session.expect("quit\n", "");
+    assert_eq!(session.process.wait(), Some(0));
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_prompt_erases_and_completes_and_keeps_a_line_while_events_arrive() {
+    at_the_prompt("", |session| {
+        session.expect("oops\x15pow\tn1 \x17n2\nexpl\tn2", ": n2 failed");
+        assert!(session.screen().contains("powered off n2:"), "{}", session.screen());
+        eventually("the line is drawn again", || {
+            session
+                .screen()
+                .rsplit(": n2 failed")
+                .next()
+                .is_some_and(|it| it.contains("local> explain n2"))
+        });
+        session.expect("\n", "n2 has been ");
+    });
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_prompt_tags_and_drains_nodes() {
+    at_the_prompt("", |session| {
+        session.expect("drain n2-n3\nundrain n3\n", "set n3 to serving");
+        session.expect("members n2\n", "draining");
+        session.expect("tag n1 a='1,2'\nmembers\n", "a=1,2");
+        session.expect("kill n3\ntag n3 a=b\n", "error: n3 is killed");
+    });
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_prompt_works_when_the_nodes_have_more_descriptors_than_select_takes() {
+    let crowd = r#"bash -c 'ulimit -n 4096; for fd in {60..1023}; do eval "exec $fd</dev/null"; done; exec "$@"' -"#;
+    at_the_prompt(crowd, |session| {
+        for number in 4..16 {
+            session.expect("add\n", &format!("added n{number} "));
+        }
+    });
+}
+
+#[test]
+fn diff_tells_which_side_of_a_partition_has_news() {
+    let local =
+        Local::run(&["local", "--nodes", "2", "--steps", "converge", "--period", "2s", "--keep"]);
+    let cluster = local.act("partition", json!({"nodes": ["n2"]}));
+    assert_eq!(headcount(&["tag", "set", "a=b", "--agent", &local.http]).code, Some(0));
+    let counter =
+        local.get("/v1/members/n1/view")["versions"]["n1"]["attributes"]["counter"].as_u64();
+    // Inspection crosses the partition.
+    let n1 = cluster["nodes"][0]["address"].as_str().expect("an address");
+    let found =
+        headcount(&["diff", "n1", "n2", "--node", n1, "--cluster", "local", "--json"]).json();
+    let [one, other] =
+        ["one_version", "other_version"].map(|it| found[0][it]["attributes"]["counter"].as_u64());
+    assert!(one >= counter && counter > other && other.is_some(), "{found}");
+    let newer = if found[0]["other"]["status"] == "alive" { "one" } else { "both" };
+    assert_eq!(found[0]["newer"], newer, "{found}");
+}
+
+#[test]
+fn the_links_of_an_isolated_node_are_alive_and_unreachable() {
+    let local = Local::start("4");
+    local.act("partition", json!({"nodes": ["n1"]}));
+    eventually("n1 reaches no member", || local.get("/v1/members/n2")["unreachable"] == true);
+    eventually("its links say so", || {
+        let links = local.get("/v1/links")["reports"][0]["links"].clone();
+        (0..3).any(|it| links[it]["status"] == "alive" && links[it]["unreachable"] == true)
+    });
 }

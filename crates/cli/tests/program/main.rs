@@ -33,6 +33,8 @@ mod screen;
 mod sessions;
 mod sim;
 mod sim_guide;
+mod sim_progress;
+mod sim_spellings;
 mod sim_views;
 mod socket;
 mod state;

@@ -100,6 +100,13 @@ fn text(args: &Args, source: &Source, view: &View, terminal: &Terminal) -> Strin
     [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
+/// The heading and all members. The table is the wide one if there are tags to show.
+pub(crate) fn overview(view: &View, terminal: &Terminal) -> String {
+    let wide = view.members.iter().any(|member| !member.tags.is_empty());
+    let table = table::members(view, &Selection::All, wide, terminal);
+    [summary::heading(view, terminal)].into_iter().chain(table).collect::<Vec<_>>().join("\n")
+}
+
 /// Redraws the table on a terminal. Elsewhere, prints one table after the other.
 async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     let live = Terminal::now().height.is_some();

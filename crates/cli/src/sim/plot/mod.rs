@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::output;
 use crate::sim::batch::{self, Job};
 use crate::sim::memory;
-use crate::sim::progress::Progress;
+use crate::sim::progress::{Progress, Runs};
 use crate::sim::source::{Source, jobs, processors, seeds, unusable};
 use replay::history::{self, History};
 
@@ -87,9 +87,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }
     let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
     let observer = observer(&scenario, args)?;
-    let work = |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start);
     let jobs = batch::jobs([(&scenario, seeds.clone())]);
     let mut progress = Progress::new(jobs.len());
+    let runs = progress.runs();
+    let work =
+        |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start, &runs);
     let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
     let (mut replay, mut failures) = (String::new(), Vec::new());
     batch::run(
@@ -163,11 +165,13 @@ fn play(
     seed: u64,
     observer: Option<usize>,
     is_replayed: bool,
+    runs: &Runs,
 ) -> Result<(RunSummary, Vec<Check>, Option<History>), ScenarioError> {
+    let run = runs.begin(scenario, seed);
     let mut simulation = Simulation::new(scenario, seed)?;
     simulation.measure_traffic();
-    let history = is_replayed.then(|| history::record(&mut simulation, scenario.duration));
-    simulation.run_until(Time::ZERO + scenario.duration);
+    let history = is_replayed.then(|| history::record(&mut simulation, scenario.duration, &run));
+    run.run_until(&mut simulation, Time::ZERO + scenario.duration);
     let summary = simulation.run_summary(observer);
     let failed = simulation.run().checks.into_iter().filter(|check| !check.pass);
     Ok((summary, failed.collect(), history))

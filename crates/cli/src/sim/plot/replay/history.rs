@@ -9,6 +9,7 @@ use headcount_sim::Simulation;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::sim::progress::RunProgress;
 use crate::sim::views::{self, Fingerprint};
 
 /// Views are read at most this many times. Larger views take longer, so they are read less often.
@@ -51,7 +52,11 @@ pub(in crate::sim::plot) struct History {
 }
 
 /// Runs a simulation to `duration`, and records its views.
-pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Duration) -> History {
+pub(in crate::sim::plot) fn record(
+    simulation: &mut Simulation,
+    duration: Duration,
+    run: &RunProgress,
+) -> History {
     let duration_ms = (duration.as_micros().div_ceil(1_000) as u64).max(1);
     let steps = (1..18).flat_map(|power| [1, 2, 5].map(|factor| factor * 10_u64.pow(power)));
     let every = simulation.len().div_ceil(OBSERVERS_MAX);
@@ -62,7 +67,7 @@ pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Durati
     simulation.follow_updates();
     for tick in 0..=duration_ms.div_ceil(step_ms) {
         let at_ms = (tick * step_ms).min(duration_ms);
-        simulation.run_until(Time::ZERO + Duration::from_millis(at_ms).min(duration));
+        run.run_until(simulation, Time::ZERO + Duration::from_millis(at_ms).min(duration));
         // Nodes that join later may add as many observers again.
         for (observer, node) in
             (0..simulation.len()).step_by(every).take(2 * OBSERVERS_MAX).enumerate()

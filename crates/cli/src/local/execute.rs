@@ -1,0 +1,100 @@
+//! Carries out the commands of the prompt.
+
+use headcount::Node;
+use headcount::text::escape_controls;
+use headcount::view::View;
+
+use crate::agent::handlers::error::Refusal;
+use crate::commands::{explain, members};
+use crate::local::action::{NAMES_WIDTH, find, find_range, invalid, wrong_state};
+use crate::local::cluster::Cluster;
+use crate::local::command::{Command, HELP};
+use crate::local::network::{FIRST_SIDE, HostId};
+use crate::local::shared::SharedCluster;
+use crate::show::names::ranges;
+use crate::show::table::aligned;
+use crate::show::terminal::Terminal;
+
+/// Returns the reply to a command.
+///
+/// # Errors
+/// The command does not apply to a node that it names.
+pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result<String, Refusal> {
+    let terminal = Terminal::now();
+    Ok(match command {
+        Command::Nothing | Command::Quit => String::new(),
+        Command::Help => HELP.to_owned(),
+        Command::Views => cluster.lock().await.views().text(&terminal),
+        Command::Nodes => node_table(&*cluster.lock().await),
+        Command::Act(action) => cluster.perform(action).await?,
+        Command::Tag { nodes, tags } => {
+            let cluster = cluster.lock().await;
+            let nodes = all_running(&cluster, &nodes)?;
+            for node in &nodes {
+                node.change_tags(tags.iter().map(|(key, value)| (key, Some(value)))).await?;
+            }
+            format!("tagged {}", names(&nodes))
+        }
+        Command::Serve { nodes, serving } => {
+            let cluster = cluster.lock().await;
+            let nodes = all_running(&cluster, &nodes)?;
+            for node in &nodes {
+                node.set_serving(serving).await?;
+            }
+            format!("set {} to {}", names(&nodes), serving.as_str())
+        }
+        Command::Members { observer } => {
+            members::overview(&view_of(&*cluster.lock().await, observer.as_deref())?, &terminal)
+        }
+        Command::Explain { member, observer } => {
+            let cluster = cluster.lock().await;
+            let view = view_of(&cluster, observer.as_deref())?;
+            // A member that joined from outside has no slot.
+            let name = find(&cluster, &member).map_or(&member, |host| &cluster.slots()[host].name);
+            let member = view.members.iter().find(|it| it.name == *name).ok_or_else(|| {
+                let message = format!("{} knows no member {}", view.node, escape_controls(name));
+                invalid(message, "type members for a list")
+            })?;
+            explain::without_checks(member, &view, &terminal)
+        }
+    })
+}
+
+fn running(cluster: &Cluster, host: HostId) -> Result<&Node, Refusal> {
+    let slot = &cluster.slots()[host];
+    slot.running().ok_or_else(|| wrong_state(&slot.name, slot.state))
+}
+
+fn all_running<'a>(cluster: &'a Cluster, names: &[String]) -> Result<Vec<&'a Node>, Refusal> {
+    let mut hosts = std::collections::BTreeSet::new();
+    for name in names {
+        hosts.extend(find_range(cluster, name)?);
+    }
+    hosts.into_iter().map(|host| running(cluster, host)).collect()
+}
+
+fn names(nodes: &[&Node]) -> String {
+    ranges(nodes.iter().map(|node| node.name()), NAMES_WIDTH)
+}
+
+/// The view of the named node, or of the first node that runs.
+fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<View, Refusal> {
+    let node = match observer {
+        Some(name) => running(cluster, find(cluster, name)?),
+        None => cluster
+            .running()
+            .next()
+            .ok_or_else(|| invalid("no node runs".to_owned(), "restart one")),
+    };
+    node.map(View::of)
+}
+
+fn node_table(cluster: &Cluster) -> String {
+    let rows = cluster.slots().iter().enumerate().map(|(host, slot)| {
+        let side = cluster.network().hosts().side(host);
+        let side = if side == FIRST_SIDE { String::new() } else { side.to_string() };
+        let state = slot.state.words().to_owned();
+        vec![slot.name.clone(), state, slot.address.to_string(), side]
+    });
+    aligned(["node", "state", "address", "partition"].map(str::to_owned).to_vec(), rows)
+}

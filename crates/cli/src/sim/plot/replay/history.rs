@@ -9,6 +9,7 @@ use headcount_sim::Simulation;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::sim::progress::RunProgress;
 use crate::sim::views::{self, Fingerprint};
 
 /// Views are read at most this many times. Larger views take longer, so they are read less often.
@@ -26,7 +27,7 @@ const SERVING: [Serving; 4] =
     [Serving::Serving, Serving::Starting, Serving::Draining, Serving::NotServing];
 
 /// What an observer says about a member. 0: it does not list the member, or does not run. Otherwise
-/// 1 + status + 4 * serving state + 16 * the number of the member's tags.
+/// 1 + status + 4 * serving state + 16 if it is unreachable + 32 * the number of the member's tags.
 type State = u32;
 
 /// A member and an observer, by their numbers.
@@ -51,7 +52,11 @@ pub(in crate::sim::plot) struct History {
 }
 
 /// Runs a simulation to `duration`, and records its views.
-pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Duration) -> History {
+pub(in crate::sim::plot) fn record(
+    simulation: &mut Simulation,
+    duration: Duration,
+    run: &RunProgress,
+) -> History {
     let duration_ms = (duration.as_micros().div_ceil(1_000) as u64).max(1);
     let steps = (1..18).flat_map(|power| [1, 2, 5].map(|factor| factor * 10_u64.pow(power)));
     let every = simulation.len().div_ceil(OBSERVERS_MAX);
@@ -62,7 +67,7 @@ pub(in crate::sim::plot) fn record(simulation: &mut Simulation, duration: Durati
     simulation.follow_updates();
     for tick in 0..=duration_ms.div_ceil(step_ms) {
         let at_ms = (tick * step_ms).min(duration_ms);
-        simulation.run_until(Time::ZERO + Duration::from_millis(at_ms).min(duration));
+        run.run_until(simulation, Time::ZERO + Duration::from_millis(at_ms).min(duration));
         // Nodes that join later may add as many observers again.
         for (observer, node) in
             (0..simulation.len()).step_by(every).take(2 * OBSERVERS_MAX).enumerate()
@@ -148,7 +153,7 @@ impl Recorder {
             self.observers.push(Observer { label, ..Observer::default() });
         }
         let row = &mut self.observers[observer];
-        let fingerprint = views::fingerprint(simulation, node);
+        let mut fingerprint = views::fingerprint_with_reach(simulation, node);
         if fingerprint.is_some() && fingerprint == row.fingerprint {
             return;
         }
@@ -157,6 +162,8 @@ impl Recorder {
             if let Some(&number) = self.numbers.get(member.name().as_str()) {
                 states[number] = self.members[number].state(&member);
             }
+            // The member can become reachable without a change of the table.
+            fingerprint = fingerprint.filter(|_| !(member.is_live() && member.is_unreachable()));
         }
         for (number, state) in states.iter().enumerate() {
             if row.states.get(number).unwrap_or(&0) != state {
@@ -203,7 +210,7 @@ impl Subject {
             self.tags.insert(member.tags().clone(), number);
             number
         });
-        1 + status + 4 * serving + 16 * tags
+        1 + status + 4 * serving + 16 * State::from(member.is_unreachable()) + 32 * tags
     }
 }
 

@@ -26,14 +26,14 @@ fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
     let path = |name: &str| format!("{}/{name}", folder.path().display());
     let contents = |name| headcount(&["ticket", "--from", &path(name)]).stdout;
     let [old, both, new] = ["ticket", "first-ticket", "second-ticket"].map(contents);
-    let header = "# cluster: headcount\n# seeds: 10.0.0.5:7946 10.0.0.6:7946\n";
+    let header = "# cluster: production\n# seeds: 10.0.0.5:7946 10.0.0.6:7946\n";
     let [old, both, new] = [&old, &both, &new].map(|it| it.strip_prefix(header).expect(it));
     assert!(old != new && both == format!("{new}{old}"));
 
     // Each step of the rotation joins the step before, here through a seed on loopback.
     for [before, after] in [["ticket", "first-ticket"], ["first-ticket", "second-ticket"]] {
         let keys = headcount(&["ticket", "--from", &path(before)]).stdout;
-        let a = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &[]);
+        let a = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &["--cluster", "production"]);
         let ticket = headcount(&["ticket", "--from", &path(after), "--seed", &a.gossip]).stdout;
         let _b = Agent::start_with(&[("HEADCOUNT_TICKET", &ticket)], "b", &[]);
         eventually("it joins", || a.members().len() == 2);

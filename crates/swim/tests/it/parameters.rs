@@ -101,11 +101,13 @@ fn a_member_that_cannot_use_new_parameters_keeps_its_own_and_requests_them_once(
     let (now, before) = (net.now, net.engine(0).parameters());
     net.engine(3).set_parameters(now, Detector::Observers, SECOND * 10).expect("in range");
     net.run(SECOND * 10);
-    let exchanges = net.engine(0).stats().exchanges_stream;
+    let refused = net.engine(0).stats().parameters_refused;
     net.run(SECOND * 60);
-    assert_eq!(net.engine(0).parameters(), before);
-    assert!(net.engine(0).stats().parameters_refused + net.engine(0).stats().exchanges_stream > 0);
-    assert_eq!(net.engine(0).stats().exchanges_stream, exchanges);
+    // It takes the epoch, because it merges the other facts and passes all of them on.
+    let after = net.engine(0).parameters();
+    assert_eq!((after.detection_time, after.period), (before.detection_time, before.period));
+    assert!(refused > 0);
+    assert_eq!(net.engine(0).stats().parameters_refused, refused);
     assert!(net.engine(4).parameters().epoch > 0);
 }
 

@@ -105,15 +105,17 @@ async fn a_seat_that_is_given_back_while_an_answer_travels_is_taken_at_once() {
 async fn the_fittest_candidate_is_next() {
     let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let c = start("c", &[a.address().to_string()]).await;
-    let seat = group(&c, &arbiter).campaign().await;
+    // The head start is a share of the lease. Candidates also ask once per lease, which must not meet the resignation.
+    let lease = Duration::from_secs(30);
+    let seat = group(&c, &arbiter).lease(lease).campaign().await;
     let stand = |node: &Node, fitness| {
-        let group = group(node, &arbiter).fitness(move || fitness);
+        let group = group(node, &arbiter).lease(lease).fitness(move || fitness);
         tokio::spawn(async move { group.campaign().await })
     };
     let (less, more): (_, tokio::task::JoinHandle<Seat>) = (stand(&a, 1), stand(&b, 2));
     // Both have told each other how fit they are.
     for node in [&a, &b] {
-        while followers(node, "g") != ["a", "b"] {
+        while followers(node, "g") != ["a", "b"] || leader(node, "g").is_none() {
             sleep(Duration::from_millis(5)).await;
         }
     }

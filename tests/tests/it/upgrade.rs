@@ -280,7 +280,8 @@ fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
         all_have("/v1/bans", &|bans| !has_ban(bans, "x"));
         victim.kill();
         all_have("/v1/health", &|health| health["missing"] == 1);
-        succeed(first, &format!("forget {dead} --yes"));
+        let forgot = run(first, &format!("forget {dead} --yes"));
+        assert!(forgot.stdout.ends_with(b"after a minute\n"), "{forgot:?}");
         all_have("/v1/bans", &|bans| has_ban(bans, dead));
         all_have("/v1/health", &|health| health["missing"] == 0);
     }

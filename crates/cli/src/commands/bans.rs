@@ -22,6 +22,9 @@ use crate::{input, output};
 /// How long `headcount forget` bans a name in a cluster with older releases: long enough for all members to notice.
 const FORGET_FOR: Duration = Duration::from_secs(60);
 
+/// The reason of such a ban.
+const FORGET_REASON: &str = "forgotten";
+
 /// How often `headcount forget --all-down` looks for room in a full list of bans.
 const BANS_POLL: Duration = Duration::from_secs(5);
 
@@ -173,7 +176,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         );
         return Err(Failure::input(format!("member {name}"), problem));
     }
-    say(&format!("{name} is forgotten"))
+    say(&format!("{name} is forgotten{}", ban_notice(&agent).await?))
 }
 
 /// With older releases, each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
@@ -200,7 +203,7 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
         }
         let done = plural(forgotten, "member");
         if pending.is_empty() {
-            return say(&format!("forgot {done}"));
+            return say(&format!("forgot {done}{}", ban_notice(agent).await?));
         }
         let progress = format!("forgot {done}, {} to go", pending.len());
         if last_progress.elapsed() > FORGET_FOR * 2 {
@@ -232,10 +235,17 @@ async fn forget_names(agent: &Agent, names: &[String]) -> Result<Vec<String>, Fa
     let names = &names[..names.len().min(MAX_BANS.saturating_sub(bans.len()))];
     for name in names {
         let duration = humantime::format_duration(FORGET_FOR).to_string();
-        let request = Evict { name: name.clone(), duration, reason: "forgotten".to_owned() };
+        let request = Evict { name: name.clone(), duration, reason: FORGET_REASON.to_owned() };
         let _: Evict = agent.send(Method::POST, "/v1/evict", &request).await?;
     }
     Ok(names.to_vec())
+}
+
+/// Tells the operator if older members have needed bans.
+async fn ban_notice(agent: &Agent) -> Result<&'static str, Failure> {
+    let bans: Vec<BanView> = agent.get("/v1/bans").await?;
+    let has_banned = bans.iter().any(|ban| ban.reason == FORGET_REASON);
+    Ok(if has_banned { "; a forgotten member may return after a minute" } else { "" })
 }
 
 fn is_live(view: &View, name: &str) -> bool {

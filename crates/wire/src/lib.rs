@@ -16,8 +16,7 @@ mod compact;
 mod datagram;
 mod encode;
 mod error;
-#[doc(hidden)]
-pub mod facts;
+mod facts;
 mod fast;
 mod header;
 mod heartbeat;
@@ -46,6 +45,8 @@ pub use datagram::{
     decode_datagram_with_proofs,
 };
 pub use error::DecodeError;
+#[doc(hidden)]
+pub use facts::{BanFact, FACTS_VERSION, Facts, FactsMessage};
 pub use header::MAGIC;
 pub use heartbeat::{Heartbeat, Vitals};
 pub use parameters::Parameters;

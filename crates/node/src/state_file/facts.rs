@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use headcount_state::{Claim, Instance, Life, MemberId, Name, Status, Time, Update, Version};
 use headcount_swim::{Ban, Engine, Parameters, StoredFacts};
-use headcount_wire::MAX_BANS;
-use headcount_wire::facts::{BanFact, Facts};
+use headcount_wire::{BanFact, Facts, MAX_BANS};
 use serde::{Deserialize, Serialize};
 
 use crate::shared::Persistent;

@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 
 use headcount_state::{Attributes, MemberId, Time};
-use headcount_wire::facts::{Facts, FactsMessage};
-use headcount_wire::{Ban, Heartbeat, Hello, Parameters};
+use headcount_wire::{Ban, Facts, FactsMessage, Heartbeat, Hello, Parameters};
 
 use crate::engine::Engine;
 use crate::facts::older;

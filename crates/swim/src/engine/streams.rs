@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use headcount_state::{Time, Update};
-use headcount_wire::facts::FactsMessage;
 use headcount_wire::{
-    Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_facts, encode_frame,
-    encode_frame_with_datagrams, encode_frame_with_facts,
+    FactsMessage, Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_facts,
+    encode_frame, encode_frame_with_datagrams, encode_frame_with_facts,
 };
 
 use crate::engine::Engine;

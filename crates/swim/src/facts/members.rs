@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headcount_state::{Claim, DelayMap, MemberId, Status, Time, Update};
-use headcount_wire::facts::Facts;
+use headcount_wire::Facts;
 
 /// At most this many claims are kept.
 pub(super) const CLAIMS_MAX: usize = 16_384;

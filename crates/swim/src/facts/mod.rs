@@ -23,8 +23,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use headcount_state::{MemberId, Time};
-use headcount_wire::facts::{Facts, FactsMessage};
-use headcount_wire::{Ban, update_bytes};
+use headcount_wire::{Ban, Facts, FactsMessage, update_bytes};
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};

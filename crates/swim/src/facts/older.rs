@@ -8,8 +8,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use headcount_state::{Instance, Life, MemberId, Status, Table, Update};
-use headcount_wire::facts::{BanFact, FACTS_VERSION, Facts, FactsMessage};
-use headcount_wire::{Ban, Heartbeat, Hello, MAX_BANS, Parameters};
+use headcount_wire::{
+    Ban, BanFact, FACTS_VERSION, Facts, FactsMessage, Heartbeat, Hello, MAX_BANS, Parameters,
+};
 
 use crate::facts::doubt::ESTABLISHED_AFTER;
 use crate::ground::hosts::other_hosts;

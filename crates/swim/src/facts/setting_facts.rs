@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use headcount_state::MemberId;
-use headcount_wire::facts::{BanFact, Facts};
-use headcount_wire::{Ban, Parameters};
+use headcount_wire::{Ban, BanFact, Facts, Parameters};
 
 use crate::facts::older::OlderSettings;
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use headcount_state::{MemberId, Name, Time};
-use headcount_wire::facts::{BanFact, Facts, FactsMessage};
-use headcount_wire::{Ban, MAX_BAN_REASON_BYTES, MAX_BANS, Parameters};
+use headcount_wire::{
+    Ban, BanFact, Facts, FactsMessage, MAX_BAN_REASON_BYTES, MAX_BANS, Parameters,
+};
 
 use crate::facts::older;
 use crate::facts::setting_facts::SettingFacts;

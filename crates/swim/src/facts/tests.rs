@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{Claim, Name, Status, Update, Version};
-use headcount_wire::facts::BanFact;
 use headcount_wire::{
-    AttributesPool, Frame, Hello, PROTOCOL, Parameters, Purpose, StreamFrame,
+    AttributesPool, BanFact, Frame, Hello, PROTOCOL, Parameters, Purpose, StreamFrame,
     decode_frame_with_facts, encode_frame_with_facts,
 };
 use proptest::collection::vec;

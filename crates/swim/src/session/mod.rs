@@ -36,10 +36,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use headcount_state::{MemberId, Update};
-use headcount_wire::facts::FactsMessage;
 use headcount_wire::{
-    ChunkBuilder, ClusterId, DecodeError, Frame, Heartbeat, Hello, Process, Purpose, Refuse,
-    RefuseCode, Target, decode_frame,
+    ChunkBuilder, ClusterId, DecodeError, FactsMessage, Frame, Heartbeat, Hello, Process, Purpose,
+    Refuse, RefuseCode, Target, decode_frame,
 };
 
 use crate::event::SeedError;

@@ -1,8 +1,7 @@
 //! The server side of a stream: it accepts the caller, or refuses it with a reason.
 
 use headcount_state::{Attributes, MemberId};
-use headcount_wire::facts::FACTS_VERSION;
-use headcount_wire::{Frame, Hello, Purpose, Refuse, RefuseCode};
+use headcount_wire::{FACTS_VERSION, Frame, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::ground::context::{Context, own_record};
 use crate::session::Sessions;

@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use headcount_state::MemberId;
-use headcount_wire::Frame;
-use headcount_wire::facts::FactsMessage;
+use headcount_wire::{FactsMessage, Frame};
 
 use crate::ground::streams::Role;
 

@@ -1,8 +1,11 @@
 //! The merge of members' failures, returns and leaves.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use headcount_state::{Claim, DelayMap, MemberId, Status, Time, Update};
+use headcount_state::{
+    Attributes, Claim, DelayMap, Evidence, Instance, MemberId, Status, Time, Update, Version,
+};
 use headcount_wire::Facts;
 
 /// At most this many claims are kept.
@@ -15,11 +18,37 @@ const BUCKETS: usize = 64;
 /// member counts as left, which outranks its failure.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberFacts {
-    failures: DelayMap<MemberId, Box<Update>>,
+    failures: DelayMap<MemberId, Box<Failure>>,
     /// Returns and leaves.
     others: DelayMap<MemberId, Claim>,
     /// For each bucket, the exclusive or of the hashes of its claims.
     buckets: [u32; BUCKETS],
+}
+
+/// An update without its member id and age, which the map has.
+#[derive(Clone, Debug)]
+struct Failure {
+    version: Version,
+    over: Option<Instance>,
+    attributes: Option<Arc<Attributes>>,
+    accuser: Option<MemberId>,
+    evidence: Option<Evidence>,
+}
+
+impl Failure {
+    fn of(update: &Update) -> Failure {
+        let Update { claim, attributes, accuser, evidence, .. } = update.clone();
+        Failure { version: claim.version, over: claim.over, attributes, accuser, evidence }
+    }
+
+    fn claim(&self, id: MemberId) -> Claim {
+        Claim { id, version: self.version, over: self.over }
+    }
+
+    fn update(&self, id: MemberId) -> Update {
+        let Failure { attributes, accuser, evidence, .. } = self.clone();
+        Update { attributes, accuser, evidence, ..Update::claim(self.claim(id)) }
+    }
 }
 
 impl Default for MemberFacts {
@@ -45,7 +74,9 @@ impl MemberFacts {
             self.remove(claim.id);
             self.buckets[bucket(claim.id)] ^= Facts::claim_hash(claim);
             match claim.status() {
-                Status::Failed => self.failures.insert(claim.id, Box::new(update.clone()), since),
+                Status::Failed => {
+                    self.failures.insert(claim.id, Box::new(Failure::of(update)), since)
+                }
                 _ => self.others.insert(claim.id, claim, since),
             }
             if self.failures.len() + self.others.len() > CLAIMS_MAX {
@@ -63,20 +94,20 @@ impl MemberFacts {
     /// Drops the oldest claim up to `time`; failures go last. Returns whether there was one.
     fn drop_oldest(&mut self, time: Time) -> bool {
         let other = self.others.pop_due(time).map(|(_, claim)| claim);
-        let claim = other.or_else(|| Some(self.failures.pop_due(time)?.1.claim));
+        let claim = other.or_else(|| self.failures.pop_due(time).map(|(id, it)| it.claim(id)));
         claim.inspect(|claim| self.buckets[bucket(claim.id)] ^= Facts::claim_hash(*claim)).is_some()
     }
 
     fn remove(&mut self, id: MemberId) {
         if let Some(claim) =
-            self.others.remove(id).or_else(|| Some(self.failures.remove(id)?.claim))
+            self.others.remove(id).or_else(|| Some(self.failures.remove(id)?.claim(id)))
         {
             self.buckets[bucket(id)] ^= Facts::claim_hash(claim);
         }
     }
 
     pub(crate) fn claim(&self, id: MemberId) -> Option<Claim> {
-        self.others.get(id).copied().or_else(|| Some(self.failures.get(id)?.claim))
+        self.others.get(id).copied().or_else(|| Some(self.failures.get(id)?.claim(id)))
     }
 
     fn since(&self, id: MemberId) -> Option<Time> {
@@ -85,7 +116,7 @@ impl MemberFacts {
 
     /// The fact about a member, with its age.
     pub(crate) fn get(&self, now: Time, id: MemberId) -> Option<Update> {
-        let failure = self.failures.get(id).map(|update| Update::clone(update));
+        let failure = self.failures.get(id).map(|failure| failure.update(id));
         let update = failure.or_else(|| self.others.get(id).copied().map(Update::claim))?;
         Some(Update { age: now.since(self.since(id)?), ..update })
     }
@@ -113,7 +144,7 @@ impl MemberFacts {
 
     pub(super) fn heap_bytes(&self) -> usize {
         self.failures.heap_bytes()
-            + self.failures.len() * size_of::<Update>()
+            + self.failures.len() * size_of::<Failure>()
             + self.others.heap_bytes()
     }
 }

@@ -68,6 +68,9 @@ pub struct Scenario {
     /// Whether the run checks the completeness that the detector `observers` promises for up to 100 members.
     #[serde(default, skip_serializing_if = "is_default")]
     pub completeness: bool,
+    /// How far the probe schedule has advanced when a process starts. By default it follows from the seed.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    pub(crate) probe_phase: Option<Duration>,
     /// Settings of the engines.
     #[serde(default, skip_serializing_if = "is_default")]
     pub engine: EngineSettings,
@@ -315,6 +318,7 @@ impl Scenario {
             sealed: false,
             lease: None,
             completeness: false,
+            probe_phase: None,
             engine: EngineSettings::default(),
             network: NetworkSettings::default(),
             start: Start::default(),

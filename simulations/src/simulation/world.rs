@@ -20,6 +20,10 @@ use crate::simulation::event_queue::EventQueue;
 use crate::simulation::node::Node;
 use crate::simulation::trace_hash::TraceHash;
 use crate::simulation::translation::Translations;
+use crate::util::random::{derive, fraction};
+
+/// The periods in which each observer of a member has its turn.
+const PROBE_CYCLE: u32 = 8;
 
 /// A caller gives up after this time.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
@@ -69,6 +73,13 @@ impl World {
             ground_truth: GroundTruth::default(),
             recorder: Recorder::default(),
         }
+    }
+
+    /// How far the probe schedule has advanced when a process starts. Without this shift, a fault at a given time
+    /// would meet each member at the same point between two probes, whatever the seed.
+    pub(crate) fn probe_phase(&self) -> Duration {
+        let share = fraction(derive(self.seed, "probe phase", 0));
+        self.scenario.probe_phase.unwrap_or((self.config.period * PROBE_CYCLE).mul_f64(share))
     }
 
     /// The engine of a node, while its process runs.

@@ -67,6 +67,10 @@ impl FailureDetector {
         }
     }
 
+    pub(crate) fn advance_clock(&mut self, now: Time, by: Duration) {
+        self.watch.clock.advance(now, by);
+    }
+
     /// A ping has reached this process.
     pub(crate) fn pinged(&mut self, now: Time) {
         self.inbound.reached(now);

@@ -1,5 +1,7 @@
 //! Bootstrap: a new engine starts with a given member list, instead of joining through a seed.
 
+use std::time::Duration;
+
 use headcount_fanout::Peers;
 use headcount_state::{Life, MemberId, Outcome, Time, Trust, Update};
 
@@ -47,6 +49,12 @@ impl Engine {
             self.reconnect.seed_answered(address, member);
         }
         self.update_timers(now);
+    }
+
+    /// Shifts the times at which members are probed. For the simulator, and no part of the API.
+    #[doc(hidden)]
+    pub fn advance_probe_schedule(&mut self, now: Time, by: Duration) {
+        self.detector.advance_clock(now, by);
     }
 
     /// Starts with the lives that had ended in an earlier run. Call it on a new engine.

@@ -62,7 +62,7 @@ impl Simulation {
 
     /// Starts a process on a node without one, but sends nothing yet. Returns whether it did.
     pub(super) fn boot(&mut self, index: usize) -> bool {
-        let now = self.world.now;
+        let (now, probe_phase) = (self.world.now, self.world.probe_phase());
         let Some(node) = self.world.nodes.get_mut(index).filter(|node| node.running.is_none())
         else {
             return false;
@@ -80,6 +80,7 @@ impl Simulation {
         engine.set_rules(self.rules);
         engine.share_attributes(self.attributes.clone());
         engine.set_seeds(node.seeds(&self.seeds));
+        engine.advance_probe_schedule(now, probe_phase);
         let process = self.world.ground_truth.started(now, index, node.name.id(), instance);
         let clock = ProcessClock::new(now, node.fast_ppm);
         let running = node.running.insert(Running::new(engine, process, clock, now));

@@ -117,6 +117,11 @@ impl PeriodClock {
         self.set = false;
     }
 
+    pub(crate) fn advance(&mut self, now: Time, by: Duration) {
+        let cycle_us = self.period_us as u128 * OBSERVERS as u128;
+        self.shift(now, (by.as_micros() % cycle_us) as i64);
+    }
+
     fn shift(&mut self, now: Time, by: i64) {
         self.reading_us = self.reading_us(now) + by;
         self.at = now;

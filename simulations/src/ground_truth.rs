@@ -212,8 +212,20 @@ impl GroundTruth {
 
     /// Whether a fault affected `node` itself at any time in `from..=to`.
     pub(crate) fn troubled(&self, node: usize, from: Time, to: Time) -> bool {
-        let all = self.troubles.values().flatten();
-        all.into_iter().any(|t| t.node == node && t.from <= to && t.to >= from)
+        self.troubles(node, from, to).next().is_some()
+    }
+
+    /// Those faults: the key of each, and when it began and ended.
+    pub(crate) fn troubles(
+        &self,
+        node: usize,
+        from: Time,
+        to: Time,
+    ) -> impl Iterator<Item = (u64, Time, Time)> {
+        self.troubles.iter().flat_map(move |(key, all)| {
+            let during = all.iter().filter(move |t| t.node == node && t.from <= to && t.to >= from);
+            during.map(|trouble| (*key, trouble.from, trouble.to))
+        })
     }
 
     /// Whether any node was impaired or apart from others during all of `from..=to`.

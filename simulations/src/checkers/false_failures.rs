@@ -1,25 +1,46 @@
 //! Checks that no member is declared failed that runs and is reachable.
 //!
-//! A failure is false if the named process still runs, no fault has recently affected its node, and
-//! no partition has recently separated it from the observer. So a failure of a member on the
-//! observer's own side is false even while a partition heals. A failure for a bad link is not: a
-//! partition that comes and goes makes the links across it bad, and most members may be there. Nor is
-//! that of the only other member that an impaired node knows: it cannot tell whose fault it is.
+//! A failure of a running process is false, unless one of these was true shortly before:
+//!
+//! - A fault of its node went beyond the guarantees (`harm.rs`). The detectors `swim` and `lifeguard` guarantee
+//!   nothing, so with them any fault of the node counts.
+//! - A partition separated it from the observer. A failure for a bad link needs only a partition: if that comes and
+//!   goes, the links across it are bad, and most members may be there.
+//! - It was the only other member that the observer knew, and a fault of the observer went beyond the guarantees.
+//! - The observer lost most of its pings, and takes the report back within a few seconds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount_state::Reason;
+use headcount_state::{MemberId, Reason, Time};
+use headcount_swim::Detector;
 
+use crate::checkers::harm::Harms;
 use crate::checkers::{Metrics, Violations};
 use crate::ground_truth::GroundTruth;
 use crate::record::{EventKind, ObservedEvent};
 use crate::report::Check;
+use crate::scenario::Scenario;
+
+/// With `observers`, a fault excuses failures for this many detection times after its end. Two rounds of a link test
+/// take almost that long.
+const EXCUSED_FOR: u32 = 3;
+
+/// A lossy node takes a false report back within this many detection times.
+const CORRECTED_AFTER: u32 = 2;
 
 #[derive(Debug)]
 pub(crate) struct FalseFailures {
     /// For this long after it ended, a fault still excuses failures.
     trust: Duration,
+    /// How long a crash proof may spread.
+    patience: Duration,
+    /// `None` if the detector gives no guarantees.
+    harms: Option<Harms>,
+    correction_time: Duration,
     required: bool,
+    /// The false reports of lossy nodes that still stand, by the reporting process and the member.
+    uncorrected: BTreeMap<(usize, Option<MemberId>), ObservedEvent>,
     violations: Violations,
     false_proofs: Violations,
     /// Those at healthy observers: FP- of the Lifeguard paper, section V.
@@ -29,11 +50,18 @@ pub(crate) struct FalseFailures {
 }
 
 impl FalseFailures {
-    pub(crate) fn new(trust: Duration, required: bool) -> FalseFailures {
-        let (violations, false_proofs) = Default::default();
+    /// With `swim` and `lifeguard`, a fault excuses failures for `patience` after its end.
+    pub(crate) fn new(scenario: &Scenario, patience: Duration) -> FalseFailures {
+        let config = scenario.engine.config();
+        let harms = (config.detector == Detector::Observers).then(|| Harms::new(scenario));
+        let (uncorrected, violations, false_proofs) = Default::default();
         FalseFailures {
-            trust,
-            required,
+            trust: if harms.is_some() { config.detection_time * EXCUSED_FOR } else { patience },
+            patience,
+            harms,
+            correction_time: config.detection_time * CORRECTED_AFTER,
+            required: scenario.expect.no_false_failures,
+            uncorrected,
             violations,
             false_proofs,
             at_healthy: 0,
@@ -43,33 +71,56 @@ impl FalseFailures {
     }
 
     pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
-        let ObservedEvent { at, observer, kind, reason, .. } = *event;
+        let ObservedEvent { at, observer, kind, .. } = *event;
         self.suspected += u64::from(kind == EventKind::Suspected);
+        if matches!(kind, EventKind::Recovered | EventKind::Restarted | EventKind::Joined) {
+            self.uncorrected.remove(&(event.process, event.subject));
+        }
         if kind != EventKind::Failed || !event.by_member {
             return;
         }
         self.failed += 1;
-        let since = at - self.trust;
-        let process = event.life.and_then(|life| truth.instance(life.instance));
-        let excused = process.is_some_and(|subject| {
-            (event.alone && truth.troubled(observer, since, at))
-                || subject.ended.is_some()
-                || truth.troubled(subject.node, since, at)
-                || truth.apart(observer, subject.node, since, at)
-                || (reason == Some(Reason::Link) && truth.had_partition(since, at))
-        });
-        if excused {
+        if self.is_excused(truth, event, at) {
             return;
         }
-        self.at_healthy += u64::from(!truth.troubled(observer, since, at));
-        self.violations.add(|| match process {
-            Some(subject) => {
-                format!("{at}: node {observer} reports that node {} failed; it runs", subject.node)
+        let since = at - self.trust;
+        if self.harms.as_ref().is_some_and(|it| it.is_lossy(truth, observer, (since, at))) {
+            self.uncorrected.entry((event.process, event.subject)).or_insert(*event);
+        } else {
+            self.at_healthy += u64::from(!truth.troubled(observer, since, at));
+            self.violations.add(|| describe(truth, event));
+        }
+    }
+
+    /// Counts the false reports of lossy nodes that have stood for too long.
+    pub(crate) fn sampled(&mut self, now: Time, truth: &GroundTruth) {
+        let made_by = now - self.correction_time;
+        let overdue = self.uncorrected.extract_if(.., |_, report| report.at < made_by);
+        for (_, report) in overdue.collect::<Vec<_>>() {
+            let is_running = truth.process(report.process).is_some_and(|it| it.ended.is_none());
+            if is_running && !self.is_excused(truth, &report, now) {
+                self.violations.add(|| {
+                    format!("{}, and at {now} the report still stands", describe(truth, &report))
+                });
             }
-            None => {
-                format!("{at}: node {observer} reports a failure of a process that never existed")
-            }
-        });
+        }
+    }
+
+    /// Whether anything up to `now` justifies the report of a failure.
+    fn is_excused(&self, truth: &GroundTruth, report: &ObservedEvent, now: Time) -> bool {
+        let ObservedEvent { at, observer, reason, .. } = *report;
+        let since = at - self.trust;
+        let may_fail = |node| match &self.harms {
+            Some(harms) => harms.may_fail(truth, node, reason, (since, now)),
+            None => truth.troubled(node, since, now),
+        };
+        report.life.and_then(|life| truth.instance(life.instance)).is_some_and(|subject| {
+            subject.ended.is_some()
+                || truth.apart(observer, subject.node, since, now)
+                || (reason == Some(Reason::Link) && truth.had_partition(since, now))
+                || may_fail(subject.node)
+                || (report.alone && may_fail(observer))
+        })
     }
 
     /// A will proved this failure. No pause, loss or partition excuses that for a process that runs.
@@ -77,7 +128,7 @@ impl FalseFailures {
         let ObservedEvent { at, observer, life, .. } = *event;
         let process = life.and_then(|life| truth.process(truth.only_process(life.instance)?));
         if let Some(node) = process.filter(|it| it.ended.is_none()).map(|it| it.node)
-            && !truth.had_closed_ports(node, at - self.trust)
+            && !truth.had_closed_ports(node, at - self.patience)
         {
             self.false_proofs.add(|| {
                 format!("{at}: node {observer} has a crash proof for node {node}, which runs")
@@ -104,6 +155,14 @@ impl FalseFailures {
     }
 }
 
+fn describe(truth: &GroundTruth, report: &ObservedEvent) -> String {
+    let ObservedEvent { at, observer, life, .. } = *report;
+    match life.and_then(|life| truth.instance(life.instance)).map(|subject| subject.node) {
+        Some(node) => format!("{at}: node {observer} reports that node {node} failed; it runs"),
+        None => format!("{at}: node {observer} reports a failure of a process that never existed"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,10 +171,64 @@ mod tests {
     use crate::network::Sides;
     use crate::record::observed_event::fixture::event;
 
+    /// A checker for a scenario with these faults, which all affect node 1, and the ground truth at its end.
+    fn with_faults(faults: &[&str]) -> (FalseFailures, GroundTruth) {
+        let faults: Vec<_> =
+            faults.iter().map(|it| format!("{{ {it}, nodes = ['n1'] }}")).collect();
+        let text =
+            format!("name = 'x'\nnodes = 3\nduration = '99s'\nfaults = [{}]", faults.join(","));
+        let (scenario, mut truth) = (Scenario::from_toml(&text).unwrap(), cluster(3));
+        for (key, (begins, ends)) in (0..).zip(scenario.fault_times()) {
+            truth.trouble_begins(Time::ZERO + begins, key, &[1]);
+            truth.trouble_ends(Time::ZERO + ends.unwrap_or(scenario.duration), key);
+        }
+        (FalseFailures::new(&scenario, Duration::from_secs(60)), truth)
+    }
+
     fn check(truth: &GroundTruth, events: &[ObservedEvent]) -> (bool, u64) {
-        let mut checker = FalseFailures::new(Duration::from_secs(10), true);
+        let (mut checker, _) = with_faults(&[]);
         events.iter().for_each(|s| checker.observe(truth, s));
         (checker.finish(&mut Metrics::new()).unwrap().pass, checker.at_healthy)
+    }
+
+    #[test]
+    fn only_a_recent_fault_beyond_the_guarantees_excuses_a_failure() {
+        let stall = "kind = 'freeze', at = '20s', until = '24s'";
+        let no_udp = "kind = 'block', at = '1s', protocol = 'udp'";
+        let some_loss = "kind = 'loss', at = '1s', rate = 0.1";
+        let cases: &[(&[&str], bool)] = &[
+            (&[stall], false),
+            (&[stall, "kind = 'freeze', at = '25s', until = '29s'"], false),
+            (&[stall, "kind = 'freeze', at = '24s', until = '25s'"], true),
+            (&[stall, some_loss], true),
+            (&["kind = 'freeze', at = '1s', until = '60s', frozen = '4s', open = '1s'"], false),
+            (&["kind = 'freeze', at = '20s', until = '24.1s'"], true),
+            (&["kind = 'freeze', at = '1s', until = '14s'"], false),
+            (&[some_loss], false),
+            (&["kind = 'loss', at = '1s', rate = 0.3"], true),
+            (&["kind = 'duplicate', at = '1s', rate = 1"], false),
+            (&["kind = 'delay', at = '1s', by = '400ms'"], false),
+            (&["kind = 'delay', at = '1s', by = '600ms'"], true),
+            (&[no_udp], false),
+            (&[no_udp, "kind = 'block', at = '1s', protocol = 'tcp'"], true),
+        ];
+        for (faults, is_excused) in cases {
+            let (mut checker, truth) = with_faults(faults);
+            checker.observe(&truth, &event(30, 0, EventKind::Failed, 1));
+            assert_eq!(checker.violations.count() == 0, *is_excused, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn a_lossy_node_must_take_its_own_false_report_back_within_seconds() {
+        for (observer, corrected_at, violations) in [(1, 40, 0), (1, 41, 1), (0, 31, 1)] {
+            let (mut checker, truth) = with_faults(&["kind = 'loss', at = '1s', rate = 0.6"]);
+            checker.observe(&truth, &event(30, observer, EventKind::Failed, 2));
+            checker.sampled(at(corrected_at), &truth);
+            checker.observe(&truth, &event(corrected_at, observer, EventKind::Recovered, 2));
+            checker.sampled(at(99), &truth);
+            assert_eq!(checker.violations.count(), violations, "{observer}, {corrected_at}");
+        }
     }
 
     #[test]
@@ -138,8 +251,8 @@ mod tests {
         truth.separated(at(10), Some(Sides::new(&[vec![0, 1]])));
         truth.separated(at(20), None);
         assert!(check(&truth, &[event(15, 0, EventKind::Failed, 2)]).0);
-        assert!(check(&truth, &[event(29, 0, EventKind::Failed, 2)]).0);
-        assert!(!check(&truth, &[event(31, 0, EventKind::Failed, 2)]).0);
+        assert!(check(&truth, &[event(34, 0, EventKind::Failed, 2)]).0);
+        assert!(!check(&truth, &[event(36, 0, EventKind::Failed, 2)]).0);
         let own_side = event(21, 0, EventKind::Failed, 1);
         assert_eq!(check(&truth, &[own_side]), (false, 1));
         assert!(check(&truth, &[ObservedEvent { reason: Some(Reason::Link), ..own_side }]).0);

@@ -10,6 +10,7 @@ pub(crate) mod determinism;
 pub(crate) mod event_rules;
 pub(crate) mod false_failures;
 pub(crate) mod fault_traffic;
+pub(crate) mod harm;
 pub(crate) mod idle;
 pub(crate) mod incarnations;
 pub(crate) mod keys;
@@ -17,6 +18,7 @@ pub(crate) mod leaders;
 pub(crate) mod link_history;
 pub(crate) mod metric_rules;
 pub(crate) mod occupancy;
+pub(crate) mod pools;
 pub(crate) mod quorum;
 pub(crate) mod readmission;
 pub(crate) mod reconnection;
@@ -46,6 +48,7 @@ use incarnations::Incarnations;
 use keys::Keys;
 use leaders::Leaders;
 use occupancy::Occupancy;
+use pools::Pools;
 use quorum::Quorums;
 use readmission::Readmission;
 use reconnection::Reconnection;
@@ -124,6 +127,8 @@ pub(crate) struct Checkers {
     pub(crate) completeness: Option<Completeness>,
     /// As `completeness`, and only on a network without loss of its own.
     pub(crate) rejoining: Option<(Readmission, Reconnection)>,
+    /// As `completeness`.
+    pub(crate) pools: Option<Pools>,
     idle: Option<Idle>,
     pub(crate) false_failures: FalseFailures,
     announcements: Announcements,
@@ -158,12 +163,13 @@ impl Checkers {
             rejoining: (checks_guarantees && scenario.network.loss == 0.0).then(|| {
                 (Readmission::new(config.detection_time), Reconnection::new(config.detection_time))
             }),
+            pools: checks_guarantees.then(|| Pools::new(config.detection_time)),
             idle: expect.idle_within.map(|within| {
                 let faults = scenario.fault_times().map(|(at, _)| at);
                 Idle::new(within, faults.min().unwrap_or(scenario.duration))
             }),
             detection: Detection::new(expect.detect_within, expect.detect_after),
-            false_failures: FalseFailures::new(patience, expect.no_false_failures),
+            false_failures: FalseFailures::new(scenario, patience),
             announcements: Announcements::new(patience),
             versions: Versions::default(),
             events: EventRules::new(expect.events.clone(), scenario.nodes),
@@ -207,6 +213,7 @@ impl Checkers {
             checks.extend(readmission.finish(metrics));
             checks.push(reconnection.finish(metrics));
         }
+        checks.extend(self.pools.as_ref().map(Pools::finish));
         if scenario.completeness && self.completeness.is_none() {
             let why = "it applies only to the `observers` detector and up to 100 nodes";
             checks.push(Check::skipped("completeness", why));

@@ -148,7 +148,7 @@ impl Readmission {
         // Each fault, as the two processes of a link or twice the same.
         let (mut faults, mut is_lossy) = (Vec::new(), false);
         for (place, a) in survivors.iter().enumerate() {
-            faults.extend(a.impaired.then_some([a.process; 2]));
+            faults.extend((a.impaired || a.is_frozen).then_some([a.process; 2]));
             is_lossy |= a.impaired;
             for b in &survivors[..place] {
                 let Path { udp, tcp } = path(a.node, b.node);

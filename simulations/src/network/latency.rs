@@ -67,6 +67,16 @@ impl Latency {
         }
     }
 
+    /// The largest latency. For an unbounded distribution, the one that is exceeded about once in 1,000 times.
+    pub(crate) fn usual_max(self) -> Duration {
+        match self {
+            Latency::Constant(most)
+            | Latency::Uniform { to: most, .. }
+            | Latency::Pareto { most, .. } => most,
+            Latency::LogNormal { median, sigma } => median.mul_f64(libm::exp(3.0 * sigma)),
+        }
+    }
+
     /// Maps 128 random bits to a latency.
     pub(super) fn sample(self, first: u64, second: u64) -> Duration {
         match self {

@@ -123,7 +123,7 @@ impl Bursts {
     }
 
     /// Mean loss in the long run.
-    pub(super) fn mean(&self) -> f64 {
+    pub(crate) fn mean(&self) -> f64 {
         let changes = self.enter + self.leave;
         let bad = if changes > 0.0 { self.enter / changes } else { 0.0 };
         self.loss_good + bad * (self.loss_bad - self.loss_good)

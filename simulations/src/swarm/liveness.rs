@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::END_S;
 use super::dice::Dice;
 use crate::checkers::completeness::NOT_SERVING_AFTER;
-use crate::scenario::{BlockFault, ExtraFaultKind, Fault, Protocol, Scenario};
+use crate::scenario::{ExtraFaultKind, Fault, FreezeFault, Scenario, Targets};
 
 /// Whether the scenario of this seed has the phase. A third of them do.
 pub(super) fn is_drawn_by(seed: u64) -> bool {
@@ -36,14 +36,20 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
     scenario.duration = at + scenario.engine.config().detection_time * (NOT_SERVING_AFTER + 2);
     // Members that cannot talk need not have equal views.
     scenario.expect.converge_within = None;
+    if dice.below(3) == 0 {
+        add_stalls(scenario, dice, at);
+    }
 }
 
-/// Whether no datagram passes between any two nodes, at some time.
-pub(super) fn blocks_all_datagrams(scenario: &Scenario) -> bool {
-    let blocks = |fault: &Fault| matches!(fault, Fault::Block(BlockFault { protocol: Protocol::Udp, nodes, .. }) if nodes.is_empty());
-    let mut firewalls = scenario.extra_faults.iter().filter(|it| it.kind.is_firewall());
-    scenario.faults.iter().any(blocks)
-        || firewalls.any(|it| it.affects_all() && it.protocol == Some(Protocol::Udp))
+/// From shortly before the crash to the end, some or all members stall again and again, within the guarantees.
+fn add_stalls(scenario: &mut Scenario, dice: &mut Dice, crash: Duration) {
+    let config = scenario.engine.config();
+    let frozen = (config.detection_time - config.period) * (1 + dice.below(100) as u32) / 100;
+    let open = frozen.max(config.period * 2) + config.period * dice.below(100) as u32 / 100;
+    let count = (1 + dice.below(scenario.nodes * 2)).min(scenario.nodes);
+    let at = crash - Duration::from_millis(1 + dice.below(30_000) as u64);
+    let freeze = FreezeFault::new(at, scenario.duration, Targets::random(count));
+    scenario.faults.push(Fault::Freeze(FreezeFault { frozen: Some(frozen), open, ..freeze }));
 }
 
 fn affects_both_protocols(fault: &Fault) -> bool {

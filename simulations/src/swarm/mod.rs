@@ -3,7 +3,7 @@
 //! They all expect the same: some time after the last fault all views are equal, no member is
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
 //! within bounds. Every third seed has a liveness phase instead of equal views: its network faults never end, and
-//! then a member crashes. Every sixth seed ends with repeated outages of one node, and every twelfth with a partition
+//! then a member crashes. Every sixth seed ends with repeated outages of one node or several, and every twelfth with a partition
 //! that heals for one protocol only.
 
 mod dice;
@@ -11,15 +11,14 @@ mod faults;
 mod liveness;
 mod outages;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount_swim::Detector;
 
 use crate::report::{Check, Report};
 use crate::scenario::{
-    ExtraFaultKind, Fault, HangUp, MetricRule, PartitionFault, Protocol, Scenario, ScenarioError,
-    SeedsFault, WriteFault,
+    ExtraFaultKind, Fault, HangUp, MetricRule, Scenario, ScenarioError, SeedsFault, WriteFault,
 };
 use dice::Dice;
 use faults::{EXTRA_FAULTS, FAULTS, LASTING_FAULTS};
@@ -236,13 +235,7 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
 }
 
 fn choose_detector(scenario: &mut Scenario, drawn: usize) {
-    scenario.expect.no_false_failures = drawn > 1 && excludes_false_failures(scenario);
-    // A node that loses most packets may miss a refutation. Its verdict must not convince a healthy node.
-    if scenario.expect.no_false_failures && scenario.faults.iter().any(loses_most_packets) {
-        scenario.expect.no_false_failures = false;
-        let name = "false_failures_at_healthy".to_owned();
-        scenario.expect.metrics.push(MetricRule { name, at_least: None, at_most: Some(0.0) });
-    }
+    scenario.expect.no_false_failures = drawn > 1;
     if drawn > 1 {
         return;
     }
@@ -250,43 +243,6 @@ fn choose_detector(scenario: &mut Scenario, drawn: usize) {
     // there is always a refutation on its way, so tables are never equal.
     scenario.engine.detector = Some([Detector::Swim, Detector::Lifeguard][drawn]);
     scenario.network.loss = 0.0;
-}
-
-fn loses_most_packets(fault: &Fault) -> bool {
-    matches!(fault, Fault::Loss(lossy) | Fault::Corrupt(lossy) if lossy.rate > 0.5)
-}
-
-/// Whether `docs/detection.md` promises that no running and reachable member is declared failed.
-fn excludes_false_failures(scenario: &Scenario) -> bool {
-    let all: Vec<String> = (0..scenario.nodes).map(|node| format!("n{node}")).collect();
-    let lasting = scenario.faults.iter().filter(|it| it.until().is_some() || it.affects_messages());
-    let firewalls = scenario.extra_faults.iter().filter(|fault| fault.kind.is_firewall());
-    let impaired = lasting.flat_map(|fault| fault.targets().0);
-    let impaired: BTreeSet<&String> = impaired.chain(firewalls.flat_map(|it| &it.nodes)).collect();
-    // Without datagrams, a fault of all streams cuts every node off. A node that loses most packets is cut off too,
-    // because its streams stall for longer than a verification takes.
-    let breaks_all_streams = |fault: &Fault| match fault {
-        Fault::Block(block) => block.protocol == Protocol::Tcp && block.nodes.is_empty(),
-        Fault::Streams(streams) => streams.nodes.is_empty(),
-        _ => loses_most_packets(fault),
-    };
-    if liveness::blocks_all_datagrams(scenario) && scenario.faults.iter().any(breaks_all_streams) {
-        return false;
-    }
-    // In a cluster of two, a fault of one node looks like one of the other. The same holds for two
-    // nodes that a partition leaves to themselves.
-    let isolates_impaired_pair = |partition: &PartitionFault| {
-        let side = |node: &String| partition.sides.iter().rposition(|side| side.contains(node));
-        let size = |node: &String| all.iter().filter(|other| side(other) == side(node)).count();
-        impaired.iter().any(|node| size(node) == 2)
-    };
-    // A displaced process believes what the members say, also those of the other side.
-    let displaces = scenario.faults.iter().any(|fault| matches!(fault, Fault::Namesake { .. }));
-    let mut partitions = scenario.faults.iter().filter_map(|fault| match fault {
-        Fault::Partition(partition) => Some(partition),
-        _ => None,
-    });
-    scenario.nodes > 2 && !partitions.any(|it| displaces || isolates_impaired_pair(it))
 }
 
 /// Lets small clusters assert a majority, if the faults keep the promises of `docs/quorum.md`.
@@ -310,6 +266,8 @@ pub fn failed_checks(report: &Report) -> impl Iterator<Item = &Check> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -342,18 +300,9 @@ mod tests {
     }
 
     #[test]
-    fn with_a_node_that_loses_most_packets_only_healthy_nodes_must_be_accurate() {
-        for (rate, of_all, of_healthy) in [(0.5, true, false), (0.6, false, true)] {
-            let fault =
-                format!("{{ kind = 'corrupt', at = '20s', nodes = ['n1'], rate = {rate} }}");
-            let text = format!("name = 'x'\nnodes = 5\nduration = '60s'\nfaults = [{fault}]");
-            let mut scenario = Scenario::from_toml(&text).expect("valid");
-            choose_detector(&mut scenario, usize::MAX);
-            let is_of_healthy = |rule: &MetricRule| {
-                rule.name == "false_failures_at_healthy" && rule.at_most == Some(0.0)
-            };
-            assert_eq!(scenario.expect.no_false_failures, of_all);
-            assert_eq!(scenario.expect.metrics.iter().any(is_of_healthy), of_healthy);
+    fn every_scenario_with_the_default_detector_is_checked_for_false_failures() {
+        for scenario in (0..300).map(|seed| draw(seed).expect("valid")) {
+            assert_eq!(scenario.expect.no_false_failures, scenario.engine.detector.is_none());
         }
     }
 

@@ -1,4 +1,4 @@
-//! Late faults that test rejoining: repeated outages of one node, and partitions that heal for one protocol only.
+//! Late faults that test rejoining: repeated outages, and partitions that heal for one protocol only.
 
 use std::time::Duration;
 
@@ -11,19 +11,25 @@ use crate::scenario::{
 /// Only up to this many nodes get a partition that heals for streams alone, because the run then lasts long.
 const TUNNELED_NODES_MAX: usize = 20;
 
-/// After the other faults, one node has two to five outages. The run gets longer by their time.
+/// After the other faults, one node has two to five outages. In a third of the scenarios several nodes have them together.
+/// The run gets longer by their time.
 pub(super) fn repeat(scenario: &mut Scenario, dice: &mut Dice, after: Duration) {
     let tenth = scenario.engine.config().detection_time / 10;
-    let node = vec![format!("n{}", dice.below(scenario.nodes))];
+    let first = dice.below(scenario.nodes);
+    let last = if dice.below(3) == 0 { scenario.nodes - 1 } else { first };
+    let nodes: Vec<String> = (first..=last).map(|node| format!("n{node}")).collect();
     let (kind, mut at) = (dice.below(4), after + tenth * 40);
     for _ in 0..2 + dice.below(4) {
         let end = at + tenth * (8 + dice.below(30) as u32);
-        let (until, one) = (Some(end), Some(node.clone()));
+        let (until, nodes) = (Some(end), nodes.clone());
         scenario.faults.push(match kind {
-            0 => Fault::Cut { at, until, from: one, to: None },
-            1 => Fault::Cut { at, until, from: None, to: one },
-            2 => Fault::Freeze(FreezeFault::new(at, end, Targets::nodes(&[&node[0]]))),
-            _ => Fault::partition(at, end, &[&[&node[0]]]),
+            0 => Fault::Cut { at, until, from: Some(nodes), to: None },
+            1 => Fault::Cut { at, until, from: None, to: Some(nodes) },
+            2 => Fault::Freeze(FreezeFault::new(at, end, Targets { nodes, random: 0 })),
+            _ => {
+                let sides = nodes.into_iter().map(|node| vec![node]).collect();
+                Fault::Partition(PartitionFault { at, until, sides, ..Default::default() })
+            }
         });
         at = end + tenth * (21 + dice.below(20) as u32);
     }

@@ -52,6 +52,8 @@ struct Swarm {
     failed: usize,
     /// Number of failed runs by the first check that failed.
     checks: BTreeMap<String, usize>,
+    /// Number of runs in which each check had something to measure.
+    judged: BTreeMap<String, usize>,
     /// In which states the faults met the nodes that they struck.
     met: Met,
     virtual_s: f64,
@@ -78,12 +80,16 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let mut progress = Progress::new(seeds.len());
     let runs = progress.runs();
     let (mut virtual_s, mut met, mut failures) = (0.0, Met::new(), Vec::new());
+    let mut judged = BTreeMap::new();
     let work = |seed: &u64| {
         batch::play_among(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)
     };
     batch::run(&seeds, args.jobs.unwrap_or_else(processors), work, |number, result| {
         if let Ok(report) = &result {
             virtual_s += report.virtual_s;
+            for check in &report.checks {
+                *judged.entry(check.name.clone()).or_default() += usize::from(!check.is_skipped());
+            }
             for (kind, states) in &report.met {
                 let sums = met.entry(*kind).or_default();
                 states.iter().for_each(|(state, count)| *sums.entry(state).or_default() += count);
@@ -113,7 +119,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }
     let (runs, failed) = (seeds.len(), failures.len());
     let wall_s = begun.elapsed().as_secs_f64();
-    let swarm = Swarm { runs, failed, checks, met, virtual_s, wall_s, failures };
+    let swarm = Swarm { runs, failed, checks, judged, met, virtual_s, wall_s, failures };
     match args.json {
         true => output::json(&swarm),
         false => output::raw(&swarm.describe()),
@@ -164,10 +170,20 @@ impl Swarm {
             text += &format!("  {check}: {count}\n");
         }
         text += &self.describe_met();
+        text += &self.describe_judged();
         for Found { seed, check, detail, replay } in &self.failures {
             text += &format!("seed {seed}: {check}: {detail}\n  {replay}\n");
         }
         text
+    }
+
+    /// A table of the share of runs that each check judged.
+    fn describe_judged(&self) -> String {
+        let row = |(check, count): (&String, &usize)| {
+            vec![check.clone(), count.to_string(), format!("{} %", count * 100 / self.runs)]
+        };
+        let header = ["check", "runs judged", "share"].map(str::to_owned);
+        format!("\n{}\n", table::aligned(header.into(), self.judged.iter().map(row)))
     }
 
     /// A table: one row for each kind of fault, one column for each state.

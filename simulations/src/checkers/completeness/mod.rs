@@ -7,8 +7,8 @@
 //! | `answering_is_reachable` | a member that answers is not shown as unreachable |
 //! | `survivors_agree` | 4 D after a crash, survivors that are all connected without loss show it as failed |
 //!
-//! The promises are for faults that never end. So the times of a crash count from the last step of any fault, and
-//! nothing is asked of a process while it is frozen or slow, or its clock drifts.
+//! The promises are for faults that never end. So the times of a crash count from the last step of any fault. Brief
+//! stalls (`harm.rs`) extend no bound: the process is checked whenever it runs.
 //!
 //! A node gets 2 T to show a silent member, since its health level changes once a period. It gets 2 D after an ack to
 //! show the member as reachable, since it tests the link first. A member *answers* only over a path that loses
@@ -61,7 +61,9 @@ pub(crate) struct Survivor {
     pub(crate) node: usize,
     pub(crate) process: usize,
     pub(crate) cluster: ClusterId,
+    /// A fault of its process or clock goes beyond the limits of the guarantees.
     pub(crate) impaired: bool,
+    pub(crate) is_frozen: bool,
     pub(crate) backs_off: bool,
     pub(crate) health: ClusterHealth,
     /// The other members that it shows as live.
@@ -188,6 +190,9 @@ impl Completeness {
         for survivor in survivors {
             if survivor.impaired {
                 self.probes.pairs.retain(|(process, _), _| *process != survivor.process);
+                continue;
+            }
+            if survivor.is_frozen {
                 continue;
             }
             self.check_silent(now, truth, survivor);

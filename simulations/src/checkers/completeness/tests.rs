@@ -37,6 +37,7 @@ pub(crate) fn survivors(nodes: usize) -> Vec<Survivor> {
         process: node,
         cluster: ClusterId::of("test"),
         impaired: false,
+        is_frozen: false,
         backs_off: false,
         health: ClusterHealth { level, present: nodes, suspect: 0, missing: 0, cause: None },
         listed: (0..nodes).filter(|other| *other != node).map(listed).collect(),

@@ -2,21 +2,28 @@
 
 use std::net::SocketAddr;
 
-use headcount_state::{Standing, Status, Table};
+use headcount_state::{Serving, Standing, Status, Table};
 use headcount_wire::Target;
 
 use super::Simulation;
 use crate::checkers::completeness::{Listed, Survivor};
+use crate::checkers::harm::is_brief_stall;
+use crate::checkers::link_history::LinkState;
+use crate::checkers::pools::PoolMember;
 use crate::scenario::Fault;
+
+/// The guarantees hold for a clock that is up to 5 % fast or slow.
+const DRIFT_PPM_MAX: i64 = 50_000;
 
 impl Simulation {
     /// A step of this fault has happened. The guarantees count from the last step that changes processes or the
-    /// network, except for the steps of a partition that flaps: that is one lasting fault.
+    /// network, except for the steps of a partition that flaps and of brief stalls: each is one lasting fault.
     pub(super) fn note_fault_step(&mut self, number: usize, repeated: bool) {
         let Some(checker) = &mut self.world.checkers.completeness else { return };
         match self.world.scenario.faults.get(number) {
             Some(Fault::Update(_) | Fault::Write(_)) => {}
             Some(Fault::Partition(_)) if repeated => {}
+            Some(fault) if repeated && is_brief_stall(fault, &self.world.config) => {}
             _ => checker.disturbed(self.world.now),
         }
     }
@@ -48,11 +55,23 @@ impl Simulation {
                 serving: member.is_serving(),
                 unreachable: member.is_unreachable(),
             });
+            let troubles =
+                world.ground_truth.troubles(index, world.now - world.config.period, world.now);
+            let mut stalls = troubles
+                .filter_map(|(key, ..)| world.scenario.faults.get(usize::try_from(key).ok()?))
+                .filter(|fault| matches!(fault, Fault::Freeze(_) | Fault::Slow(_)));
+            // Two brief stalls together may be a long one.
+            let stalls_briefly = node.is_impaired()
+                && stalls.next().is_some_and(|it| is_brief_stall(it, &world.config))
+                && stalls.next().is_none();
             Some(Survivor {
                 node: index,
                 process: running.process,
                 cluster: node.config.cluster,
-                impaired: node.is_impaired() || node.fast_ppm != 0 || world.now < node.closed_until,
+                impaired: (node.is_impaired() && !stalls_briefly)
+                    || node.fast_ppm.abs() > DRIFT_PPM_MAX
+                    || world.now < node.closed_until,
+                is_frozen: node.freeze.is_some(),
                 backs_off: standing == Standing::BackingOff,
                 health: engine.cluster_health(),
                 listed: listed.collect(),
@@ -62,6 +81,23 @@ impl Simulation {
         let (bytes, delay) = (world.scenario.engine.config().datagram_budget, checker.delay_max());
         let path = |a, b| world.network.path(a, b, bytes, delay);
         checker.sampled(world.now, &world.ground_truth, &survivors, path);
+        if let Some(pools) = &mut world.checkers.pools {
+            let members = survivors.iter().filter(|it| !it.backs_off).filter_map(|it| {
+                let engine = &world.nodes[it.node].running.as_ref()?.engine;
+                let own = engine.table().own_attributes();
+                Some(PoolMember {
+                    node: it.node,
+                    pool: (&own.tags, &own.zone),
+                    is_serving: own.serving == Serving::Serving,
+                    is_damped: engine.own_member()?.damped_until().is_some(),
+                })
+            });
+            pools.sampled(world.now, &members.collect::<Vec<_>>(), |node| {
+                let is_sound =
+                    |it: &Survivor| it.node == node || path(node, it.node).udp == LinkState::Sound;
+                survivors.iter().all(|it| !it.impaired && is_sound(it))
+            });
+        }
         let Some((readmission, reconnection)) = &mut world.checkers.rejoining else { return };
         let times = (world.now, checker.disturbed);
         readmission.sampled(times, &world.ground_truth, &survivors, path);

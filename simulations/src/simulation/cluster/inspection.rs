@@ -101,6 +101,7 @@ impl Simulation {
             self.world.checkers.keys.sampled(self.world.now, equal, differ);
         }
         self.sample_quorums();
+        self.world.checkers.false_failures.sampled(self.world.now, &self.world.ground_truth);
         if self.world.checkers.completeness.as_ref().is_some_and(|it| it.is_due(self.world.now)) {
             self.sample_completeness();
         }

@@ -69,6 +69,8 @@ impl Condition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnHistory {
     stalled_until: Time,
+    /// When it judges members again after its last stall.
+    resumes: Time,
     /// The latest scheduled pings, and whether a datagram answered each.
     outcomes: VecDeque<(MemberId, bool)>,
     /// When this node learned of the latest failures.
@@ -152,19 +154,27 @@ impl FailureDetector {
     /// Whether this node may accuse members, or confirm accusations.
     pub(super) fn may_accuse(&self, cx: &Context<'_>) -> bool {
         cx.table.is_member()
-            && matches!(self.condition(cx), Condition::Sound | Condition::Partitioned)
+            && cx.now >= self.own.resumes
+            && self.condition(cx) != Condition::Isolated
     }
 
-    /// Whether a timer of this node is so late that the process must have stood still.
-    pub(crate) fn is_late(&self, now: Time, timers: &Timers) -> bool {
-        timers.next().is_some_and(|due| due + self.timing.late() < now)
+    /// How late the next timer of this node is, if that shows that the process stood still.
+    pub(crate) fn stall(&self, now: Time, timers: &Timers) -> Option<Duration> {
+        timers.next().map(|due| now.since(due)).filter(|late| *late > self.timing.late())
     }
 
-    /// Accuses nobody for a period, and drops what was about to be judged.
-    pub(crate) fn quarantine(&mut self, cx: &mut Context<'_>) {
+    /// This process stood still. It judges nobody until it has had time to read the answers that arrived meanwhile.
+    /// After a brief stall its cases go on, because a node that stalls often would otherwise never finish one.
+    pub(crate) fn quarantine(&mut self, cx: &mut Context<'_>, stall: Duration) {
         self.own.stalled_until = cx.now + self.timing.period;
-        self.drop_observations(cx);
+        self.own.resumes = cx.now + self.timing.floor();
         cx.stats.quarantines += 1;
+        if stall > self.timing.detection_time {
+            return self.drop_observations(cx);
+        }
+        cx.pings.excuse_observations(cx.now);
+        self.records.postpone_investigations(self.own.resumes);
+        self.queries.postpone(self.own.resumes);
     }
 
     /// Drops investigations, queries and link tests. Their pings no longer count as missed, but their acks still count.

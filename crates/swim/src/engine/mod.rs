@@ -100,6 +100,8 @@ pub struct Engine {
     load: Option<u8>,
     /// Whether this process has ever known another live member.
     met_others: bool,
+    /// Until then this node does not report its current silence as an isolation, because it stood still itself.
+    isolation_grace: Option<Time>,
     #[cfg(feature = "calibration")]
     calibration: Calibration,
 }
@@ -147,6 +149,7 @@ impl Engine {
             facts: Box::new(ClusterFacts::new(&config)),
             reconnect: Reconnect::default(),
             met_others: false,
+            isolation_grace: None,
             leaving: Leaving::default(),
             sessions: Sessions::default(),
             spread: Spread::new(&config, now),

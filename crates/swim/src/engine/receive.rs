@@ -284,6 +284,7 @@ impl Engine {
         let silence = now.since(self.ground.last_heard);
         self.detect(now, FailureDetector::silence_ends);
         self.ground.last_heard = now;
+        self.isolation_grace = None;
         if std::mem::take(&mut self.ground.isolated) {
             self.events.push_back(Event::Reconnected);
             if silence > self.ground.config.detection_time {

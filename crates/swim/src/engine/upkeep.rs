@@ -27,8 +27,15 @@ impl Engine {
     /// table may show members as alive that the others have long forgotten as dead. It drops them
     /// before it sends anything.
     pub(super) fn wake(&mut self, now: Time) {
-        if self.has_observers() && self.detector.is_late(now, &self.ground.timers) {
-            self.detect(now, FailureDetector::quarantine);
+        if let Some(stall) = self.detector.stall(now, &self.ground.timers) {
+            // The peers may have been paused too, so they get a period to answer. That happens once in each silence,
+            // so that a node that keeps stalling still reports its isolation.
+            if !self.ground.isolated && self.isolation_grace.is_none() {
+                self.isolation_grace = Some(now + self.ground.config.period);
+            }
+            if self.has_observers() {
+                self.detect(now, |detector, cx| detector.quarantine(cx, stall));
+            }
         }
         let silence = now.since(self.ground.last_heard);
         if silence >= self.ground.config.limits.grave_ttl && !self.ground.peers.is_empty() {
@@ -77,6 +84,7 @@ impl Engine {
             !self.ground.peers.is_empty() || self.ground.table.occupancy().roster > 0;
         let isolated = knows_others
             && self.ground.table.is_member()
+            && self.isolation_grace < Some(now)
             && self.ground.last_heard + patience < now;
         if isolated && !self.ground.isolated {
             self.events.push_back(Event::Isolated);

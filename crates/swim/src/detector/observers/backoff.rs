@@ -1,7 +1,7 @@
 //! Rejoin back-off: a node whose link is lossy does not refute its failure until the link is good.
 //!
 //! ```text
-//!   failed for its link, and its own pings get lost too ──> waits until half of them are answered for 10 s
+//!   failed for its link, and its own pings get lost too ──> waits until half of them are answered for 10 to 50 s
 //!   failed, and no member reaches it (inbound.rs) ────────> waits until a ping arrives
 //!   failed for any other reason ──────────────────────────> refutes at once; damping.rs counts the outage
 //! ```
@@ -19,7 +19,7 @@ use crate::ground::pings::Purpose;
 use crate::lifecycle::LifeCycle;
 use crate::timers::{Timer, Timers};
 
-/// How long a lossy link must be good again.
+/// How long a lossy link must be good again. Each recent outage adds as much, because such a link may come and go.
 const GOOD_FOR: Duration = Duration::from_secs(10);
 
 /// The longest wait of a node whose link stays bad.
@@ -97,7 +97,8 @@ impl FailureDetector {
         // This node may have refuted a suspicion since, which would bring it back. So it declares itself failed.
         let newer = if own.claim.version > claim.version { own.claim } else { claim };
         let claim = Update { claim: newer.with_status(Status::Failed), ..update.clone() };
-        self.conclude(Conclusion::BackOff { claim, reason: Reason::Link, wait: GOOD_FOR });
+        let wait = GOOD_FOR * (1 + self.damping.recent_outages(cx.now) as u32);
+        self.conclude(Conclusion::BackOff { claim, reason: Reason::Link, wait });
         true
     }
 

@@ -3,8 +3,11 @@
 //! ```text
 //!   declared failed, and no member answered this node then ──> an outage
 //!   the fourth outage within ten minutes ──> publishes `Starting` with its refutation
-//!   three minutes without an outage, or no other member serves ──> publishes the application's state again
+//!   three minutes without an outage, or under half of its pool serves ──> publishes the application's state again
 //! ```
+//! A *pool* is the live members with the same tags and zone. Every selection by tags or zone consists of whole pools, so
+//! damping empties none.
+//!
 //! The member itself decides, so that equal tables give equal key assignments, also on older releases. A node that stayed
 //! in contact with any member, or lost members itself, was on one side of a partition or was accused wrongly. Neither
 //! counts.
@@ -34,11 +37,15 @@ impl Damping {
         self.until
     }
 
+    /// The outages within the window, up to the number that starts damping.
+    pub(crate) fn recent_outages(&self, now: Time) -> usize {
+        self.outages.iter().filter(|at| now.since(**at) <= OUTAGE_WINDOW).count()
+    }
+
     fn count(&mut self, now: Time) {
         self.outages.truncate(OUTAGES_ALLOWED);
         self.outages.push_front(now);
-        let is_repeated = |first: &Time| now.since(*first) <= OUTAGE_WINDOW;
-        if self.until.is_some() || self.outages.get(OUTAGES_ALLOWED).is_some_and(is_repeated) {
+        if self.until.is_some() || self.recent_outages(now) > OUTAGES_ALLOWED {
             self.until = Some(now + DAMPED_FOR);
         }
     }
@@ -65,12 +72,22 @@ impl FailureDetector {
     /// Once per period, and after each outage.
     pub(crate) fn follow_damping(&mut self, cx: &Context<'_>) {
         let Some(until) = self.damping.until else { return };
-        let mut others = cx.table.live().filter(|record| record.id() != cx.own.id);
-        if until <= cx.now || !others.any(|it| it.attributes.serving == Serving::Serving) {
+        if until <= cx.now || is_needed_by_pool(cx) {
             self.damping.until = None;
         }
         self.conclude(Conclusion::PublishServing);
     }
+}
+
+/// Whether under half of this node's pool would serve without it.
+fn is_needed_by_pool(cx: &Context<'_>) -> bool {
+    let own = cx.table.own_attributes();
+    let others = cx.table.live().filter(|it| it.id() != cx.own.id).map(|it| it.attributes);
+    let pool = others.filter(|it| it.tags == own.tags && it.zone == own.zone);
+    let (size, serving) = pool.fold((1, 0), |(size, serving), it| {
+        (size + 1, serving + usize::from(it.serving == Serving::Serving))
+    });
+    serving * 2 < size
 }
 
 #[cfg(test)]

@@ -56,6 +56,8 @@ struct Measurement {
     life: Life,
     sent: u32,
     acked: u32,
+    /// When the pings without an ack were sent, the oldest first.
+    unanswered: Vec<Time>,
     /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
     /// datagram passes at all. `None` once one has.
     acked_late: Option<u32>,
@@ -202,7 +204,8 @@ impl FailureDetector {
             test.waiting.push(id);
         }
         test.voters += test.waiting.len() + usize::from(test.random_round.is_none());
-        test.due = cx.now + cx.config.period * (LINK_TEST_PINGS / 2 + 2);
+        let measuring = self.timing.detection_time.max(cx.config.period * (LINK_TEST_PINGS / 2));
+        test.due = cx.now + measuring + cx.config.period * 2;
         self.link_tests.running.insert(subject, test);
     }
 
@@ -230,6 +233,7 @@ impl FailureDetector {
             life,
             sent: 0,
             acked: 0,
+            unanswered: Vec::new(),
             acked_late: Some(0),
             senders: Vec::new(),
             due: cx.now,
@@ -250,8 +254,17 @@ impl FailureDetector {
     }
 
     /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
-    pub(crate) fn measurement_acked(&mut self, subject: MemberId, by_tunnel: bool, is_late: bool) {
+    pub(crate) fn measurement_acked(
+        &mut self,
+        subject: MemberId,
+        sent: Time,
+        by_tunnel: bool,
+        is_late: bool,
+    ) {
         let Some(measurement) = self.link_tests.measured.get_mut(&subject) else { return };
+        // The ping may belong to an earlier measurement.
+        let Some(place) = measurement.unanswered.iter().position(|at| *at == sent) else { return };
+        measurement.unanswered.remove(place);
         if by_tunnel && is_late {
             measurement.acked_late = measurement.acked_late.map(|count| count + 1);
             return;
@@ -279,10 +292,19 @@ impl FailureDetector {
         let Some(measurement) = self.link_tests.measured.get_mut(&subject) else { return };
         if live == Some(measurement.life) && measurement.sent < LINK_TEST_PINGS {
             measurement.sent += 1;
+            measurement.unanswered.push(cx.now);
             // The last ping gets time for its ack.
             let last = measurement.sent == LINK_TEST_PINGS;
             measurement.due = cx.now + if last { half * 2 } else { half };
             return self.ping_subject(cx, subject, Purpose::LinkTest);
+        }
+        // A member that has stalled since the first unanswered ping will answer them all.
+        if let Some(first) = measurement.unanswered.first()
+            && measurement.acked * 2 < LINK_TEST_PINGS
+            && cx.now < *first + self.timing.detection_time
+        {
+            measurement.due = *first + self.timing.detection_time;
+            return;
         }
         let Some(measurement) = self.link_tests.measured.remove(&subject) else { return };
         let loss = 1.0

@@ -95,7 +95,11 @@ impl FailureDetector {
         }
         self.investigate(cx, id, life, sent);
         // Other processes may be gone too, which their ports tell soon.
+        let was_searching = cx.now <= self.watch.alarm_until;
         self.watch.alarm_until = cx.now + self.timing.alarm();
+        if !was_searching && cx.table.is_member() {
+            self.search(cx);
+        }
     }
 
     /// Step 4. An investigation opens. The lost ping was sent at `silent_since`.
@@ -125,8 +129,9 @@ impl FailureDetector {
         if is_led && !record.link.refuses() && !is_lasting {
             return;
         }
-        // Unless somebody reports a later ack, the ping of the period before was the last one answered.
-        let last_ack = silent_since - timing.period;
+        // Unless somebody reports a later ack, the ping of the period before was the last one answered. The margin
+        // lets the ack of a member arrive that has stalled for exactly the detection time minus a period.
+        let last_ack = silent_since - timing.period + timing.margin();
         let investigation = Investigation::new(life, silent_since, last_ack, Stage::Port);
         self.records.open(subject, Inquiry::Asking(investigation), cx.now + timing.refusal());
         cx.stats.investigations += 1;
@@ -269,7 +274,7 @@ impl FailureDetector {
                 self.own.record_ping(id, !is_tunneled);
                 self.local_health.improve();
             }
-            Purpose::LinkTest => self.measurement_acked(id, by_stream, took > timeout),
+            Purpose::LinkTest => self.measurement_acked(id, sent, by_stream, took > timeout),
             // A stream gets through a lossy link in the end. So a late answer counts only where UDP is blocked.
             Purpose::Backoff if is_tunneled && took > timeout && lost < DATAGRAMS_LOST => {}
             Purpose::Backoff => self.backoff.iter_mut().for_each(|it| it.record(cx.now, true)),

@@ -11,7 +11,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::{DelayMap, Life, MemberId, Time};
+use headcount_state::{DelayMap, Life, MemberId, Status, Time};
 use headcount_wire::{Body, Finding, Target};
 
 use super::timing::REACH;
@@ -76,6 +76,12 @@ impl Queries {
         self.open.clear();
     }
 
+    /// No silence is confirmed before `until`.
+    pub(crate) fn postpone(&mut self, until: Time) {
+        let early: Vec<_> = std::iter::from_fn(|| self.open.pop_due(until)).collect();
+        early.into_iter().for_each(|(id, query)| self.open.insert(id, query, until));
+    }
+
     /// Adds the sender to the open query about the subject, if there is one.
     fn join(&mut self, subject: MemberId, sender: QuerySender, stats: &mut Stats) -> bool {
         let Some(query) = self.open.get_mut(subject) else { return false };
@@ -108,7 +114,8 @@ impl LifeCycle for Queries {
     }
 
     fn member_changed(&mut self, change: &MemberChange) {
-        if change.is_new_process() {
+        // A refutation ends the silence that was asked about. Confirming it later would support a false verdict.
+        if change.is_new_process() || change.claim.status() != Status::Suspect {
             self.forget(change.id);
         }
     }

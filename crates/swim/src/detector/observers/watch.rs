@@ -131,7 +131,12 @@ impl FailureDetector {
         purpose: Purpose,
         timeout: Duration,
     ) {
-        let sent = cx.ping(id, purpose, timeout, self.timing.patience());
+        let patience = match purpose {
+            // A link test measures loss, and a ping that waits for a stalled member is not lost.
+            Purpose::LinkTest => self.timing.detection_time,
+            _ => self.timing.patience(),
+        };
+        let sent = cx.ping(id, purpose, timeout, patience);
         cx.stats.probes += u64::from(sent);
         self.expect_answer(cx, id);
     }
@@ -199,11 +204,13 @@ impl FailureDetector {
     }
 
     /// Pings the next members on the ring that are not being dealt with, because their observers may be gone too. If
-    /// all subjects are silent, most members may be dead, cut off or invented by a stranger. Then the search is wider,
-    /// and includes every member that has answered before.
-    fn search(&mut self, cx: &mut Context<'_>) {
+    /// over three quarters of the subjects are silent, most members may be dead, cut off or invented by a stranger. Then
+    /// the search is wider, and includes every member that has answered before.
+    pub(super) fn search(&mut self, cx: &mut Context<'_>) {
         let is_isolated = self.condition(cx) == Condition::Isolated;
-        let is_wide = self.watch.subjects.iter().all(|id| self.records.get(*id).is_missed());
+        let subjects = &self.watch.subjects;
+        let missed = subjects.iter().filter(|id| self.records.get(**id).is_missed()).count();
+        let is_wide = missed * 4 > subjects.len() * 3;
         let is_due = match is_isolated {
             true => cx.now.since(cx.last_heard) < self.timing.detection_time * 2,
             false => is_wide,

@@ -2,6 +2,7 @@
 //!
 //! [`Peers`] selects from the live members:
 //! - Gossip targets, relays and exchange partners are uniformly random.
+//! - News goes to the next members in id order, and to random peers.
 //! - Probe targets follow a shuffled round-robin. This bounds the time between two probes of a
 //!   member (SWIM, section 4.3).
 //!
@@ -11,6 +12,7 @@
 //! always an argument, so all results are reproducible.
 
 mod indexed;
+mod news;
 mod peers;
 mod probe_order;
 mod ring;

@@ -1,14 +1,17 @@
 //! Gossip rounds: when new claims are sent, and to whom.
 //!
 //! ```text
-//!   a failure          at once, to as many peers as it gets copies
-//!   claims to gossip   every gossip interval, to `fanout` random peers
-//!   all are sent       compare hashes with each of the next three members in id order
+//!   any news but a suspicion   a burst at once: to the next two members in id order, and to random peers
+//!   other claims to gossip     every gossip interval, to `fanout` random peers
+//!   all are sent               compare hashes with each of the next three members in id order
 //! ```
+//! Bursts have a budget, so that frequent news travels in batches. Failures have their own budget, so that other news
+//! cannot delay them.
+//!
 //! Each claim has few copies. If many members are suspected, the copies would be lost on them, and gossip would miss
 //! many nodes. So another peer is drawn for each suspect, and the suspect gets only urgent claims and its suspicion.
 
-use headcount_state::MemberId;
+use headcount_state::{MemberId, Status, Time};
 use headcount_wire::Body;
 
 use crate::ground::context::Context;
@@ -36,6 +39,19 @@ const CHECK_INTERVAL_FRACTION: u32 = 2;
 /// Peers that are drawn to find a substitute for one suspect.
 const DRAWS_PER_SUSPECT: usize = 4;
 
+/// Bursts per period for failures, and for all other news.
+const FAILURE_BURSTS: u32 = 1;
+const NEWS_BURSTS: u32 = 2;
+
+/// The budgets for bursts, each as the time at which it is whole again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Bursts {
+    failures: Time,
+    news: Time,
+    /// The size of a burst whose datagrams are not packed yet. They will carry further news too.
+    queued_copies: u32,
+}
+
 impl Spread {
     /// Gossips the latest claim about `id`.
     pub(crate) fn broadcast(&mut self, cx: &mut Context<'_>, id: MemberId, priority: Priority) {
@@ -46,8 +62,8 @@ impl Spread {
         if queued.is_some_and(|priority| !self.dissemination.add(id, priority)) {
             cx.stats.dissemination_dropped += 1;
         }
-        if priority == Priority::Failed {
-            self.gossip_at_once(cx);
+        if let Some(priority) = queued {
+            self.burst(cx, priority);
         }
         self.schedule_gossip(cx);
     }
@@ -84,6 +100,7 @@ impl Spread {
         is_urgent_only: bool,
         pack: impl FnMut(MemberId) -> PackResult,
     ) {
+        self.bursts.queued_copies = 0;
         let lowest = if is_urgent_only { Priority::Urgent } else { Priority::Attributes };
         self.dissemination.fill_datagram(copies_max(cx), lowest, pack);
     }
@@ -100,17 +117,27 @@ impl Spread {
         }
     }
 
-    /// Sends the claims to gossip at once, since one of them is a failure. If each node does, all know within
-    /// milliseconds. Many failures travel together, so this happens once a period at most.
-    fn gossip_at_once(&mut self, cx: &mut Context<'_>) {
-        let rare = cx.now >= self.next_urgent_gossip;
-        if !rare || !cx.table.is_member() || cx.config.as_memberlist() {
+    /// Sends all copies of the queued claims at once, if the budget allows it. If each node does, all know within a few
+    /// round trips.
+    fn burst(&mut self, cx: &mut Context<'_>, priority: Priority) {
+        let Bursts { failures, news, queued_copies } = &mut self.bursts;
+        let (whole_at, per_period, copies) = match priority {
+            Priority::Suspect => return,
+            Priority::Failed => (failures, FAILURE_BURSTS, cx.config.copies + FAILED_EXTRA_COPIES),
+            _ => (news, NEWS_BURSTS, cx.config.copies),
+        };
+        let spent_until = cx.now.max(*whole_at) + cx.config.period / per_period;
+        let is_allowed = spent_until <= cx.now + cx.config.period && !cx.config.as_memberlist();
+        if !is_allowed || *queued_copies >= copies || !may_gossip(cx) {
             return;
         }
-        self.next_urgent_gossip = cx.now + cx.config.period;
+        (*whole_at, *queued_copies) = (spent_until, copies);
         self.check_rounds = CHECK_ROUNDS;
-        let count = (copies_max(cx) + FAILED_EXTRA_COPIES) as usize;
-        gossip_to_random_peers(cx, count);
+        let successors = cx.table.live_after(cx.table.own_id());
+        let is_suspected =
+            |id| cx.table.get(id).is_some_and(|it| it.claim.status() == Status::Suspect);
+        let targets = cx.peers.news_targets(cx.rng, copies as usize, successors, is_suspected);
+        gossip_to(cx, targets);
     }
 
     /// Gossips to random peers, or checks that earlier gossip has arrived.
@@ -119,16 +146,18 @@ impl Spread {
         if cx.config.as_memberlist() {
             return self.gossip_as_memberlist(cx);
         }
+        self.bursts.queued_copies = 0;
         // Without peers there is no next round. The first peer schedules one.
-        let silent = !cx.table.is_member() && !cx.leaving;
-        if cx.peers.is_empty() || silent {
+        if !may_gossip(cx) {
             return;
         }
         let wait = if !self.dissemination.is_empty() {
             self.check_rounds = CHECK_ROUNDS;
             let backlog = self.dissemination.len() > BACKLOG;
             let fraction = if backlog { BATCH_DELAY_FRACTION } else { 1 };
-            gossip_to_random_peers(cx, cx.config.gossip_fanout);
+            let mut targets = Vec::new();
+            cx.peers.gossip_targets(cx.rng, cx.config.gossip_fanout, &mut targets);
+            gossip_to(cx, targets);
             cx.config.gossip_interval / fraction
         } else if self.check_rounds > 0 {
             let distance = usize::from(CHECK_ROUNDS - self.check_rounds) % cx.peers.len();
@@ -145,11 +174,14 @@ impl Spread {
     }
 }
 
-/// Gossips to `count` random peers. A suspect for which no substitute is found gets all claims, so that the gossip
+fn may_gossip(cx: &Context<'_>) -> bool {
+    !cx.peers.is_empty() && (cx.table.is_member() || cx.leaving)
+}
+
+/// Gossips to these peers. A suspect for which no substitute is found gets all claims, so that the gossip
 /// queue empties even if all peers are suspected.
-fn gossip_to_random_peers(cx: &mut Context<'_>, count: usize) {
-    let (mut targets, mut substitutes) = (Vec::with_capacity(count), Vec::new());
-    cx.peers.gossip_targets(cx.rng, count, &mut targets);
+fn gossip_to(cx: &mut Context<'_>, targets: Vec<MemberId>) {
+    let mut substitutes = Vec::new();
     let suspects = targets.iter().filter(|id| cx.is_probably_dead(**id)).count();
     if suspects > 0 {
         cx.peers.sample(cx.rng, suspects * DRAWS_PER_SUSPECT, &targets, &mut substitutes);

@@ -3,7 +3,7 @@
 //! | file | concept |
 //! |---|---|
 //! | `dissemination.rs` | the gossip queue: which claims to send, in which order |
-//! | `gossip.rs` | gossip rounds |
+//! | `gossip.rs` | bursts and gossip rounds |
 //! | `exchange.rs` | when and how two nodes exchange tables |
 //! | `limiter.rs` | cooldowns per peer, so that exchanges do not repeat |
 //! | `catch_up.rs` | fast exchanges after a join or a healed partition |
@@ -27,6 +27,7 @@ use crate::ground::transfer_budget::TransferBudget;
 use crate::lifecycle::life_cycle_of;
 use catch_up::CatchUp;
 use dissemination::Dissemination;
+use gossip::Bursts;
 use limiter::ExchangeLimiter;
 use reconciliation::session::Reconciliation;
 use size_check::SizeCheck;
@@ -47,8 +48,7 @@ pub(crate) struct Spread {
     reconciliation: Reconciliation,
     /// Remaining gossip rounds that only compare hashes.
     check_rounds: u8,
-    /// A failure is gossiped at once from then on.
-    next_urgent_gossip: Time,
+    bursts: Bursts,
     size_check: SizeCheck,
     /// See [`Spread::set_muted`].
     muted: bool,
@@ -69,7 +69,7 @@ impl Spread {
             sketch_budget: TransferBudget::new(config.period, now),
             reconciliation: Reconciliation::default(),
             check_rounds: 0,
-            next_urgent_gossip: now,
+            bursts: Bursts::default(),
             size_check: SizeCheck::default(),
             muted: false,
             #[cfg(feature = "calibration")]

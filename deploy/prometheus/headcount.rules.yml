@@ -72,7 +72,7 @@ groups:
           description: "If its maintenance is over, run `headcount resume GROUP`."
 
       - alert: HeadcountNetworkFault
-        expr: max by (job, kind) (headcount_problems{kind=~"failed_but_heard|keys_differ|no_streams|partially_reachable|unreachable"}) > 0
+        expr: max by (job, kind) (headcount_problems{kind=~"failed_but_heard|flapping|keys_differ|no_streams|partially_reachable|unreachable"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

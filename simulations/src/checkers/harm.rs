@@ -32,6 +32,8 @@ struct Harm {
     stall: Duration,
     /// Some or all datagrams are dropped, while streams pass.
     drops_datagrams: bool,
+    /// The cause is a packet filter.
+    filters_datagrams: bool,
     breaks_streams: bool,
     refuses_streams: bool,
 }
@@ -79,6 +81,7 @@ impl Harm {
         let breaks_streams = protocol != Some(Protocol::Udp);
         Harm {
             drops_datagrams: protocol != Some(Protocol::Tcp),
+            filters_datagrams: protocol != Some(Protocol::Tcp),
             breaks_streams,
             refuses_streams: breaks_streams && rejects,
             ..Harm::default()
@@ -92,6 +95,7 @@ impl Harm {
             round_trip: self.round_trip.saturating_add(other.round_trip),
             stall: self.stall.saturating_add(other.stall),
             drops_datagrams: self.drops_datagrams || other.drops_datagrams,
+            filters_datagrams: self.filters_datagrams || other.filters_datagrams,
             breaks_streams: self.breaks_streams || other.breaks_streams,
             refuses_streams: self.refuses_streams || other.refuses_streams,
         }
@@ -163,9 +167,13 @@ impl Harms {
         reason: Option<Reason>,
         (from, to): (Time, Time),
     ) -> bool {
+        if self.has_blackout(from, to) {
+            return true;
+        }
         self.peaks(truth, node, from, to).into_iter().any(|harm| {
             let is_stalled = !harm.stall.is_zero();
-            let loses_packets = harm.ping_loss > 0.0 || harm.drops_datagrams;
+            let loses_packets =
+                harm.ping_loss > 0.0 || harm.drops_datagrams || truth.had_partition(from, to);
             // The detector allows for a round trip of a hundredth of the detection time.
             let latency = harm.round_trip.saturating_sub(self.detection_time / 100);
             let misses_pings = is_stalled || loses_packets || !latency.is_zero();
@@ -186,6 +194,17 @@ impl Harms {
         (from, to): (Time, Time),
     ) -> bool {
         self.peaks(truth, node, from, to).iter().any(|harm| harm.ping_loss > 0.5)
+    }
+
+    /// Whether neither protocol passes anywhere, for longer than a member may be silent.
+    fn has_blackout(&self, from: Time, to: Time) -> bool {
+        let mut filters = self.everywhere.iter().filter(|it| it.0.filters_datagrams);
+        filters.any(|udp| {
+            self.everywhere.iter().filter(|it| it.0.breaks_streams).any(|tcp| {
+                let (begins, ends) = (udp.1.max(tcp.1), udp.2.min(tcp.2));
+                begins <= to && ends >= from && ends.since(begins) > self.stall_max
+            })
+        })
     }
 
     /// The combined harms of a node at the moments in `from..=to` at which a fault begins. Faults of all links count only

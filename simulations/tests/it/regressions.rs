@@ -31,14 +31,14 @@ fn fixed_bugs_stay_fixed() {
 #[test]
 fn a_relapse_is_noticed() {
     let secs = Duration::from_secs;
-    let impatient = Expect { detect_within: Some(secs(1)), ..Expect::default() };
+    let impatient = Expect { detect_within: Some(secs(1) / 10), ..Expect::default() };
     let mut scenario = Scenario::new("relapse", 3, secs(30))
         .fault(Fault::crash(secs(10), Targets::nodes(&["n1"])))
         .expect(impatient);
     assert!(relapse(&scenario).is_none(), "without seeds there is nothing to run");
     scenario.regression = Some(Regression {
         seeds: vec![4],
-        found: "a crash went unnoticed for a second".to_owned(),
+        found: "a crash went unnoticed for 100 ms".to_owned(),
         mended: "Notice crashes".to_owned(),
     });
     let report = relapse(&scenario);

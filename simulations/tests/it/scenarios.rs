@@ -113,8 +113,8 @@ fn a_thousand_nodes_join_through_one_seed_within_ten_seconds() {
 fn detection_times_match_the_published_ones() {
     for (detector, first, all) in [("swim", 12.44, 12.90), ("lifeguard", 12.45, 12.91)] {
         let scenario = load(&format!("crash-128-{detector}"));
-        let seeds = if crate::thorough() { 9 } else { 3 };
-        let reports: Vec<Report> = (1..=seeds).map(|seed| run(&scenario, seed)).collect();
+        // Single runs vary by as much as the tolerance, so the median needs this many.
+        let reports: Vec<Report> = (1..=15).map(|seed| run(&scenario, seed)).collect();
         for (metric, published) in [("first_failed_s", first), ("all_failed_s", all)] {
             let mut times: Vec<f64> = reports.iter().map(|r| r.metrics[metric]).collect();
             times.sort_by(f64::total_cmp);

@@ -23,6 +23,7 @@ mod encryption;
 mod failover;
 #[cfg(feature = "system-tests")]
 mod fencing;
+mod flapping;
 #[cfg(feature = "release-tests")]
 mod half_upgraded;
 mod imports;

@@ -118,7 +118,7 @@ fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Te
     // These causes are not part of the member's own record.
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)
-            && ["damped", "shared_address"].contains(&problem.kind.as_str())
+            && ["damped", "flapping", "shared_address"].contains(&problem.kind.as_str())
     });
     lines.extend(causes.map(|problem| terminal.wrap(&format!("  {}", problem.message), 2)));
     lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));

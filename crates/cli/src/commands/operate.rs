@@ -168,7 +168,14 @@ pub(crate) async fn undrain(args: UndrainArgs) -> Result<(), Failure> {
     if persistent.is_some_and(|drain| drain.active) {
         let _: PersistentDrainView = agent.ask(Method::DELETE, PERSISTENT_DRAIN, DEADLINE).await?;
     }
-    say(match set_serving(&agent, "serving").await?.serving.as_str() {
+    let wanted = set_serving(&agent, "serving").await?.serving;
+    let View { node, problems, .. } = agent.get("/v1/view").await?;
+    let is_damped =
+        problems.iter().any(|it| it.kind == "damped" && it.about.as_ref() == Some(&node));
+    say(match wanted.as_str() {
+        "serving" if is_damped => {
+            "the drain has ended, but this member has failed repeatedly, and gets no work until its damping ends; `headcount doctor` says when"
+        }
         "serving" => "this member gets work again",
         _ => {
             "the drain has ended, but this member gets no work until all its checks pass; `headcount explain NAME` lists them"

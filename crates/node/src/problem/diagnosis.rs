@@ -125,7 +125,10 @@ impl Facts<'_> {
         let at = self.members_by_address();
         let listed = self.members.iter().filter_map(|member| {
             let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
-            problem.map(|it| it.about(member.name())).or_else(|| self.of_member(member))
+            problem
+                .map(|it| it.about(member.name()))
+                .or_else(|| self.of_member(member))
+                .or_else(|| self.of_flapping(member))
         });
         let mut listed: Vec<Problem> = listed.chain(self.of_missing()).collect();
         let more = listed.len().saturating_sub(MEMBERS_MAX);
@@ -253,6 +256,14 @@ impl Facts<'_> {
             "it has failed repeatedly, so it is damped and takes no work for another {left}"
         );
         Some(Problem::public("damped", message, "check its network and the load of its machine"))
+    }
+
+    fn of_flapping(&self, member: &Member) -> Option<Problem> {
+        let message = "it has failed and returned at least four times, and is not damped";
+        let remedy = "check its network and the load of its machine";
+        member
+            .is_flapping(self.now)
+            .then(|| Problem::public("flapping", message, remedy).about(member.name()))
     }
 
     fn of_member(&self, member: &Member) -> Option<Problem> {

@@ -82,6 +82,7 @@ impl Problem {
         "failed_but_heard",
         "backing_off",
         "damped",
+        "flapping",
         "shared_address",
         "isolated",
         "late",

@@ -12,6 +12,9 @@ use electorate::Electorate;
 /// By default, a lost member no longer counts as missing after this time.
 pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
+pub(crate) const OUTAGES_ALLOWED: usize = 3;
+
 /// How long an outage counts towards flap damping. Like [`DAMPED_FOR`], it is long compared to any period.
 pub(crate) const OUTAGE_WINDOW: Duration = Duration::from_mins(10);
 

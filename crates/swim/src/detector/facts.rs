@@ -75,6 +75,11 @@ impl FailureDetector {
         self.damping.until()
     }
 
+    /// Until when this node counts as flapping, whether or not it is damped.
+    pub(crate) fn flaps_until(&self) -> Time {
+        self.damping.flaps_until
+    }
+
     /// Whether no member reaches this node, though it hears them.
     pub(crate) fn is_unreached(&self) -> bool {
         self.inbound.is_unreached()

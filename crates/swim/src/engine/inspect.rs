@@ -199,8 +199,13 @@ impl Engine {
             true => self.detector.damped_until(),
             false => self.view.recovery.damped_until(id).filter(|at| *at > self.ground.last_heard),
         };
+        let flaps_until = match id == self.ground.own.id {
+            true => self.detector.flaps_until(),
+            false => self.view.recovery.flaps_until(id),
+        };
         let observed = Observed {
             damped_until,
+            flaps_until,
             proven_dead: self.wills.proofs.of(&record.claim).is_some(),
             recovering_until: self.view.recovery.until(id),
             namesake: self.view.strangers.namesake(id).filter(|_| record.is_live()),

@@ -46,6 +46,7 @@ pub(crate) struct Observed {
     pub(crate) proven_dead: bool,
     pub(crate) recovering_until: Option<Time>,
     pub(crate) damped_until: Option<Time>,
+    pub(crate) flaps_until: Time,
     pub(crate) unreachable: bool,
     pub(crate) datagrams_lost: bool,
     pub(crate) reporters: Vec<MemberId>,
@@ -162,9 +163,16 @@ impl Member {
     /// Until when the member takes no work because it has failed repeatedly, on the time line of this node.
     ///
     /// From its fourth outage within ten minutes, a member publishes [`Serving::Starting`] until it has had no outage
-    /// for three minutes. Only the member itself knows that time. Other nodes infer it from the returns that they saw.
+    /// for three minutes. Damping ends early if under half of the live members with the same tags and zone would serve.
+    /// Only the member itself knows the time. Other nodes infer it from the returns that they saw.
     pub fn damped_until(&self) -> Option<Time> {
         self.observed.damped_until.filter(|_| self.is_live() && self.serving() == Serving::Starting)
+    }
+
+    /// Whether the member has lately failed and returned repeatedly. For the list of problems, and no part of the API.
+    #[doc(hidden)]
+    pub fn is_flapping(&self, now: Time) -> bool {
+        self.is_live() && now < self.observed.flaps_until
     }
 
     /// Whether this node cannot reach the member, though it is live: others can reach it, it has not

@@ -98,17 +98,19 @@ mod tests {
 
     use super::*;
     use crate::ground::fixture::{START, attributes, ground, heartbeat, id};
-    use dissemination::Priority;
+    use dissemination::{PackResult, Priority};
 
     #[test]
-    fn only_the_first_failure_of_a_period_is_gossiped_at_once() {
+    fn failures_and_other_news_have_separate_budgets_and_suspicions_have_none() {
+        use Priority::{Attributes, Failed, Join, Suspect, Urgent};
         let mut ground = ground(20);
         let mut spread = Spread::new(&ground.config, START);
-        let sent = [Priority::Join, Priority::Failed, Priority::Failed].map(|priority| {
+        let sent = [Suspect, Join, Attributes, Urgent, Failed, Failed].map(|priority| {
             spread.broadcast(&mut ground.at(START), id(1), priority);
+            spread.fill_datagram(&ground.at(START), false, |_| PackResult::Packed);
             ground.outbox.take().len()
         });
-        assert_eq!(sent, [0, 6, 0]);
+        assert_eq!(sent, [0, 4, 4, 0, 6, 0]);
     }
 
     #[test]

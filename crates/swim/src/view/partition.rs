@@ -26,6 +26,8 @@ const VERDICT_GAP_MAX: u32 = 4;
 #[derive(Clone, Debug, Default)]
 struct Group {
     members: Vec<MemberId>,
+    /// The members that declared them failed, and so were still on this side.
+    accusers: BTreeSet<MemberId>,
     first: Time,
     last: Time,
 }
@@ -36,6 +38,7 @@ impl Group {
     fn admits(&self, change: &MemberChange) -> bool {
         let cut_by = self.first - change.detection_time / 2;
         change.heard.is_none_or(|heard| heard <= cut_by)
+            && !self.accusers.contains(&change.id)
             && change.now <= self.last + change.detection_time * VERDICT_GAP_MAX
     }
 }
@@ -114,6 +117,7 @@ impl Losses {
             self.latest.first = now;
         }
         self.latest.members.push(change.id);
+        self.latest.accusers.extend(change.accuser);
         self.latest.last = now;
         let burst = self.burst.get_or_insert(Burst { count: 0, first: now, last: now });
         (burst.count, burst.last) = (burst.count + 1, now);

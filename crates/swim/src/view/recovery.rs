@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Status, Time};
 
-use crate::config::{DAMPED_FOR, OUTAGE_WINDOW};
+use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
 use crate::lifecycle::{LifeCycle, MemberChange, make_room};
 
 /// Recovery time after a second restart within ten minutes.
@@ -47,10 +47,8 @@ enum ReturnKind {
     /// The member left, so its next start is no crash.
     Left,
     Restarted,
-    /// The same process returned.
-    Recovered,
-    /// It did so again within ten minutes.
-    Flapped,
+    /// The same process returned this many times, each within ten minutes of the last.
+    Recovered(u8),
 }
 
 impl Recovery {
@@ -61,8 +59,20 @@ impl Recovery {
 
     /// Until when a member that publishes `Starting` is damped, if it has flapped.
     pub(crate) fn damped_until(&self, id: MemberId) -> Option<Time> {
-        let flapped = self.returns.get(&id).filter(|last| last.kind == ReturnKind::Flapped);
-        flapped.map(|last| last.at + DAMPED_FOR)
+        self.settles_at(id, 1)
+    }
+
+    /// Until when a member counts as flapping, whether or not it is damped.
+    pub(crate) fn flaps_until(&self, id: MemberId) -> Time {
+        self.settles_at(id, OUTAGES_ALLOWED).unwrap_or_default()
+    }
+
+    /// When a member that has returned more than `returns` times has been up for long enough.
+    fn settles_at(&self, id: MemberId, returns: usize) -> Option<Time> {
+        let Return { at, kind: ReturnKind::Recovered(count) } = *self.returns.get(&id)? else {
+            return None;
+        };
+        (usize::from(count) > returns).then_some(at + DAMPED_FOR)
     }
 
     /// Ends the recoveries that are over, and returns their members.
@@ -101,10 +111,10 @@ impl Recovery {
                 (ReturnKind::Restarted, Some(CRASH_LOOP_RECOVERY.max(detection_time)))
             }
             (_, false) => (ReturnKind::Restarted, None),
-            (Some(ReturnKind::Recovered | ReturnKind::Flapped), true) => {
-                (ReturnKind::Flapped, Some(detection_time))
+            (Some(ReturnKind::Recovered(count)), true) => {
+                (ReturnKind::Recovered(count.saturating_add(1)), Some(detection_time))
             }
-            (_, true) => (ReturnKind::Recovered, Some(detection_time)),
+            (_, true) => (ReturnKind::Recovered(1), Some(detection_time)),
         };
         make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
         self.returns.insert(id, Return { at: now, kind });

@@ -127,7 +127,8 @@ fn one_difference_in_a_large_table_costs_three_datagrams() {
     let after = sent(&mut net);
     assert_eq!(sync(&mut net, 0), sync(&mut net, 1));
     let datagrams = [0, 1].map(|node| after[node].0 - before[node].0);
-    assert!(datagrams[0] <= 2 && datagrams[1] <= 1, "{datagrams:?}");
+    // The node that learns the difference also forwards it.
+    assert!(datagrams[0] <= 2 + config().copies as usize && datagrams[1] <= 1, "{datagrams:?}");
     let stream_bytes = net.engine(0).stats().stream_bytes_sent;
     assert_eq!(stream_bytes, 0);
 }

@@ -10,6 +10,7 @@ mod membership;
 mod memory;
 mod net;
 mod networks;
+mod news;
 mod observers;
 mod parameters;
 mod quorum;

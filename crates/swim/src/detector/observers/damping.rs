@@ -16,12 +16,9 @@ use std::collections::VecDeque;
 
 use headcount_state::{Serving, Time, Update};
 
-use crate::config::{DAMPED_FOR, OUTAGE_WINDOW};
+use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::ground::context::Context;
-
-/// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
-const OUTAGES_ALLOWED: usize = 3;
 
 /// The outages of this node.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +26,8 @@ pub(crate) struct Damping {
     /// When the latest ones were counted, the latest first.
     outages: VecDeque<Time>,
     until: Option<Time>,
+    /// When the latest damping ends, or would have ended if the pool could spare this node.
+    pub(in crate::detector) flaps_until: Time,
 }
 
 impl Damping {
@@ -46,7 +45,8 @@ impl Damping {
         self.outages.truncate(OUTAGES_ALLOWED);
         self.outages.push_front(now);
         if self.until.is_some() || self.recent_outages(now) > OUTAGES_ALLOWED {
-            self.until = Some(now + DAMPED_FOR);
+            self.flaps_until = now + DAMPED_FOR;
+            self.until = Some(self.flaps_until);
         }
     }
 }

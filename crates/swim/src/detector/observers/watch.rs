@@ -204,13 +204,14 @@ impl FailureDetector {
     }
 
     /// Pings the next members on the ring that are not being dealt with, because their observers may be gone too. If
-    /// over three quarters of the subjects are silent, most members may be dead, cut off or invented by a stranger. Then
-    /// the search is wider, and includes every member that has answered before.
+    /// all subjects are silent or over three quarters unreachable, most members may be dead, cut off or invented by a
+    /// stranger. Then the search is wider, and includes every member that has answered before.
     pub(super) fn search(&mut self, cx: &mut Context<'_>) {
         let is_isolated = self.condition(cx) == Condition::Isolated;
         let subjects = &self.watch.subjects;
-        let missed = subjects.iter().filter(|id| self.records.get(**id).is_missed()).count();
-        let is_wide = missed * 4 > subjects.len() * 3;
+        let overdue = subjects.iter().filter(|id| self.records.get(**id).is_overdue()).count();
+        let is_wide = overdue * 4 > subjects.len() * 3
+            || subjects.iter().all(|id| self.records.get(*id).is_missed());
         let is_due = match is_isolated {
             true => cx.now.since(cx.last_heard) < self.timing.detection_time * 2,
             false => is_wide,

@@ -68,6 +68,25 @@ fn a_member_takes_no_work_for_three_minutes_after_its_fourth_outage() {
 }
 
 #[test]
+fn damping_ends_when_under_half_of_the_members_with_the_same_tags_would_serve() {
+    let mut net = flapped(false);
+    let mut set = |node, change: &OwnAttributes| {
+        let now = net.now;
+        net.engine(node).set_own(now, change.clone()).expect("it fits");
+        net.run(secs(2));
+        serving(&mut net)
+    };
+    let api = OwnAttributes::Tags([("role".to_owned(), "api".to_owned())].into());
+    assert_eq!([set(5, &api), set(4, &api)], [Serving::Starting; 2]);
+    assert_eq!(set(5, &OwnAttributes::Serving(Serving::Draining)), Serving::Serving);
+    assert_eq!(set(5, &OwnAttributes::Serving(Serving::Serving)), Serving::Serving);
+    for at in [0, 4] {
+        let member = net.engine(at).member(id(4)).expect("a record");
+        assert!(member.is_flapping(net.now) && !member.is_flapping(net.now + secs(180)), "at {at}");
+    }
+}
+
+#[test]
 fn a_damped_member_can_drain_and_then_has_the_state_that_its_application_set_last() {
     let mut net = flapped(false);
     let mut set = |state, wait| {

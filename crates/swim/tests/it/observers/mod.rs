@@ -8,6 +8,7 @@ mod invented;
 mod partitions;
 mod refusals;
 mod replaced;
+mod stalls;
 mod wills;
 mod zones;
 

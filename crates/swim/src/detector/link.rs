@@ -126,11 +126,11 @@ impl LinkRecord {
 
     /// The upper limit of both. A ping through a tunnel gets this long, because its connection must open first.
     ///
-    /// Repeated stalls of the peer raise the mean as a slow link does, so the limit is never above a period. An ack
-    /// that takes longer is late, but still counts.
+    /// Repeated stalls of the peer raise the mean as a slow link does, so the limit is never above the time for which an
+    /// ack counts. A lower limit would start investigations of an overloaded peer, whose pings add to its load.
     pub(crate) fn longest_timeout(&self, timing: &Timing) -> Duration {
         let mean = self.meter.round_trip().mean();
-        mean.map_or(timing.ceiling(), |mean| timing.ceiling().max(timing.period.min(mean * 3)))
+        mean.map_or(timing.ceiling(), |mean| timing.ceiling().max(timing.patience().min(mean * 3)))
     }
 
     fn timeout_from(&self, floor: Duration, timing: &Timing) -> Duration {

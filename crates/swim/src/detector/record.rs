@@ -10,6 +10,7 @@
 //! longer live.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use headcount_heartbeat::{LinkCondition, LinkMeter};
 use headcount_state::{MemberId, Status, Time};
@@ -195,6 +196,11 @@ impl Records {
     /// All links as if they were one.
     pub(super) fn pooled(&self) -> LinkCondition {
         self.pooled.condition()
+    }
+
+    /// The mean round trip over all links.
+    pub(super) fn mean_round_trip(&self) -> Duration {
+        self.pooled.round_trip().mean().unwrap_or_default()
     }
 
     pub(super) fn answered(&mut self, id: MemberId, answer: Answer) {

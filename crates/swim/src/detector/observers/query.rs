@@ -194,7 +194,8 @@ impl FailureDetector {
                 let wait = self.hasty_time(id);
                 (cx.now + wait, Some(cx.now + wait * 2 + self.timing.refusal()))
             }
-            false => (cx.now + self.answer_time(cx, id), None),
+            false if since < self.timing.private() => (cx.now + self.answer_time(cx, id), None),
+            false => (cx.now + self.usual_answer_time(cx, id), None),
         };
         let query = OpenQuery { life, senders: vec![sender], second_ping_until };
         self.queries.open(id, query, due, cx.stats);

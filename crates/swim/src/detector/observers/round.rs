@@ -135,7 +135,7 @@ impl FailureDetector {
 
     /// How long an opinion may take: the way to the observer and back, and its own ping.
     pub(super) fn round_time(&self, cx: &Context<'_>, subject: MemberId) -> Duration {
-        self.answer_time(cx, subject) * 2 + self.timing.margin()
+        self.usual_answer_time(cx, subject) * 2 + self.timing.margin()
     }
 
     /// When the subject may be declared failed: the detection time after its last ack, and not before

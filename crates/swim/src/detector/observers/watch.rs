@@ -171,7 +171,14 @@ impl FailureDetector {
         }
     }
 
-    /// The same if its port refuses streams.
+    /// The same, but at most what this node's links usually need. A verdict takes several rounds of questions, which
+    /// must not each wait as long as the member used to stall. A later ack still ends the investigation.
+    pub(super) fn usual_answer_time(&self, cx: &Context<'_>, id: MemberId) -> Duration {
+        let usual = self.timing.ceiling().max(self.records.mean_round_trip() * 2);
+        self.answer_time(cx, id).min(usual)
+    }
+
+    /// How long an ack may take if the member's port refuses streams.
     pub(crate) fn hasty_time(&self, id: MemberId) -> Duration {
         self.records.link(id).hasty_timeout(&self.timing)
     }

@@ -10,11 +10,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 
-from .systems import System
+from .systems import Action, News, System
 
 FIRST_PORT = 24000
 PATIENCE_S = 180
 PARTITION_S = 20
+# A new process has finished its start by then.
+START_S = 0.5
 
 
 class Stuck(Exception):
@@ -26,6 +28,8 @@ class Member:
         self.name, self.port, self.process = name, port, process
         self.sees: set[str] = set()
         self.told_at: dict[str, float] = {}
+        # The time of the first report of each kind. A tag change resets that of "updated".
+        self.reported_at: dict[News, float] = {}
 
 
 class Cluster:
@@ -33,6 +37,7 @@ class Cluster:
         self.system, self.random = system, random
         self.live: dict[str, Member] = {}
         self.powered_off: list[Member] = []
+        self.leaving: list[Member] = []
         self.cut_off: str | None = None
         self.changed_at = 0.0
         self.listeners: list[asyncio.Task[None]] = []
@@ -51,14 +56,14 @@ class Cluster:
         await self.agree()
         return self.changed_at - started_at
 
-    async def spawn(self) -> Member:
+    async def spawn(self, is_alone: bool = False) -> Member:
         """Starts a member with a new name and port, so that nothing answers for a victim."""
         number = next(self.numbers)
         name, port = f"n{number}", FIRST_PORT + number
-        seed = next((member.port for member in self.live.values()), port)
+        seed = port if is_alone else next((member.port for member in self.live.values()), port)
         command = self.system.command(name, port, f"127.0.0.1:{seed}")
         try:
-            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+            process = await asyncio.create_subprocess_exec(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         except OSError as error:
             raise Stuck(f"cannot start {command[0]}: {error.strerror}") from error
         member = self.live[name] = Member(name, port, process)
@@ -67,7 +72,9 @@ class Cluster:
 
     async def listen(self, member: Member) -> None:
         assert member.process.stdout
-        async for name, is_up in self.system.news(member.name, member.process.stdout):
+        async for name, status in self.system.news(member.name, member.process.stdout):
+            member.reported_at.setdefault((name, status), time.monotonic())
+            is_up = status in ("up", "updated")
             if is_up != (name in member.sees):
                 self.changed_at = time.monotonic()
             if is_up:
@@ -85,6 +92,49 @@ class Cluster:
 
     async def agree(self) -> None:
         await self.until("all to see all", lambda: all(each.sees == self.live.keys() for each in self.live.values()))
+
+    async def join_one(self) -> float:
+        """Starts a member alone, then tells it to join. Returns the seconds from then until all others report it."""
+        seed = self.random.choice(list(self.live.values()))
+        newcomer = await self.spawn(is_alone=True)
+        await self.until(f"{newcomer.name} to start", lambda: bool(newcomer.sees))
+        await asyncio.sleep(START_S)
+        requested_at = await self.request(newcomer, "join", f"127.0.0.1:{seed.port}")
+        return await self.reported_by_others(newcomer, "up") - requested_at
+
+    async def change_tag(self) -> float:
+        """Returns the seconds until all other members have reported the change."""
+        member = self.random.choice(list(self.live.values()))
+        for each in self.live.values():
+            each.reported_at.pop((member.name, "updated"), None)
+        requested_at = await self.request(member, "tag", self.random.randbytes(4).hex())
+        return await self.reported_by_others(member, "updated") - requested_at
+
+    async def leave_one(self) -> float:
+        """Returns the seconds until all remaining members have reported the leave."""
+        member = self.live.pop(self.random.choice(list(self.live)))
+        self.leaving.append(member)
+        requested_at = await self.request(member, "leave")
+        seconds = await self.known_to_all([member]) - requested_at
+        with suppress(ProcessLookupError):
+            member.process.kill()
+        return seconds
+
+    async def request(self, member: Member, action: Action, argument: str = "") -> float:
+        """Returns the time at which the request began."""
+        requested_at = time.monotonic()
+        try:
+            await asyncio.wait_for(self.system.request(member, action, argument), PATIENCE_S)
+        except (OSError, EOFError) as error:
+            raise Stuck(f"the {action} request to {member.name} failed: {error!r}") from error
+        return requested_at
+
+    async def reported_by_others(self, member: Member, status: str) -> float:
+        """Returns the time at which the last of the other members has reported this status."""
+        news, others = (member.name, status), [each for each in self.live.values() if each is not member]
+        what = f"all to report {member.name} as {status}"
+        await self.until(what, lambda: all(news in each.reported_at for each in others))
+        return max(each.reported_at[news] for each in others)
 
     async def kill_one(self) -> float:
         """Returns the seconds until the last survivor has told."""
@@ -145,7 +195,7 @@ class Cluster:
     async def end(self) -> None:
         for listener in self.listeners:
             listener.cancel()
-        members = [*self.live.values(), *self.powered_off]
+        members = [*self.live.values(), *self.powered_off, *self.leaving]
         for member in members:
             with suppress(ProcessLookupError):
                 member.process.kill()

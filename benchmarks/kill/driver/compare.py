@@ -1,4 +1,4 @@
-"""Compares the systems on start-up, idle cost, three kinds of failure, and a return."""
+"""Compares the systems on start-up, idle cost, three planned changes, three kinds of failure, and a return."""
 
 import asyncio
 import os
@@ -12,12 +12,19 @@ from .cluster import Cluster, Stuck
 from .measure import SETTLE_S, WARM_UP_S, bytes_sent
 from .systems import System
 
+# What `--rows` selects. The start is always measured.
+CHANGES = ("tag", "leave", "join")
+STEPS = ("idle", *CHANGES, "kill", "host", "outage", "return")
+
 # The field of `Samples`, its title, and its decimal places.
 ROWS = (
     ("start_s", "all start at once, s", 2),
     ("idle_cpu_percent", "idle CPU, % of a core", 3),
     ("idle_pss_mib", "idle memory (PSS), MiB", 2),
     ("idle_bytes_per_s", "idle traffic, bytes/s", 0),
+    ("tags_s", "a tag changes, s", 3),
+    ("leaves_s", "a member leaves, s", 3),
+    ("joins_s", "a member joins, s", 3),
     ("kills_s", "a process is killed, s", 3),
     ("dead_hosts_s", "a host dies, s", 1),
     ("outages_s", "a third of the hosts die, s", 1),
@@ -35,11 +42,15 @@ class Samples:
     idle_cpu_percent: list[float] = field(default_factory=list)
     idle_pss_mib: list[float] = field(default_factory=list)
     idle_bytes_per_s: list[float] = field(default_factory=list)
+    tags_s: list[float] = field(default_factory=list)
+    leaves_s: list[float] = field(default_factory=list)
+    joins_s: list[float] = field(default_factory=list)
     kills_s: list[float] = field(default_factory=list)
     dead_hosts_s: list[float] = field(default_factory=list)
     outages_s: list[float] = field(default_factory=list)
     returns_s: list[float] = field(default_factory=list)
     false_failures: int = 0
+    completed_rounds: int = 0
     load: list[float] = field(default_factory=list)
 
 
@@ -54,17 +65,15 @@ def pss_mib(pid: int) -> float:
 
 async def measure_idle(cluster: Cluster, seconds: int, samples: Samples) -> None:
     pids = [member.process.pid for member in cluster.live.values()]
-    await asyncio.sleep(WARM_UP_S)
     cpu_before, bytes_before = mean(map(cpu_seconds, pids)), bytes_sent()
     await asyncio.sleep(seconds)
     samples.idle_cpu_percent.append((mean(map(cpu_seconds, pids)) - cpu_before) / seconds * 100)
     samples.idle_bytes_per_s.append((bytes_sent() - bytes_before) / seconds / len(pids))
     samples.idle_pss_mib.append(mean(map(pss_mib, pids)))
-    samples.load.append(os.getloadavg()[0])
 
 
-async def run_round(system: System, members: int, kills: int, idle_s: int, samples: Samples) -> None:
-    """Measures every row on a new cluster."""
+async def run_round(system: System, steps: list[str], members: int, kills: int, idle_s: int, samples: Samples) -> None:
+    """Measures the selected rows on a new cluster."""
     random = Random(len(samples.start_s))
     cluster = Cluster(system, random)
 
@@ -72,26 +81,46 @@ async def run_round(system: System, members: int, kills: int, idle_s: int, sampl
         row.append(seconds)
         print(f"{samples.system}: all know of {what} after {seconds:.3f} s", file=sys.stderr)
 
-    async def replace_victim() -> None:
-        await cluster.add()
+    async def settle() -> None:
         await cluster.agree()
         await asyncio.sleep(random.uniform(*SETTLE_S))
 
+    async def replace_victim() -> None:
+        await cluster.add()
+        await settle()
+
     try:
         record(samples.start_s, "each other", await cluster.start_at_once(members))
-        print(f"{samples.system}: {members} members idle for {WARM_UP_S + idle_s} s", file=sys.stderr)
-        await measure_idle(cluster, idle_s, samples)
+        print(f"{samples.system}: {members} members idle", file=sys.stderr)
+        await asyncio.sleep(WARM_UP_S)
+        if "idle" in steps:
+            await measure_idle(cluster, idle_s, samples)
+        samples.load.append(os.getloadavg()[0])
         for _ in range(kills):
-            record(samples.kills_s, "a killed process", await cluster.kill_one())
-            await replace_victim()
-            record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
-            await replace_victim()
-        record(samples.outages_s, "a third of the hosts", await cluster.power_off(members // 3))
-        try:
-            record(samples.returns_s, "a return", await cluster.partition_repeatedly(3))
-        except Stuck as stuck:
-            # Some libraries leave it to their programs to join again.
-            print(f"{samples.system}: {stuck}", file=sys.stderr)
+            if "tag" in steps:
+                record(samples.tags_s, "a tag change", await cluster.change_tag())
+                await settle()
+            # Always both, so that the cluster keeps its size.
+            if "leave" in steps or "join" in steps:
+                record(samples.leaves_s, "a leave", await cluster.leave_one())
+                await settle()
+                record(samples.joins_s, "a join", await cluster.join_one())
+                await settle()
+            if "kill" in steps:
+                record(samples.kills_s, "a killed process", await cluster.kill_one())
+                await replace_victim()
+            if "host" in steps:
+                record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
+                await replace_victim()
+        if "outage" in steps:
+            record(samples.outages_s, "a third of the hosts", await cluster.power_off(members // 3))
+        samples.completed_rounds += 1
+        if "return" in steps:
+            try:
+                record(samples.returns_s, "a return", await cluster.partition_repeatedly(3))
+            except Stuck as stuck:
+                # Some libraries leave it to their programs to join again.
+                print(f"{samples.system}: {stuck}", file=sys.stderr)
     finally:
         samples.false_failures += len(cluster.falsely_failed)
         await cluster.end()
@@ -104,7 +133,9 @@ def table(results: list[Samples]) -> str:
         return f"{median(values):.{places}f} ({max(values):.{places}f})" if values else "-"
 
     rows = [["median (worst)", *(each.system for each in results)]]
-    rows += [[title, *(cell(getattr(each, name), places) for each in results)] for name, title, places in ROWS]
+    for name, title, places in ROWS:
+        if any(getattr(each, name) for each in results):
+            rows.append([title, *(cell(getattr(each, name), places) for each in results)])
     rows.append(["false failures", *(str(each.false_failures) if each.start_s else "-" for each in results)])
-    rows.append(["completed rounds", *(str(len(each.outages_s)) for each in results)])
+    rows.append(["completed rounds", *(str(each.completed_rounds) for each in results)])
     return "\n".join(f"{title:30}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)

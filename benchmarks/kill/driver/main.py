@@ -1,6 +1,7 @@
 """Measures the time from `kill -9` until the last member tells its program. Needs Linux with user namespaces.
 
-With --compare, it also measures the start, the idle cost, a dead host, a zone outage, and a return after partitions.
+With --compare, it also measures the start, the idle cost, a tag change, a graceful leave, a join, a dead host, a zone
+outage, and a return after partitions.
 """
 
 import argparse
@@ -29,15 +30,17 @@ def arguments() -> argparse.Namespace:
     systems = f"measured one after the other. Default: {', '.join(NAMES)}; with --compare: {', '.join(COMPARED)}"
     add("--compare", action="store_true", help="measures all rows, in rounds")
     add("--systems", nargs="+", choices=dict.fromkeys(NAMES + COMPARED), metavar="NAME", help=systems)
+    rows = f"with --compare, what is measured after the start. Default: {', '.join(compare.STEPS)}"
+    add("--rows", nargs="+", choices=compare.STEPS, metavar="ROW", help=rows)
     add("--members", type=int, default=50, help="processes in the cluster. Default: 50")
     add("--rounds", type=int, help="with --compare, how often each system gets a new cluster. Default: 3")
-    add("--kills", type=int, help="victims, each replaced. Default: 50; with --compare: 1 of each kind per round")
+    add("--kills", type=int, help="victims, each replaced. Default: 50; with --compare: 1 for each row and round")
     add("--idle", type=int, metavar="SECONDS", help="how long idle cost is measured. Default: 60; with --compare: 30")
     add("--headcount", type=Path, default=RELEASE, metavar="FILE", help="the agent. Default: target/release/headcount")
     add("--json", action="store_true", help="prints each measurement instead of a table")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     if parser.parse_args().compare:
-        parser.set_defaults(systems=COMPARED, rounds=3, kills=1, idle=30)
+        parser.set_defaults(systems=COMPARED, rows=compare.STEPS, rounds=3, kills=1, idle=30)
     else:
         parser.set_defaults(systems=NAMES, kills=50, idle=60)
     args = parser.parse_args()
@@ -45,6 +48,8 @@ def arguments() -> argparse.Namespace:
         parser.error("give at least 3 members, 1 kill and 1 idle second")
     if args.rounds is not None and (args.rounds < 1 or not args.compare):
         parser.error("--rounds needs --compare, and a number of at least 1")
+    if args.rows and not args.compare:
+        parser.error("--rows needs --compare")
     if args.compare and not shutil.which("nft"):
         sys.exit("nft is missing: apt install nftables")
     return args
@@ -87,14 +92,17 @@ def compare_systems(systems: dict[str, System], args: argparse.Namespace) -> boo
     results = [compare.Samples(name) for name in systems]
     for number, samples in itertools.product(range(1, args.rounds + 1), results):
         print(f"{samples.system}: round {number} of {args.rounds}", file=sys.stderr)
+        system = systems[samples.system]
+        # The member that uses kinship's Python package takes no requests.
+        steps = [row for row in args.rows if samples.system != "kinship" or row not in compare.CHANGES]
         try:
-            asyncio.run(compare.run_round(systems[samples.system], args.members, args.kills, args.idle, samples))
+            asyncio.run(compare.run_round(system, steps, args.members, args.kills, args.idle, samples))
         except Stuck as stuck:
             print(f"{samples.system}: {stuck}", file=sys.stderr)
         except KeyboardInterrupt:
             break
     print(json.dumps(results, default=asdict, indent=2) if args.json else compare.table(results))
-    return all(len(samples.outages_s) == args.rounds for samples in results)
+    return all(samples.completed_rounds == args.rounds for samples in results)
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""How a member of each system starts, and how it tells its program about the others."""
+"""How a member of each system starts, takes requests, and tells its program about the others."""
 
 import asyncio
 import base64
@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from contextlib import closing
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Protocol
+from typing import Literal, Protocol
 
 MEMBERS = Path(__file__).resolve().parents[1] / "members"
 DEBIAN_GOPATH = "/usr/share/gocode"
@@ -20,16 +20,27 @@ NAMES = ("headcount", "headcount-encrypted", "headcount-will-off", "memberlist",
 # Three libraries and two agents, all unencrypted.
 COMPARED = ("headcount-library", "kinship-rust", "memberlist", "headcount", "serf")
 RUST_MEMBERS = {"headcount-library": "headcount-member", "kinship-rust": "kinship-member"}
+SERF_EVENTS = {"Join": "up", "Update": "updated", "Leave": "left", "Failed": "failed"}
 LIVE = ("alive", "suspect")
 
-# A member's name, and whether it is up.
-News = tuple[str, bool]
+# A member's name, and "up", "updated", "left" or "failed".
+News = tuple[str, str]
+# The argument of "join" is the seed's address, and that of "tag" is the new value.
+Action = Literal["join", "tag", "leave"]
+
+
+class Running(Protocol):
+    name: str
+    port: int
+    process: asyncio.subprocess.Process
 
 
 class System(Protocol):
     def command(self, name: str, port: int, seed: str) -> list[str]: ...
 
     def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]: ...
+
+    async def request(self, member: Running, action: Action, argument: str) -> None: ...
 
 
 class Printing:
@@ -44,7 +55,11 @@ class Printing:
     async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
         async for line in output:
             status, member = line.decode().split()
-            yield member, status == "up"
+            yield member, status
+
+    async def request(self, member: Running, action: Action, argument: str) -> None:
+        assert member.process.stdin
+        member.process.stdin.write(f"{action} {argument}".strip().encode() + b"\n")
 
 
 class Agents:
@@ -72,11 +87,23 @@ class Agents:
                     event = json.loads(line.removeprefix(b"data:"))
                     for member in event["view"]["members"] if "view" in event else ():
                         if member["status"] in LIVE:
-                            yield member["name"], True
-                    if event.get("event") == "failed":
-                        yield event["member"]["name"], False
+                            yield member["name"], "up"
+                    if event.get("event") in ("failed", "left"):
+                        yield event["member"]["name"], event["event"]
                     elif (member := event.get("member")) and member["status"] in LIVE:
-                        yield member["name"], True
+                        yield member["name"], "updated" if event["event"] == "updated" else "up"
+
+    async def request(self, member: Running, action: Action, argument: str) -> None:
+        route, body = {
+            "join": ("POST /v1/join", json.dumps({"seeds": [argument]})),
+            "tag": ("PATCH /v1/tags", json.dumps({"version": argument})),
+            "leave": ("POST /v1/leave", ""),
+        }[action]
+        answer, request = await asyncio.open_unix_connection(self.folder / member.name)
+        with closing(request):
+            request.write(f"{route} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+            if b" 200 " not in (status := await answer.readline()):
+                raise OSError(f"{route} is answered with {status!r}")
 
 
 class Serf:
@@ -90,8 +117,35 @@ class Serf:
 
     async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
         async for line in output:
-            if event := re.search(r"EventMember(Join|Failed): (\S+)", line.decode()):
-                yield event[2], event[1] == "Join"
+            if event := re.search(r"EventMember(Join|Update|Leave|Failed): (\S+)", line.decode()):
+                yield event[2], SERF_EVENTS[event[1]]
+
+    async def request(self, member: Running, action: Action, argument: str) -> None:
+        """Uses Serf's RPC protocol, because the start of its command-line client would count as part of the time."""
+        command, *body = {
+            "join": ("join", {"Existing": [argument]}),
+            "tag": ("tags", {"Tags": {"version": argument}}),
+            "leave": ("leave",),
+        }[action]
+        handshake = ({"Command": "handshake", "Seq": 1}, {"Version": 1})
+        answers, request = await asyncio.open_connection("127.0.0.1", member.port + self.RPC_PORT_OFFSET)
+        with closing(request):
+            request.write(b"".join(map(msgpack, (*handshake, {"Command": command, "Seq": 2}, *body))))
+            await answers.readuntil(msgpack("Seq") + msgpack(2))
+
+
+def msgpack(value: object) -> bytes:
+    """Encodes the values whose type and size fit the first byte."""
+    match value:
+        case int() if 0 <= value < 128:
+            return bytes([value])
+        case str() if value.isascii() and len(value) < 32:
+            return bytes([0xA0 + len(value)]) + value.encode()
+        case list() if len(value) < 16:
+            return bytes([0x90 + len(value)]) + b"".join(map(msgpack, value))
+        case dict() if len(value) < 16:
+            return bytes([0x80 + len(value)]) + b"".join(msgpack(part) for item in value.items() for part in item)
+    raise ValueError(f"cannot encode {value!r}")
 
 
 def serf() -> System:

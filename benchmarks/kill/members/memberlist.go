@@ -1,28 +1,48 @@
-// A member with memberlist's defaults for a LAN. Prints "up NAME" and "failed NAME".
+// A member with memberlist's defaults for a LAN. Prints "up", "updated" or "failed", and a name. A member that
+// leaves is printed as failed, because memberlist has one callback for both.
 //
 // Arguments: NAME PORT SEED
+// Commands on standard input: "join ADDRESS", "tag VALUE" and "leave"
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"log"
 	"os"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 )
 
+// The longest time that a command may take.
+const deadline = 10 * time.Second
+
 type printer struct{}
 
-func (printer) NotifyJoin(node *memberlist.Node)  { fmt.Println("up", node.Name) }
-func (printer) NotifyLeave(node *memberlist.Node) { fmt.Println("failed", node.Name) }
-func (printer) NotifyUpdate(*memberlist.Node)     {}
+func (printer) NotifyJoin(node *memberlist.Node)   { fmt.Println("up", node.Name) }
+func (printer) NotifyLeave(node *memberlist.Node)  { fmt.Println("failed", node.Name) }
+func (printer) NotifyUpdate(node *memberlist.Node) { fmt.Println("updated", node.Name) }
 
-func must[T any](value T, err error) T {
+type metadata struct{ value string }
+
+func (meta *metadata) NodeMeta(int) []byte        { return []byte(meta.value) }
+func (*metadata) NotifyMsg([]byte)                {}
+func (*metadata) GetBroadcasts(int, int) [][]byte { return nil }
+func (*metadata) LocalState(bool) []byte          { return nil }
+func (*metadata) MergeRemoteState([]byte, bool)   {}
+
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
 	return value
 }
 
@@ -33,6 +53,21 @@ func main() {
 	config.BindPort = must(strconv.Atoi(os.Args[2]))
 	config.Events = printer{}
 	config.LogOutput = io.Discard
-	must(must(memberlist.Create(config)).Join(os.Args[3:]))
-	select {}
+	meta := &metadata{}
+	config.Delegate = meta
+	list := must(memberlist.Create(config))
+	must(list.Join(os.Args[3:]))
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		switch command, argument, _ := strings.Cut(lines.Text(), " "); command {
+		case "join":
+			must(list.Join([]string{argument}))
+		case "tag":
+			meta.value = argument
+			check(list.UpdateNode(deadline))
+		case "leave":
+			check(list.Leave(deadline))
+		default:
+			log.Fatal("unknown command: ", command)
+		}
+	}
 }

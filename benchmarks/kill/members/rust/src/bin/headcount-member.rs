@@ -1,10 +1,11 @@
-//! A member with Headcount's defaults, unencrypted. Prints "up NAME" and "failed NAME".
+//! A member with Headcount's defaults, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
 //!
 //! Arguments: NAME PORT SEED
 
 use std::error::Error;
 
 use headcount::{Event, Node};
+use headcount_benchmark_members::{DEADLINE, commands};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -13,12 +14,29 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let builder = Node::builder("benchmark").name(name).bind(format!("127.0.0.1:{port}"));
     let node = builder.seeds([seed]).plain().start().await?;
     let mut events = node.events();
-    while let Some(event) = events.next().await {
-        match event {
-            Event::Snapshot(members) => members.iter().for_each(|it| println!("up {}", it.name())),
-            Event::Joined(member) | Event::Recovered(member) => println!("up {}", member.name()),
-            Event::Failed(member) => println!("failed {}", member.name()),
-            _ => {}
+    tokio::spawn(async move {
+        while let Some(event) = events.next().await {
+            match event {
+                Event::Snapshot(members) => {
+                    members.iter().for_each(|it| println!("up {}", it.name()))
+                }
+                Event::Joined(member) | Event::Recovered(member) => {
+                    println!("up {}", member.name())
+                }
+                Event::Failed(member) => println!("failed {}", member.name()),
+                Event::Left(member) => println!("left {}", member.name()),
+                Event::Updated(member) => println!("updated {}", member.name()),
+                _ => {}
+            }
+        }
+    });
+    let mut commands = commands()?;
+    while let Some(command) = commands.next_line().await? {
+        match command.split_once(' ') {
+            Some(("join", seed)) => _ = node.join([seed], DEADLINE).await,
+            Some(("tag", value)) => node.set_tag("version", value).await?,
+            None if command == "leave" => _ = node.leave(DEADLINE).await,
+            _ => return Err(format!("unknown command: {command}").into()),
         }
     }
     Ok(())

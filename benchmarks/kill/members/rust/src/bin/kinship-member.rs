@@ -1,9 +1,10 @@
-//! A member with kinship's defaults for a LAN, unencrypted. Prints "up NAME" and "failed NAME".
+//! A member with kinship's defaults for a LAN, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
 //!
 //! Arguments: NAME PORT SEED
 
 use std::error::Error;
 
+use headcount_benchmark_members::{DEADLINE, commands};
 use kinship::{Cluster, Config, Event};
 
 #[tokio::main(flavor = "current_thread")]
@@ -15,13 +16,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::start(config).await?;
     let mut events = cluster.events();
     cluster.members().iter().for_each(|it| println!("up {}", it.name));
-    while let Some(event) = events.recv().await {
-        match event {
-            Event::MemberJoined(member) | Event::MemberRecovered(member) => {
-                println!("up {}", member.name);
+    tokio::spawn(async move {
+        while let Some(event) = events.recv().await {
+            match event {
+                Event::MemberJoined(member) | Event::MemberRecovered(member) => {
+                    println!("up {}", member.name);
+                }
+                Event::MemberDead(member) => println!("failed {}", member.name),
+                Event::MemberLeft(member) => println!("left {}", member.name),
+                Event::MemberUpdated { member, .. } => println!("updated {}", member.name),
+                _ => {}
             }
-            Event::MemberDead(member) => println!("failed {}", member.name),
-            _ => {}
+        }
+    });
+    let mut commands = commands()?;
+    while let Some(command) = commands.next_line().await? {
+        match command.split_once(' ') {
+            Some(("join", seed)) => _ = cluster.join([seed.parse()?]).await?,
+            Some(("tag", value)) => cluster.set_meta(value).await?,
+            None if command == "leave" => cluster.leave(DEADLINE).await?,
+            _ => return Err(format!("unknown command: {command}").into()),
         }
     }
     Ok(())

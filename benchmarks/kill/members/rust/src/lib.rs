@@ -1,0 +1,17 @@
+//! The commands that the benchmark sends to a member: "join ADDRESS", "tag VALUE" and "leave".
+
+use std::io;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::net::unix::pipe::Receiver;
+
+/// The longest time that a command may take.
+pub const DEADLINE: Duration = Duration::from_secs(10);
+
+/// The lines of standard input, which must be a pipe. `tokio::io::stdin` would add a thread to the measured memory.
+pub fn commands() -> io::Result<Lines<BufReader<Receiver>>> {
+    let pipe = Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
+    Ok(BufReader::with_capacity(64, pipe).lines())
+}

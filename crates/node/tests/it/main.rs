@@ -4,6 +4,7 @@ mod cache;
 mod call_all;
 mod calls;
 mod delivery;
+mod latency;
 mod leave;
 mod member_keys;
 mod memory;

@@ -33,6 +33,8 @@ fn listen_with(
     };
     // A restarted agent must not wait for the connections of its predecessor to time out.
     socket.set_reuseaddr(true)?;
+    // Connections inherit this. Otherwise an event can wait 40 ms for the delayed TCP ack of the previous one.
+    socket.set_nodelay(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
@@ -40,6 +42,15 @@ fn listen_with(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn connections_send_small_writes_at_once() {
+        let listener = listen((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let _client = tokio::net::TcpStream::connect(address).await.expect("it listens");
+        let (connection, _) = listener.accept().await.expect("a client");
+        assert!(connection.nodelay().expect("a TCP socket"));
+    }
 
     #[tokio::test]
     async fn without_ipv6_in_the_kernel_only_the_unspecified_address_falls_back_to_ipv4() {

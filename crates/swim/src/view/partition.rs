@@ -8,7 +8,7 @@
 //! fails the other side in several rounds. The difference is that a partition silences all of them at once.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Reason, Time};
@@ -90,11 +90,16 @@ impl Losses {
             return;
         }
         let Ground { table, lost, .. } = ground;
-        let in_use: BTreeSet<SocketAddr> = table.live().map(|it| it.attributes.address).collect();
-        let may_be_cut_off = |id: &MemberId| {
+        let address = |id: &MemberId| {
             let recorded = table.get(*id).map(|record| record.attributes.address);
-            let address = recorded.or_else(|| Some(lost.kept(*id)?.address()));
-            lost.lost_at(*id).is_some() && address.is_none_or(|it| !in_use.contains(&it))
+            recorded.or_else(|| Some(lost.kept(*id)?.address()))
+        };
+        let wanted = self.latest.members.iter().chain(&self.earlier.members).filter_map(address);
+        let in_use =
+            common_addresses(wanted.collect(), table.live().map(|it| it.attributes.address));
+        let may_be_cut_off = |id: &MemberId| {
+            lost.lost_at(*id).is_some()
+                && (in_use.is_empty() || address(id).is_none_or(|it| !in_use.contains(&it)))
         };
         for Group { members, .. } in [&mut self.latest, &mut self.earlier] {
             // A member may have returned and failed again since the last review.
@@ -118,6 +123,25 @@ impl Losses {
         let burst = self.burst.get_or_insert(Burst { count: 0, first: now, last: now });
         (burst.count, burst.last) = (burst.count + 1, now);
     }
+}
+
+/// The addresses that are in both lists. Only the short list is sorted, and by integers, which compare faster than
+/// addresses: in a mass failure, every node does this in every period.
+fn common_addresses(
+    few: Vec<SocketAddr>,
+    many: impl Iterator<Item = SocketAddr>,
+) -> BTreeSet<SocketAddr> {
+    let key = |address: &SocketAddr| {
+        let ip = match address.ip() {
+            IpAddr::V4(ip) => u64::from(ip.to_bits()),
+            IpAddr::V6(ip) => (ip.to_bits() ^ (ip.to_bits() >> 64)) as u64,
+        };
+        ip.rotate_left(u16::BITS) ^ u64::from(address.port())
+    };
+    let mut keys: Vec<u64> = few.iter().map(key).collect();
+    keys.sort_unstable();
+    let candidates: BTreeSet<_> = many.filter(|it| keys.binary_search(&key(it)).is_ok()).collect();
+    few.into_iter().filter(|it| candidates.contains(it)).collect()
 }
 
 impl LifeCycle for Losses {

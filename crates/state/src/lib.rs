@@ -60,6 +60,7 @@ mod own;
 mod provenance;
 mod recent;
 mod record;
+mod roster;
 mod rows;
 mod rules;
 #[cfg(feature = "serde")]

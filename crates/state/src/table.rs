@@ -10,11 +10,13 @@ use crate::claim::{
     Claim, EARLIEST_CLOCK, LATEST_CLOCK, Life, MAX_GENERATION_LEAD, Status, Version,
 };
 use crate::delay_map::DelayMap;
+use crate::evidence::Reason;
 use crate::id::MemberId;
 use crate::own::{Own, OwnChange};
 use crate::provenance::Provenance;
 use crate::recent::RecentChanges;
 use crate::record::Record;
+use crate::roster::Roster;
 use crate::rows::Rows;
 use crate::rules::Rules;
 use crate::sketch::sketch_element;
@@ -89,8 +91,7 @@ pub struct Table {
     tombstones: DelayMap<MemberId, ()>,
     /// The largest dead claim about each member without a record. Refuses late live claims.
     graveyard: DelayMap<MemberId, Claim>,
-    /// The last addresses of failed members. The node tries them to heal a network partition.
-    roster: DelayMap<MemberId, SocketAddr>,
+    roster: Roster,
     summary: Summary,
     /// Coded symbols of the live records. Empty until the first call of [`Table::sketch`].
     pub(crate) sketch: Sketch,
@@ -119,7 +120,7 @@ impl Table {
             rows: Rows::default(),
             tombstones: DelayMap::default(),
             graveyard: DelayMap::new(limits.graves),
-            roster: DelayMap::new(limits.roster),
+            roster: Roster::default(),
             summary: Summary::default(),
             sketch: Sketch::default(),
             recent: RecentChanges::default(),
@@ -330,6 +331,35 @@ impl Table {
         self.roster.near(random).map(|(id, address)| (id, *address))
     }
 
+    /// The members in the roster that may be behind a partition, each with the time of its loss. The latest comes first.
+    #[doc(hidden)]
+    pub fn silent_losses(&self) -> impl Iterator<Item = (MemberId, Time)> {
+        self.losses(&self.roster.silent)
+    }
+
+    /// The same for the members whose hosts have shown that their processes are gone.
+    #[doc(hidden)]
+    pub fn refused_losses(&self) -> impl Iterator<Item = (MemberId, Time)> {
+        self.losses(&self.roster.refused)
+    }
+
+    fn losses(
+        &self,
+        part: &DelayMap<MemberId, SocketAddr>,
+    ) -> impl Iterator<Item = (MemberId, Time)> {
+        part.latest_first().filter_map(|id| Some((id, part.due_at(id)? - self.limits.roster_ttl)))
+    }
+
+    /// No lost member runs at this address, except for the member that has `answered`. Returns whether that is news.
+    #[doc(hidden)]
+    pub fn mark_refused(&mut self, address: SocketAddr, answered: Option<MemberId>) -> bool {
+        let gone =
+            self.roster.silent.iter().filter(|(id, at)| **at == address && Some(*id) != answered);
+        let gone: Vec<MemberId> = gone.map(|(id, _)| id).collect();
+        gone.iter().for_each(|id| self.roster.mark_refused(*id));
+        !gone.is_empty()
+    }
+
     /// The members whose tombstones [`Table::expire`] would drop.
     pub fn expiring(&self, now: Time) -> impl Iterator<Item = MemberId> {
         self.tombstones.due_by(now)
@@ -351,7 +381,7 @@ impl Table {
             }
         }
         while self.graveyard.pop_due(now).is_some() {}
-        while self.roster.pop_due(now).is_some() {}
+        self.roster.expire(now);
         expired
     }
 
@@ -427,6 +457,9 @@ impl Table {
             match claim.status() {
                 Status::Failed | Status::Closed => {
                     self.keep_address(now, id, attributes.address);
+                    if provenance.evidence.is_some_and(|it| it.reason == Reason::Refused) {
+                        self.roster.mark_refused(id);
+                    }
                 }
                 _ => self.drop_address(id),
             }
@@ -441,7 +474,7 @@ impl Table {
 
     fn keep_address(&mut self, now: Time, id: MemberId, address: SocketAddr) {
         if id != self.own.id {
-            self.roster.insert(id, address, now + self.limits.roster_ttl);
+            self.roster.add(id, address, now + self.limits.roster_ttl, self.limits.roster);
         }
     }
 

@@ -139,7 +139,7 @@ impl VoterLeases {
         }
         let detection_time = ground.config.detection_time;
         if basis == Basis::Learned {
-            let live = ground.table.live_len();
+            let (live, _) = ground.independent_members();
             let until = Some(now + detection_time);
             return QuorumCount {
                 heard: live,
@@ -178,7 +178,10 @@ impl VoterLeases {
     /// The number of voters, and the number of members known beyond the expected size.
     fn electorate_size(&self, ground: &Ground) -> (usize, usize) {
         match &ground.config.electorate {
-            Electorate::Learned => (ground.table.live_len() + ground.lost.len(), 0),
+            Electorate::Learned => {
+                let (live, missing) = ground.independent_members();
+                (live + missing, 0)
+            }
             Electorate::Voters(names) => (names.len(), 0),
             Electorate::ExpectedSize(size) => {
                 (*size, (self.voters.len() + 1).saturating_sub(*size))

@@ -331,6 +331,7 @@ impl<T: Transport> Driver<T> {
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
         self.address_watch.set_seeds(&resolved.all);
         self.engine.set_seeds(resolved.all);
+        self.engine.set_configured_seeds(&resolved.configured);
         if self.publisher.is_ready() {
             return;
         }
@@ -518,7 +519,9 @@ impl<T: Transport> Driver<T> {
         let live = self.engine.table().live_len();
         // An agent's own sessions do not show that it has found its cluster.
         let is_alone = !self.publisher.is_ready() && !self.answers.shared.knows_other_host();
-        self.join_attempts.sees_members(if is_alone { live.min(1) } else { live });
+        // A node that is itself a session counts, together with its agent.
+        let independent = self.engine.independent_live_len().max(2);
+        self.join_attempts.sees_members(live.min(if is_alone { 1 } else { independent }));
         let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
         let ready = is_member && self.join_attempts.has_joined();
         if ready != self.publisher.is_ready() {

@@ -157,6 +157,11 @@ impl Engine {
         if let Some((address, since)) = before {
             self.follow_record(now, id, address, since, merged);
         }
+        if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))
+            && let Some(record) = self.ground.table.get(id)
+        {
+            self.ground.session_count.note(id, record.attributes);
+        }
         let mut behind = None;
         match merged.outcome {
             Outcome::Changed(change) => {

@@ -1,5 +1,7 @@
 //! What users read. Each answer is put together from the table and the parts, and changes nothing.
 
+use std::sync::Arc;
+
 use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, QuorumCount};
 use headcount_state::{MemberId, Name, Reason, Record, Standing, Table, Time};
 
@@ -166,8 +168,21 @@ impl Engine {
 
     /// The members of [`Engine::missing`] as they were last shown, with their accusers and evidence.
     pub fn missing_members(&self) -> impl Iterator<Item = Member> {
+        self.shared_missing_members().map(Arc::unwrap_or_clone)
+    }
+
+    /// [`Engine::missing_members`], without copying the members whose records have expired.
+    #[doc(hidden)]
+    pub fn shared_missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
         let lost = &self.ground.lost;
-        lost.latest().filter_map(|(id, _)| lost.kept(id).cloned().or_else(|| self.member(id)))
+        lost.latest()
+            .filter_map(|(id, _)| lost.shared(id).or_else(|| self.member(id).map(Arc::new)))
+    }
+
+    /// The number of live members that are no HTTP sessions.
+    #[doc(hidden)]
+    pub fn independent_live_len(&self) -> usize {
+        self.ground.independent_members().0
     }
 
     /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
@@ -177,9 +192,10 @@ impl Engine {
         self.view.strangers.changes() + self.facts.changes
     }
 
-    /// Whether this node knows other members but hears none of them.
+    /// Whether this node hears no other member, although some are live or missing, or although a seed has stopped
+    /// answering. An agent that has lost all peers but its own sessions is isolated too.
     pub fn is_isolated(&self) -> bool {
-        self.ground.isolated
+        self.ground.isolated || self.isolation.has_only_sessions
     }
 
     /// By how many milliseconds the clocks of most peers with which this node exchanged tables lately are ahead of its own.

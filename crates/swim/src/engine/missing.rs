@@ -210,6 +210,9 @@ impl Engine {
             && !self.facts.settings.is_banned(id)
         {
             self.ground.lost.inherit(member);
+            if let Some(attributes) = &failure.attributes {
+                self.ground.session_count.note(id, attributes);
+            }
             self.leases.count_missing(&mut self.ground.at(now), id);
         }
     }
@@ -223,6 +226,17 @@ impl Engine {
     pub(super) fn forget_banned(&mut self, now: Time, id: MemberId) {
         if !self.facts.settings.doubts_ban(id) {
             self.forget_failure(now, id);
+        }
+    }
+
+    /// Forgets a member for an operator. If the member is no longer missing, only the graveyard has its claim, and peers
+    /// need a fact to drop its address.
+    pub(super) fn forget_member(&mut self, now: Time, id: MemberId) {
+        self.forget_failure(now, id);
+        if self.facts.members.claim(id).is_none()
+            && let Some(claim) = self.ground.table.latest_claim(id)
+        {
+            self.merge_member_fact(now, &Update::claim(claim.with_status(Status::Left)));
         }
     }
 

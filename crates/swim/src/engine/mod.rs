@@ -22,6 +22,7 @@ mod bootstrap;
 mod calibration;
 pub(crate) mod facts;
 mod inspect;
+mod isolation;
 mod missing;
 mod newcomer;
 mod operate;
@@ -46,6 +47,7 @@ use rand::RngExt;
 
 use crate::config::{self, Config};
 use crate::detector::FailureDetector;
+use crate::engine::isolation::Isolation;
 use crate::engine::own::{Error, Identity, check_size};
 use crate::event::Event;
 use crate::facts::ClusterFacts;
@@ -100,6 +102,7 @@ pub struct Engine {
     load: Option<u8>,
     /// Whether this process has ever known another live member.
     met_others: bool,
+    isolation: Isolation,
     #[cfg(feature = "calibration")]
     calibration: Calibration,
 }
@@ -147,6 +150,7 @@ impl Engine {
             facts: Box::new(ClusterFacts::new(&config)),
             reconnect: Reconnect::default(),
             met_others: false,
+            isolation: Isolation::default(),
             leaving: Leaving::default(),
             sessions: Sessions::default(),
             spread: Spread::new(&config, now),
@@ -284,6 +288,7 @@ impl Engine {
         self.spread.set_timers(&mut self.ground.timers);
         self.view.set_timers(&mut self.ground.timers);
         self.wills.set_timers(&mut self.ground.timers);
+        self.ground.session_count.update(&self.ground.table, &self.ground.lost);
         self.leases.follow_members(&mut self.ground.at(now));
         let quorum = self.quorum(now);
         if self.leases.has_changed(&quorum, now) {

@@ -106,7 +106,7 @@ impl Engine {
                         .is_ok()
             });
         } else if !names.is_empty() {
-            names.iter().for_each(|name| self.forget_failure(now, name.id()));
+            names.iter().for_each(|name| self.forget_member(now, name.id()));
             let clocks = self.clocks(now);
             self.facts.settings.raise_epoch(clocks, 1);
         }

@@ -164,6 +164,12 @@ impl Engine {
         self.reconnect.set_seeds(seeds, self.ground.table.own_attributes().address);
     }
 
+    /// Says which of the seeds are configured. The others are peers of an earlier run, and fade if they are dead.
+    #[doc(hidden)]
+    pub fn set_configured_seeds(&mut self, configured: &[SocketAddr]) {
+        self.reconnect.set_configured(configured);
+    }
+
     /// Leaves the cluster. [`Event::Departed`] follows when enough peers have acknowledged it. The
     /// driver decides how long to wait.
     pub fn leave(&mut self, now: Time) {

@@ -15,15 +15,12 @@ use headcount_wire::{
     Body, Datagram, DecodeError, Heartbeat, Process, Target, Will, decode_datagram_with_facts_hash,
 };
 
-use crate::detector::FailureDetector;
 use crate::detector::observers::investigation::Opinion;
 use crate::detector::observers::query::Query;
 use crate::engine::Engine;
-use crate::event::Event;
 use crate::ground::context::own_record;
 use crate::ground::outbox::{Outgoing, Tunnel};
 use crate::ground::pings::{Ack, Purpose, RelayFor, Via};
-use crate::view::partition::IsolationEnd;
 
 /// How a datagram arrived, and from which address. The address says nothing about who sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -281,16 +278,7 @@ impl Engine {
         if sender.id == self.ground.table.own_id() {
             return false;
         }
-        let silence = now.since(self.ground.last_heard);
-        self.detect(now, FailureDetector::silence_ends);
-        self.ground.last_heard = now;
-        if std::mem::take(&mut self.ground.isolated) {
-            self.events.push_back(Event::Reconnected);
-            if silence > self.ground.config.detection_time {
-                self.view.isolation_end = IsolationEnd::at(now);
-            }
-            self.detect(now, FailureDetector::end_isolation);
-        }
+        self.end_silence(now);
         let record = self.ground.table.get(sender.id).filter(|record| record.is_live());
         let life = record.map(|record| record.claim.life());
         let is_known = life.is_some_and(|life| Target::of(sender.id, life) == sender);

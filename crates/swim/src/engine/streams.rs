@@ -13,6 +13,7 @@ use crate::engine::Engine;
 use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::facts::older;
+use crate::ground::hosts::has_only_own_sessions;
 use crate::ground::pings::Via;
 use crate::ground::streams::Role;
 use crate::session::end::Ended;
@@ -323,8 +324,14 @@ impl Engine {
             }
             Some(Ended::JoinFailed { seed, error }) => {
                 self.events.push_back(Event::Seed { address: seed, result: Err(error) });
-                if self.ground.peers.is_empty() {
+                if has_only_own_sessions(&self.ground.table) {
                     self.reconnect.retry_seeds_soon(&mut self.ground.at(now));
+                }
+            }
+            Some(Ended::Contacted { address, member }) => {
+                let is_news = self.ground.table.mark_refused(address, member);
+                if member.is_none() {
+                    self.reconnect.refused(&mut self.ground.at(now), address, is_news);
                 }
             }
             Some(Ended::ExchangeFailed { peer, address }) => {

@@ -1,8 +1,7 @@
 //! Upkeep: what a node does at regular times, whether or not anything happens.
 //!
 //! ```text
-//!   heartbeats ──> last_heard ── silence for 3 periods ──> Isolated ── a heartbeat ──> Reconnected
-//!   once per period             reports partitions, heals, agreement, health and nearly full parts
+//!   once per period             reports isolation, partitions, heals, agreement, health and nearly full parts
 //!   when a record expires       forgets it
 //! ```
 
@@ -73,18 +72,7 @@ impl Engine {
         if isolated_at > now && Some(isolated_at) < self.ground.timers.get(Timer::Look) {
             self.ground.timers.set(Timer::Look, Some(isolated_at));
         }
-        let knows_others =
-            !self.ground.peers.is_empty() || self.ground.table.occupancy().roster > 0;
-        let isolated = knows_others
-            && self.ground.table.is_member()
-            && self.ground.last_heard + patience < now;
-        if isolated && !self.ground.isolated {
-            self.events.push_back(Event::Isolated);
-        }
-        self.ground.isolated = isolated;
-        if !isolated {
-            self.detect(now, FailureDetector::end_isolation);
-        }
+        self.check_isolation(now, self.ground.last_heard + patience < now);
         self.follow_doubts(now);
         self.facts.members.expire(now, self.ground.config.missing_ttl);
         self.report_partitions(now, patience);

@@ -1,7 +1,10 @@
 //! Tells independent peers from an agent's HTTP sessions, which share its process, its clock and its fate.
 
-use headcount_state::{Attributes, MemberId, Table};
+use std::collections::BTreeMap;
 
+use headcount_state::{Attributes, MemberId, Summary, Table};
+
+use crate::ground::lost::LostMembers;
 use crate::member::agent_of;
 
 /// Whether a member is neither this node, nor a session, nor the agent of which this node is a session.
@@ -14,4 +17,47 @@ pub(crate) fn is_other_host(table: &Table, member: &Attributes) -> bool {
 /// The live members for which [`is_other_host`] holds.
 pub(crate) fn other_hosts(table: &Table) -> impl Iterator<Item = MemberId> {
     table.live().filter(|record| is_other_host(table, record.attributes)).map(|record| record.id())
+}
+
+/// Whether no member is live but this node and its own sessions.
+pub(crate) fn has_only_own_sessions(table: &Table) -> bool {
+    let own = table.own_attributes().name.as_str();
+    table
+        .live()
+        .all(|record| record.id() == table.own_id() || agent_of(record.attributes) == Some(own))
+}
+
+/// Counts the sessions among the live and the missing members, without a pass over all members.
+#[derive(Debug, Default)]
+pub(crate) struct SessionCount {
+    pub(crate) live: usize,
+    pub(crate) missing: usize,
+    /// The agent that each session names.
+    agents: BTreeMap<MemberId, MemberId>,
+    /// The table's summary and the number of missing members at the last count.
+    counted: Option<(Summary, usize)>,
+}
+
+impl SessionCount {
+    /// A member is new, or its attributes may have changed.
+    pub(crate) fn note(&mut self, id: MemberId, member: &Attributes) {
+        match agent_of(member) {
+            Some(agent) => self.agents.insert(id, MemberId::of(agent)),
+            None => self.agents.remove(&id),
+        };
+        self.counted = None;
+    }
+
+    pub(crate) fn update(&mut self, table: &Table, lost: &LostMembers) {
+        let state = (table.summary(), lost.len());
+        if self.counted.replace(state) == Some(state) {
+            return;
+        }
+        let is_known = |id: MemberId| table.get(id).is_some() || lost.lost_at(id).is_some();
+        self.agents.retain(|id, _| is_known(*id) || *id == table.own_id());
+        let sessions =
+            || self.agents.iter().filter(|(_, agent)| is_known(**agent)).map(|(id, _)| *id);
+        self.live = sessions().filter(|id| table.live_life(*id).is_some()).count();
+        self.missing = sessions().filter(|id| lost.lost_at(*id).is_some()).count();
+    }
 }

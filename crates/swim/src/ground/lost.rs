@@ -1,5 +1,6 @@
 //! The members that count as missing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{ChangeKind, DelayMap, MemberId, Status, Time};
@@ -17,7 +18,7 @@ pub(crate) const LOST_MAX: usize = 16_384;
 #[derive(Clone, Debug)]
 pub(crate) struct LostMembers {
     /// By the time of the loss. Once its record is gone, each member is kept here as it was last shown.
-    lost: DelayMap<MemberId, Option<Box<Member>>>,
+    lost: DelayMap<MemberId, Option<Arc<Member>>>,
     /// Number of members that returned since the last reported heal.
     returned: usize,
     last_return: Time,
@@ -58,7 +59,7 @@ impl LostMembers {
     /// The record of a member is about to be dropped. Keeps the member if it is lost.
     pub(crate) fn keep(&mut self, member: Member) {
         if let Some(kept) = self.lost.get_mut(member.id()) {
-            *kept = Some(Box::new(member));
+            *kept = Some(Arc::new(member));
         }
     }
 
@@ -67,12 +68,17 @@ impl LostMembers {
         self.lost.get(id)?.as_deref()
     }
 
+    /// The same member, without a copy.
+    pub(crate) fn shared(&self, id: MemberId) -> Option<Arc<Member>> {
+        self.lost.get(id)?.clone()
+    }
+
     /// Adds a member whose failure a peer or a state file has reported, unless that life is lost already.
     pub(crate) fn inherit(&mut self, member: Member) {
         let (id, since) = (member.id(), member.since());
         if !self.lost.contains(id) || self.kept(id).is_some_and(|kept| kept.life() < member.life())
         {
-            self.lost.insert(id, Some(Box::new(member)), since);
+            self.lost.insert(id, Some(Arc::new(member)), since);
         }
     }
 

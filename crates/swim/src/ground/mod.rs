@@ -24,6 +24,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::Config;
 use crate::ground::context::Context;
+use crate::ground::hosts::SessionCount;
 use crate::ground::lost::LostMembers;
 use crate::ground::outbox::Outbox;
 use crate::ground::pings::PendingPings;
@@ -43,6 +44,7 @@ pub(crate) struct Ground {
     /// The latest heartbeat of each peer that was heard lately.
     pub(crate) heartbeats: PeerHeartbeats,
     pub(crate) lost: LostMembers,
+    pub(crate) session_count: SessionCount,
     pub(crate) started: Time,
     /// When any member was last heard, or this node started.
     pub(crate) last_heard: Time,
@@ -70,7 +72,10 @@ life_cycle_of!(Ground: table, peers, heartbeats, pings, outbox, streams, lost);
 
 impl Ground {
     pub(crate) fn new(config: Arc<Config>, table: Table, seed: u64, now: Time) -> Ground {
+        let mut session_count = SessionCount::default();
+        session_count.note(table.own_id(), table.own_attributes());
         Ground {
+            session_count,
             heartbeats: PeerHeartbeats::new(),
             lost: LostMembers::default(),
             started: now,
@@ -115,6 +120,12 @@ impl Ground {
             rng: &mut self.rng,
             stats: &mut self.stats,
         }
+    }
+
+    /// The number of live members, and of missing members, that are no sessions.
+    pub(crate) fn independent_members(&self) -> (usize, usize) {
+        let SessionCount { live, missing, .. } = self.session_count;
+        (self.table.live_len().saturating_sub(live), self.lost.len().saturating_sub(missing))
     }
 
     /// Sets the timers of the table and the pings.

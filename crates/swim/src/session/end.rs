@@ -34,6 +34,11 @@ pub(crate) enum Ended {
         peer: MemberId,
         address: SocketAddr,
     },
+    /// An attempt to reconnect has shown which member of this cluster listens at an address, if any.
+    Contacted {
+        address: SocketAddr,
+        member: Option<MemberId>,
+    },
     /// Nothing listens at the address of a ping.
     ProbeRefused {
         nonce: u32,
@@ -63,12 +68,18 @@ impl Sessions {
             (Role::Join { seed, redirects, .. }, Some(error)) => {
                 join_broke_off(cx, &session, seed, redirects, error)
             }
+            // An attempt to reconnect has no member to fall back to: it runs under this node's own id.
+            (Role::Exchange { peer, .. }, error) if peer == cx.own.id => {
+                let is_gone = matches!(
+                    error,
+                    Some(SeedError::Refused | SeedError::Foreign(_) | SeedError::NoCommonKey(_))
+                );
+                let member = session.peer;
+                (is_gone || member.is_some()).then_some(Ended::Contacted { address, member })
+            }
             // If the peer was busy, a later exchange with it or another makes up for this one.
             (Role::Exchange { peer, .. }, Some(error)) => {
-                // An exchange with a seed has no member to fall back to: it runs under this node's own id.
-                let failed = !session.received_all
-                    && !is_refusal(&error, RefuseCode::Busy)
-                    && peer != cx.own.id;
+                let failed = !session.received_all && !is_refusal(&error, RefuseCode::Busy);
                 failed.then_some(Ended::ExchangeFailed { peer, address })
             }
             (Role::Probe { nonce, .. }, Some(SeedError::Refused)) => {

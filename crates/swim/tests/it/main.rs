@@ -1,6 +1,7 @@
 //! Engines on a simulated network.
 
 mod addresses;
+mod age;
 mod clocks;
 mod detection;
 mod exchange;
@@ -14,6 +15,7 @@ mod observers;
 mod parameters;
 mod quorum;
 mod reach;
+mod sessions;
 mod traffic;
 
 /// Whether to repeat tests for longer, as `.ci/release` does.

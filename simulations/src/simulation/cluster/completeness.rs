@@ -74,11 +74,8 @@ impl Simulation {
     }
 }
 
+/// The addresses for which reconnection is promised.
 fn lost_addresses(table: &Table) -> impl Iterator<Item = SocketAddr> {
-    let next = |from: &mut u64, _| {
-        let (id, address) = table.random_lost_member(*from)?;
-        *from = id.as_u64().wrapping_add(1);
-        Some(address)
-    };
-    (0..table.occupancy().roster).scan(0, next)
+    let promised = table.silent_losses().take(100).chain(table.refused_losses().take(4));
+    promised.filter_map(|(id, _)| Some(table.random_lost_member(id.as_u64())?.1))
 }

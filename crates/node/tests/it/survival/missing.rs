@@ -258,3 +258,48 @@ async fn an_agent_has_not_caught_up_with_only_its_own_session() {
     cluster.add("n1", |it| it).await;
     caught_up(cluster.node("n0")).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn sessions_are_not_among_the_members_that_a_new_cluster_expects() {
+    let mut cluster = Cluster::new(0);
+    let agent = cluster.add("n0", |it| it.bootstrap_expect(3)).await;
+    cluster.add("n1", |it| it).await;
+    cluster.add("s", |it| it.tag("session", "n0")).await;
+    sleep(SETTLE).await;
+    assert_eq!((agent.members().live_len(), agent.is_ready()), (3, false));
+    cluster.add("n2", |it| it).await;
+    cluster.until(|| agent.is_ready()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_peers_of_the_state_file_fade_and_are_no_unanswered_seeds() {
+    let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
+    let start = async |host: u8| {
+        let builder = Node::builder("c").name(format!("n{host}")).missing_ttl(SECOND * 60);
+        let builder = match host {
+            1 => builder.state_file(folder.path().join("state")),
+            _ => builder.seeds([address(1)]),
+        };
+        builder.start_on(network.bind(address(host))).await.expect("it starts")
+    };
+    let sent = async |node: &Node| {
+        let before = node.stats().protocol.bytes_sent;
+        sleep(SECOND * 120).await;
+        node.stats().protocol.bytes_sent - before
+    };
+    let (first, peer) = (start(1).await, start(2).await);
+    sleep(SETTLE).await;
+    let young = sent(&first).await;
+    let dead = start(3).await;
+    sleep(SETTLE).await;
+    first.shutdown().await;
+    dead.shutdown().await;
+    sleep(SETTLE).await;
+    let first = start(1).await;
+    sleep(SECOND * 700).await;
+    let old = sent(&first).await;
+    assert!(old * 10 < young * 11, "{old} bytes, and {young} before");
+    peer.shutdown().await;
+    sleep(SECOND * 90).await;
+    assert!(!first.condition().isolated);
+}

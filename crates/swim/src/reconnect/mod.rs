@@ -2,10 +2,13 @@
 //! separate parts of a cluster find each other however long they were apart.
 //!
 //! The candidates take turns. With up to about 100 of each kind, each is pinged within 45 s and tried over a stream
-//! within four minutes, at default settings. Only a ban or expiry removes one.
+//! within four minutes, at default settings. Addresses whose processes are gone [fade](lost). Configured seeds never do.
 //!
 //! A seed that is no member's address may be a load balancer, behind which several clusters have formed. One answer
 //! from it says nothing about the next, and datagrams keep their path through it. So it stays a candidate for streams.
+
+mod lost;
+mod turns;
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -16,9 +19,12 @@ use headcount_wire::{Body, Target};
 use rand::RngExt;
 
 use crate::ground::context::{Context, own_record};
+use crate::ground::hosts::has_only_own_sessions;
 use crate::ground::outbox::Outgoing;
 use crate::ground::streams::Role;
 use crate::timers::Timer;
+use lost::{Groups, LostTurns, RECENT_TIME};
+use turns::{PING_ROUNDS, STREAM_ROUNDS, Turns, pings};
 
 /// About this many members of the whole cluster contact lost members and seeds in each reconnect
 /// interval.
@@ -31,47 +37,14 @@ const FIRST_RETRY_FRACTION: u32 = 5;
 /// The retry delay doubles at most this many times, and never exceeds one period.
 const RETRY_DOUBLINGS_MAX: u32 = 3;
 
-/// Each candidate is pinged once in this many rounds, or more often if there are few.
-const PING_ROUNDS: usize = 15;
-
-/// Each candidate is tried over a stream once in this many rounds.
-const STREAM_ROUNDS: usize = 64;
-
-/// Beyond this many candidates of one kind, each waits longer for its turn.
-const CANDIDATES_MAX: usize = 105;
-
-/// Gives candidates their turns at streams.
-#[derive(Clone, Copy, Debug, Default)]
-struct StreamTurns {
-    /// The share of a stream that is left over from earlier rounds. It starts at random, so that nodes differ.
-    credit: Option<f64>,
-    /// The number of the next seed, or the id from which the next lost member is searched.
-    cursor: u64,
-}
-
-impl StreamTurns {
-    /// How many streams to open now, so that each candidate gets one in this many rounds.
-    fn due(&mut self, cx: &mut Context<'_>, candidates: usize, rounds: usize) -> usize {
-        if candidates == 0 || !cx.table.is_member() {
-            return 0;
-        }
-        let credit = self.credit.get_or_insert_with(|| {
-            self.cursor = cx.rng.random();
-            cx.rng.random()
-        });
-        *credit +=
-            (candidates as f64 / rounds as f64).min(CANDIDATES_MAX as f64 / STREAM_ROUNDS as f64);
-        let due = *credit as usize;
-        *credit -= due as f64;
-        due
-    }
-}
-
-/// A configured seed, and the member that answered there.
+/// A seed, and the member that answered there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seed {
     address: SocketAddr,
     member: Option<MemberId>,
+    /// The address is not configured, but that of a peer in an earlier run.
+    is_remembered: bool,
+    has_refused: bool,
 }
 
 /// The seeds, and how long this node has tried them in vain.
@@ -84,15 +57,46 @@ pub(crate) struct Reconnect {
     began: Option<Time>,
     /// Where the pings to lost members and to seeds go on.
     cursors: Option<(u64, u64)>,
-    lost_streams: StreamTurns,
-    seed_streams: StreamTurns,
+    lost: Box<LostTurns>,
+    seed_streams: Turns,
+    faded_seed_pings: Turns,
+    faded_seed_streams: Turns,
 }
 
 impl Reconnect {
     pub(crate) fn set_seeds(&mut self, seeds: Vec<SocketAddr>, own: SocketAddr) {
-        let member = |address| self.seeds.iter().find(|seed| seed.address == address)?.member;
-        let seeds = seeds.into_iter().filter(|address| *address != own);
-        self.seeds = seeds.map(|address| Seed { address, member: member(address) }).collect();
+        let seed = |address| {
+            let known = self.seeds.iter().find(|seed| seed.address == address);
+            let (member, has_refused) =
+                known.map_or((None, false), |it| (it.member, it.has_refused));
+            Seed { address, member, is_remembered: false, has_refused }
+        };
+        self.seeds = seeds.into_iter().filter(|address| *address != own).map(seed).collect();
+    }
+
+    /// All seeds but these are peers of an earlier run.
+    pub(crate) fn set_configured(&mut self, configured: &[SocketAddr]) {
+        self.seeds
+            .iter_mut()
+            .for_each(|seed| seed.is_remembered = !configured.contains(&seed.address));
+    }
+
+    /// Whether a configured seed leads neither to this node nor to a live member.
+    pub(crate) fn misses_seed(&self, cx: &Context<'_>) -> bool {
+        self.seeds.iter().any(|seed| !seed.is_remembered && is_missing(cx, seed))
+    }
+
+    /// No member of this cluster listens at an address. If that is news about a lost member, others have probably crashed
+    /// too, and the next silent address is tried at once. This happens only once for each loss.
+    pub(crate) fn refused(&mut self, cx: &mut Context<'_>, address: SocketAddr, is_news: bool) {
+        self.seeds.iter_mut().for_each(|seed| seed.has_refused |= seed.address == address);
+        if is_news
+            && !cx.leaving
+            && cx.table.is_member()
+            && let Some(next) = self.lost.next_silent(cx)
+        {
+            open_exchange(cx, next);
+        }
     }
 
     /// A process was heard from an address, which may be that of a seed. Another process with this node's
@@ -106,7 +110,7 @@ impl Reconnect {
     /// Remembers which member is at the address of a seed.
     pub(crate) fn seed_answered(&mut self, address: SocketAddr, member: MemberId) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
-            seed.member = Some(member);
+            (seed.member, seed.has_refused) = (Some(member), false);
         }
     }
 
@@ -120,49 +124,64 @@ impl Reconnect {
         let seed = if cx.leaving { None } else { self.contact(cx) };
         let delay = cx.jittered(self.reconnect_delay(cx));
         cx.repeat_after(Timer::Reconnect, delay);
-        let lonely = cx.peers.is_empty();
+        let lonely = has_only_own_sessions(cx.table);
         self.lonely_tries = if lonely { self.lonely_tries.saturating_add(1) } else { 0 };
         seed.filter(|_| lonely)
     }
 
     /// Returns the last seed that was pinged.
     fn contact(&mut self, cx: &mut Context<'_>) -> Option<SocketAddr> {
-        let pings = |candidates: usize| candidates.min(CANDIDATES_MAX).div_ceil(PING_ROUNDS);
+        let uptime = cx.now.since(*self.began.get_or_insert(cx.now));
         let (next_lost, next_seed) = self.cursors.get_or_insert_with(|| cx.rng.random());
-        let count = cx.table.occupancy().roster;
-        let lost: Vec<_> = (0..pings(count)).filter_map(|_| lost_in_turn(cx, next_lost)).collect();
+        let groups = Groups::of(cx);
+        let lost = self.lost.pings(cx, &groups, next_lost);
         lost.iter().for_each(|(id, address)| ping_address(cx, Some(*id), *address));
 
-        let is_missing = |seed: &&Seed| !seed.member.is_some_and(|id| is_member(cx, id));
-        let missing: Vec<_> = self.seeds.iter().filter(is_missing).map(|it| it.address).collect();
+        let (lonely, mut missing, mut faded) =
+            (has_only_own_sessions(cx.table), Vec::new(), Vec::new());
+        for seed in self.seeds.iter().filter(|seed| is_missing(cx, seed)) {
+            let fades_after =
+                if seed.has_refused { RECENT_TIME } else { cx.config.limits.roster_ttl };
+            match seed.is_remembered && !lonely && uptime >= fades_after {
+                true => faded.push(seed.address),
+                false => missing.push(seed.address),
+            }
+        }
         let seeds: Vec<_> =
             (0..pings(missing.len())).map(|_| in_turn(&missing, next_seed)).collect();
         // The ping works even if streams are blocked. The table then follows in datagrams.
         for seed in seeds.iter().filter(|seed| lost.iter().all(|(_, address)| address != *seed)) {
             ping_address(cx, None, *seed);
         }
-        self.open_streams(cx, cx.peers.is_empty() && !seeds.is_empty());
+        if let Some(seed) = faded_in_turn(cx, &faded, &mut self.faded_seed_pings, PING_ROUNDS) {
+            ping_address(cx, None, seed);
+        }
+        if cx.table.is_member() {
+            let mut addresses = self.lost.streams(cx, &groups);
+            // A node that joins through a seed opens a stream already.
+            if !lonely || seeds.is_empty() {
+                addresses.extend(self.seeds_for_streams(cx, &faded, uptime));
+            }
+            addresses.into_iter().for_each(|address| open_exchange(cx, address));
+        }
         seeds.last().copied()
     }
 
-    /// Exchanges tables with the candidates whose turn it is. A node that joins through a seed does so already.
-    fn open_streams(&mut self, cx: &mut Context<'_>, is_joining: bool) {
-        let turns = &mut self.lost_streams;
-        let due = 0..turns.due(cx, cx.table.occupancy().roster, STREAM_ROUNDS);
-        let lost = due.filter_map(|_| lost_in_turn(cx, &mut turns.cursor));
-        let mut addresses: Vec<SocketAddr> = lost.map(|(_, address)| address).collect();
+    /// The seeds whose turn it is to exchange tables.
+    fn seeds_for_streams(
+        &mut self,
+        cx: &mut Context<'_>,
+        faded: &[SocketAddr],
+        uptime: Duration,
+    ) -> Vec<SocketAddr> {
         // Separate clusters mostly form when nodes start together. So a young node tries each seed within half of its
         // uptime.
-        let uptime = cx.now.since(*self.began.get_or_insert(cx.now));
         let rounds = (uptime.div_duration_f64(cx.config.reconnect_interval) / 2.0) as usize;
-        let seeds = if is_joining { Vec::new() } else { self.indirect_seeds(cx) };
+        let mut seeds = self.indirect_seeds(cx);
+        seeds.retain(|seed| !faded.contains(seed));
         let due = 0..self.seed_streams.due(cx, seeds.len(), rounds.clamp(1, STREAM_ROUNDS));
-        addresses.extend(due.map(|_| in_turn(&seeds, &mut self.seed_streams.cursor)));
-        for address in addresses {
-            // Any member may answer. Under this node's own id, a failure is held against none of them.
-            let role = Role::Exchange { peer: cx.own.id, table_len: cx.table.len() };
-            cx.stats.exchanges_stream += u64::from(cx.streams.connect(role, address));
-        }
+        let faded = faded_in_turn(cx, faded, &mut self.faded_seed_streams, STREAM_ROUNDS);
+        due.map(|_| in_turn(&seeds, &mut self.seed_streams.cursor)).chain(faded).collect()
     }
 
     /// The seeds that are not the address of a live member. `localhost` with the port of a member is
@@ -200,7 +219,7 @@ impl Reconnect {
     }
 
     fn reconnect_delay(&self, cx: &Context<'_>) -> Duration {
-        if !cx.peers.is_empty() {
+        if !has_only_own_sessions(cx.table) {
             // The success of one member is enough for all. So the more members there are, the less
             // each one tries.
             let others = u32::try_from(cx.peers.len()).unwrap_or(u32::MAX) / RECONNECTING;
@@ -212,11 +231,20 @@ impl Reconnect {
     }
 }
 
-/// The next lost member in id order.
-fn lost_in_turn(cx: &Context<'_>, cursor: &mut u64) -> Option<(MemberId, SocketAddr)> {
-    let (id, address) = cx.table.random_lost_member(*cursor)?;
-    *cursor = id.as_u64().wrapping_add(1);
-    Some((id, address))
+fn open_exchange(cx: &mut Context<'_>, address: SocketAddr) {
+    // Any member may answer. Under this node's own id, a failure is held against none of them.
+    let role = Role::Exchange { peer: cx.own.id, table_len: cx.table.len() };
+    cx.stats.exchanges_stream += u64::from(cx.streams.connect(role, address));
+}
+
+/// All faded seeds share the turns of one candidate.
+fn faded_in_turn(
+    cx: &mut Context<'_>,
+    faded: &[SocketAddr],
+    turns: &mut Turns,
+    rounds: usize,
+) -> Option<SocketAddr> {
+    (turns.due(cx, faded.len().min(1), rounds) > 0).then(|| in_turn(faded, &mut turns.cursor))
 }
 
 /// The next of these seeds, of which there is at least one.
@@ -225,8 +253,8 @@ fn in_turn(seeds: &[SocketAddr], cursor: &mut u64) -> SocketAddr {
     seeds[(*cursor % seeds.len() as u64) as usize]
 }
 
-fn is_member(cx: &Context<'_>, id: MemberId) -> bool {
-    id == cx.table.own_id() || cx.peers.contains(id)
+fn is_missing(cx: &Context<'_>, seed: &Seed) -> bool {
+    !seed.member.is_some_and(|id| id == cx.table.own_id() || cx.peers.contains(id))
 }
 
 /// Pings the process at an address, with this node's own record.

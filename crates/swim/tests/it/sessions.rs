@@ -1,0 +1,74 @@
+//! An agent's HTTP sessions are members, but no independent peers.
+
+use std::time::Duration;
+
+use headcount_swim::{Engine, Event, QuorumVerdict};
+
+use crate::net::{Net, address, config, identity, name};
+
+const SETTLE: Duration = Duration::from_secs(60);
+
+/// The nodes 1 to 3 are sessions of node 0. Further nodes are other hosts.
+fn agent_with_sessions(nodes: usize) -> Net {
+    let mut net = Net::new(nodes, &config());
+    for node in 1..=3 {
+        let mut own = identity(&name(node), address(node), 1_000, 100 + node as u64);
+        own.tags.insert("session".to_owned(), name(0));
+        net.engines[node] =
+            Some(Engine::new(config(), own, node as u64, net.now).expect("an engine"));
+    }
+    (1..nodes).for_each(|node| net.join(node, 0));
+    net.run(SETTLE);
+    net
+}
+
+fn cut_off_agent() -> Net {
+    let mut net = agent_with_sessions(6);
+    net.streams_hang = true;
+    net.passes = Box::new(|from, to| (from <= 3) == (to <= 3));
+    net.run(SETTLE);
+    net
+}
+
+#[test]
+fn an_agent_that_has_lost_all_peers_but_its_sessions_is_isolated() {
+    let mut net = cut_off_agent();
+    assert!(net.engine(0).is_isolated() && !net.engine(4).is_isolated());
+    net.passes = Box::new(|_, _| true);
+    net.run(SETTLE);
+    assert!(!net.engine(0).is_isolated());
+    let events = net.events_at(0).filter(|it| matches!(it, Event::Isolated | Event::Reconnected));
+    assert_eq!(events.map(Event::name).collect::<Vec<_>>(), ["isolated", "reconnected"]);
+}
+
+#[test]
+fn a_single_agent_that_misses_only_sessions_is_not_isolated() {
+    let mut net = agent_with_sessions(4);
+    for session in 1..=3 {
+        net.kill(session);
+        net.run(SETTLE);
+        assert!(!net.engine(0).is_isolated(), "without session {session}");
+    }
+}
+
+#[test]
+fn sessions_have_no_vote_in_a_learned_quorum() {
+    let mut net = cut_off_agent();
+    // The second time, the records of the missing members have expired.
+    for _ in 0..2 {
+        let now = net.now;
+        let counts = [0, 1, 4].map(|node| net.engine(node).quorum(now));
+        let counts = counts.map(|it| (it.heard, it.of, it.verdict(now) == QuorumVerdict::Majority));
+        assert_eq!(counts, [(1, 3, false), (1, 3, false), (2, 3, true)]);
+        net.run(SETTLE * 6);
+    }
+}
+
+#[test]
+fn an_agent_with_only_sessions_keeps_joining_through_its_seed() {
+    let mut net = agent_with_sessions(4);
+    net.engine(0).set_seeds(vec![address(9)]);
+    net.run(SETTLE);
+    let attempts = net.events_at(0).filter(|it| matches!(it, Event::Seed { .. })).count();
+    assert!(attempts >= 30, "{attempts} attempts in 60 periods");
+}

@@ -48,7 +48,7 @@ spec:
           resources:
             # No limit for the processor: a throttled agent answers late, and the others suspect it.
             requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 256Mi}
+            limits: {memory: 1024Mi}
           securityContext:
             runAsNonRoot: true
             runAsUser: 65532

@@ -15,8 +15,16 @@ use crate::rules::Rules;
 /// A key. Cheap to clone.
 pub type Key = Arc<str>;
 
-/// Memory of an entry beside its key and its value.
+/// What an entry counts towards the limits beside its key and its value. All releases must agree on it.
 const ENTRY_BYTES: usize = 32;
+
+/// The memory that an entry takes in addition to what it counts, for the nodes of its trees and its allocations.
+const INDEX_BYTES: usize = 280;
+
+/// A copy of a value. The original may be a small part of a large buffer, which it would keep in memory.
+pub(crate) fn detached(value: Bytes) -> Bytes {
+    Bytes::copy_from_slice(&value)
+}
 
 /// What takes the keys of a process from one revision to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +127,11 @@ impl Content {
     /// Memory of all keys that have a value.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// About the real memory of all keys, including deleted ones.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.bytes + self.deletions_bytes + self.order.len() * INDEX_BYTES
     }
 
     /// Memory of the reserved keys that have a value.

@@ -18,7 +18,7 @@ const KEPT_FOR: Duration = Duration::from_secs(3_600);
 const BYTES_MAX: usize = 64 << 20;
 
 /// Memory of a process beside its keys, about.
-const PROCESS_BYTES: usize = 200;
+const PROCESS_BYTES: usize = 1_024;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forgotten {
@@ -44,7 +44,7 @@ impl Forgotten {
             return;
         }
         self.last += 1;
-        self.bytes += content.bytes() + PROCESS_BYTES;
+        self.bytes += content.heap_bytes() + PROCESS_BYTES;
         self.order.insert(self.last, owner);
         let kept = Kept { name, content, number: self.last, since: self.now };
         self.processes.insert(owner, kept);
@@ -55,7 +55,7 @@ impl Forgotten {
     pub(crate) fn take(&mut self, owner: Owner) -> Option<Arc<Content>> {
         let Kept { content, number, .. } = self.processes.remove(&owner)?;
         self.order.remove(&number);
-        self.bytes -= content.bytes() + PROCESS_BYTES;
+        self.bytes -= content.heap_bytes() + PROCESS_BYTES;
         Some(content)
     }
 

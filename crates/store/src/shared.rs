@@ -75,6 +75,7 @@ fn entry_id(map: &MapName, key: &str) -> u64 {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared {
     entries: BTreeMap<u64, Record>,
+    /// The keys that have a value, so that a listing passes no marks.
     keys: BTreeMap<MapName, BTreeSet<Key>>,
     expiries: BTreeSet<(u64, u64)>,
     /// The entries by the number of their last change.
@@ -176,7 +177,7 @@ impl Shared {
         self.keys.keys()
     }
 
-    /// The entries and marks of a map, in the order of their keys.
+    /// The entries of a map that have a value, in the order of their keys.
     pub(crate) fn of_map<'a>(&'a self, map: &'a MapName) -> impl Iterator<Item = &'a SharedEntry> {
         self.keys.get(map).into_iter().flatten().filter_map(|key| self.find(map, key))
     }
@@ -191,27 +192,24 @@ impl Shared {
         let id = entry.id();
         let before = self.take(id);
         self.changes.insert(changed, id);
+        // The entries of a map share one copy of its name.
+        let map = self.keys.get_key_value(&entry.map).map_or(&entry.map, |(map, _)| map).clone();
         if entry.value.is_some() {
             self.bytes += entry.len();
+            self.keys.entry(map.clone()).or_default().insert(entry.key.clone());
         } else {
             self.marks.insert((entry.written_ms, id));
             self.marks_bytes += entry.len();
         }
         self.expiries.extend(entry.expires_ms().map(|at| (at, id)));
-        self.keys.entry(entry.map.clone()).or_default().insert(entry.key.clone());
-        self.entries.insert(id, Record { entry: entry.clone(), changed, is_own: false });
+        let entry = SharedEntry { map, ..entry.clone() };
+        self.entries.insert(id, Record { entry, changed, is_own: false });
         before
     }
 
     /// Drops an entry, and leaves no mark.
     pub(crate) fn remove(&mut self, id: u64) -> Option<SharedEntry> {
         let entry = self.take(id)?;
-        if let btree_map::Entry::Occupied(mut keys) = self.keys.entry(entry.map.clone()) {
-            keys.get_mut().remove(&entry.key);
-            if keys.get().is_empty() {
-                keys.remove();
-            }
-        }
         self.removals += 1;
         self.removed.push_back(id);
         let excess = self.removed.len().saturating_sub(self.entries.len().max(REMOVED_MIN));
@@ -224,6 +222,12 @@ impl Shared {
         self.changes.remove(&changed);
         if entry.value.is_some() {
             self.bytes -= entry.len();
+            if let btree_map::Entry::Occupied(mut keys) = self.keys.entry(entry.map.clone()) {
+                keys.get_mut().remove(&entry.key);
+                if keys.get().is_empty() {
+                    keys.remove();
+                }
+            }
         } else {
             self.marks.remove(&(entry.written_ms, id));
             self.marks_bytes -= entry.len();
@@ -232,5 +236,26 @@ impl Shared {
             self.expiries.remove(&(at, id));
         }
         Some(entry)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_visits_no_deleted_entry() {
+        let (mut shared, map) = (Shared::default(), MapName { name: "jobs".into(), lifetime_s: 0 });
+        let writes =
+            [("a", true, 1), ("b", false, 1), ("b", true, 2), ("a", false, 1), ("b", false, 0)];
+        for (change, (key, has_value, visited)) in (1..).zip(writes) {
+            let value = has_value.then(Bytes::new);
+            shared.insert(
+                &SharedEntry { map: map.clone(), key: key.into(), written_ms: change, value },
+                change,
+            );
+            assert_eq!(shared.of_map(&map).count(), visited);
+        }
+        assert_eq!((shared.maps().count(), shared.len()), (0, 2));
     }
 }

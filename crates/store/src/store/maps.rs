@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headcount_state::Time;
 
-use crate::content::Key;
+use crate::content::{Key, detached};
 use crate::error::Error;
 use crate::item::Held;
 use crate::shared::{MapName, SharedEntry};
@@ -63,6 +63,7 @@ impl Store {
         let written_ms = written_ms.unwrap_or_else(|| self.shared.unix_ms(now).max(after_last));
         let living = held.filter(|held| held.value.is_some());
         let (old, max) = (living.map_or(0, SharedEntry::len), self.limits.shared_bytes);
+        let value = value.map(detached);
         // 0 stands for no entry.
         let entry = SharedEntry { map: map.clone(), key, written_ms: written_ms.max(1), value };
         let bytes = self.shared.bytes() + entry.len() - old;
@@ -123,7 +124,7 @@ impl Store {
 
     /// The maps that have entries.
     pub fn maps(&self) -> impl Iterator<Item = &MapName> {
-        self.shared.maps().filter(|map| self.entries(map).next().is_some())
+        self.shared.maps()
     }
 
     /// What this member holds of an entry.
@@ -138,7 +139,7 @@ impl Store {
 
     /// All entries of a shared map that have a value, in the order of their keys.
     pub fn entries<'a>(&'a self, map: &'a MapName) -> impl Iterator<Item = &'a SharedEntry> {
-        self.shared.of_map(map).filter(|entry| entry.value.is_some())
+        self.shared.of_map(map)
     }
 }
 

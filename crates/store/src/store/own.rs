@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headcount_state::{Instance, MemberId, Time, is_control};
 
-use crate::content::{Key, size};
+use crate::content::{Key, detached, size};
 use crate::error::Error;
 use crate::limits::{Limits, is_reserved};
 use crate::store::Store;
@@ -93,7 +93,7 @@ impl Store {
                 Some(ttl) => self.expiries.insert(key.clone(), (), now + ttl),
                 None => _ = self.expiries.remove(key.clone()),
             }
-            changes.push((key, value));
+            changes.push((key, value.map(detached)));
         }
         Ok(self.write_own(changes))
     }

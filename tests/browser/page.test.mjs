@@ -65,7 +65,7 @@ test("a quick restart is one piece of news, and a death without one is shown", (
     };
     const events = ["n2 failed", "n3 failed", "n2 restarted"].map((words) => words.split(" "));
     const body = `retry: 600000\n\n${events.map(event).join("")}`;
-    await page.route("**/v1/events", async (route) => {
+    await page.route("**/v1/events*", async (route) => {
       await page.getByText("n5 is down", { exact: true }).waitFor();
       await route.fulfill({ contentType: "text/event-stream", body });
     });

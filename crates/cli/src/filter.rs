@@ -74,6 +74,11 @@ impl Filter {
         !self.statuses.is_empty()
     }
 
+    /// Whether a member that is down can match.
+    pub(crate) fn admits_down(&self) -> bool {
+        !self.wants_serving() && (!self.has_status() || self.statuses.contains(&Status::Down))
+    }
+
     /// Whether it selects missing members that an older agent only names. Their tags and zones are unknown.
     pub(crate) fn wants_gone(&self) -> bool {
         self.statuses.contains(&Status::Down) && !self.needs_attributes()

@@ -69,6 +69,7 @@ mod history;
 pub mod inspector;
 pub mod join;
 pub mod keys;
+mod listing;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;

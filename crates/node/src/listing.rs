@@ -1,21 +1,61 @@
 //! The members that documents and metrics list.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use headcount_swim::{Member, Members};
+use headcount_state::Time;
+use headcount_swim::{Engine, Member, Members};
+
+/// The failed members that have not returned.
+#[derive(Debug, Default)]
+pub(crate) struct Missing {
+    /// The latest failure comes first.
+    pub(crate) members: Vec<Arc<Member>>,
+    /// The positions of those members that still have a record.
+    recorded: Vec<usize>,
+}
+
+impl Missing {
+    pub(crate) fn of(engine: &Engine) -> Missing {
+        let mut members: Vec<_> = engine.shared_missing_members().collect();
+        members.sort_by_key(|member| Reverse(member.since()));
+        let has_record = |index: &usize| engine.table().get(members[*index].id()).is_some();
+        Missing { recorded: (0..members.len()).filter(has_record).collect(), members }
+    }
+}
 
 /// The members that have a record, and the missing members whose records have expired.
 #[derive(Debug)]
 pub(crate) struct Listing {
     pub(crate) recorded: Members,
-    /// All missing members, the latest first. Some still have a record.
-    pub(crate) missing: Arc<Vec<Member>>,
+    pub(crate) missing: Arc<Missing>,
+    /// Only this many of the missing members are listed without a record.
+    listed: usize,
 }
 
 impl Listing {
+    pub(crate) fn new(recorded: Members, missing: Arc<Missing>) -> Listing {
+        Listing { recorded, listed: missing.members.len(), missing }
+    }
+
+    /// Omits the members without a record whose time of failure is not recent.
+    pub(crate) fn only(self, is_recent: impl Fn(Time) -> bool) -> Listing {
+        Listing { listed: self.missing.members.partition_point(|it| is_recent(it.since())), ..self }
+    }
+
     /// Each member once: first those with a record.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
-        let is_expired = |member: &&Member| self.recorded.get(member.name().as_str()).is_none();
-        self.recorded.iter().chain(self.missing.iter().filter(is_expired))
+        self.recorded.iter().chain(self.expired())
+    }
+
+    /// The listed members without a record, the latest failure first.
+    pub(crate) fn expired(&self) -> impl Iterator<Item = &Member> {
+        let listed = self.missing.members.iter().take(self.listed).map(Arc::as_ref);
+        listed.filter(|member| self.recorded.get(member.name().as_str()).is_none())
+    }
+
+    /// The number of those members, without a pass over them.
+    pub(crate) fn expired_len(&self) -> usize {
+        self.listed - self.missing.recorded.partition_point(|index| *index < self.listed)
     }
 }

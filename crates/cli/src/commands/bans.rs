@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use headcount::text::shell_operand;
-use headcount::view::View;
+use headcount::view::{ReportView, View};
 use headcount_wire::MAX_BANS;
 use hyper::Method;
 
@@ -164,7 +164,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         .problems
         .iter()
         .any(|problem| problem.about.as_ref() == Some(&name) || problem.kind == "more_members");
-    if !is_member && !is_missing {
+    if !is_member && !is_missing && !has_history(&agent, &name).await? {
         let problem = "is unknown; `headcount doctor` lists missing members";
         return Err(Failure::input(format!("member {name}"), problem));
     }
@@ -177,6 +177,12 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         return Err(Failure::input(format!("member {name}"), problem));
     }
     say(&format!("{name} is forgotten{}", ban_notice(&agent).await?))
+}
+
+/// A member that is no longer missing appears only in the history. Its address may still be contacted.
+async fn has_history(agent: &Agent, name: &str) -> Result<bool, Failure> {
+    let report: ReportView = agent.get("/v1/report").await?;
+    Ok(report.members.iter().any(|member| member.name == name))
 }
 
 /// With older releases, each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.

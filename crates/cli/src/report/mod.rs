@@ -52,7 +52,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         None => report,
         Some(name) => report.of_member(name).ok_or_else(|| {
             let problem =
-                "the agent has no history of this member; `headcount report` lists all members";
+                "the agent has no history of this member; `headcount report --json` lists all members";
             Failure::input(format!("--member {name}"), problem)
         })?,
     };

@@ -17,14 +17,16 @@ pub(super) fn html(report: &ReportView) -> String {
         text::headline(report).iter().map(|line| format!("<p>{}</p>\n", escape(line))).collect();
     let from = report.since_ms.map_or("-".to_owned(), moment);
     let times = format!("<p>From {from} to {}.</p>\n", moment(report.at_ms));
-    let bars: String = report.members.iter().filter(|member| was_down(member)).map(bar).collect();
+    let (listed, omitted) = text::listed(report);
+    let bars: String = listed.iter().copied().filter(|member| was_down(member)).map(bar).collect();
     let bars = match bars.as_str() {
         "" => String::new(),
         bars => format!("<h2>Members with downtime</h2>\n<ul class=\"bars\">\n{bars}</ul>\n"),
     };
     let rows: Vec<Vec<String>> =
-        report.members.iter().map(|member| text::cells(member, report.at_ms)).collect();
-    let members = table(&text::TITLES.map(str::to_owned), &rows);
+        listed.iter().map(|member| text::cells(member, report.at_ms)).collect();
+    let omitted = omitted.map_or_else(String::new, |line| format!("<p>{}</p>\n", escape(&line)));
+    let members = table(&text::TITLES.map(str::to_owned), &rows) + &omitted;
     html::document(&title, &format!("{headline}{times}{bars}<h2>Members</h2>\n{members}{NOTES}"))
 }
 

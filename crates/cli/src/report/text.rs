@@ -1,6 +1,8 @@
 //! A report as text. Rates, shares and means appear only where the sample carries them. The JSON document has them
 //! all, with their sample sizes.
 
+use std::cmp::Reverse;
+
 use headcount::view::{Figures, MemberReport, ReportView};
 
 use crate::show::format::{age, moment, plural, span};
@@ -13,17 +15,22 @@ const AVAILABILITY_AFTER_S: f64 = 3_600.0;
 /// A mean of fewer samples may be wrong by more than a factor of three.
 const SAMPLES_MIN: u64 = 5;
 
+/// At most this many members that are down are listed, and as many that have left or are unseen.
+const GONE_MAX: usize = 20;
+
 pub(super) const TITLES: [&str; 7] =
     ["name", "now", "failures", "restarts", "longest outage", "availability", "MTBF"];
 
 /// Formats the headline, a table of the members, and the events of a requested member.
 pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
-    let rows = report.members.iter().map(|member| cells(member, report.at_ms));
+    let (members, omitted) = listed(report);
+    let rows = members.iter().map(|member| cells(member, report.at_ms));
     let mut lines: Vec<String> =
         headline(report).iter().map(|line| terminal.wrap(line, 2)).collect();
     if !report.members.is_empty() {
         lines.extend([String::new(), fit(TITLES, rows, terminal)]);
     }
+    lines.extend(omitted.map(|line| terminal.wrap(&line, 2)));
     for member in &report.members {
         for event in &member.events {
             let process = event.instance.as_deref().map(|i| format!("  process {i}"));
@@ -32,6 +39,28 @@ pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
         }
     }
     lines.join("\n")
+}
+
+/// The latest failures, all members that are up, and the newest of the others. The text sums up the rest.
+pub(super) fn listed(report: &ReportView) -> (Vec<&MemberReport>, Option<String>) {
+    let (up, mut gone): (Vec<_>, Vec<_>) =
+        report.members.iter().partition(|it| it.presence == "up");
+    gone.sort_by_key(|it| {
+        Reverse(it.outage.as_ref().map_or(it.since_ms, |outage| outage.since_ms))
+    });
+    let (mut down, mut others): (Vec<_>, Vec<_>) =
+        gone.into_iter().partition(|it| it.presence == "down");
+    let mut more = Vec::new();
+    for (members, state) in [(&mut down, "down"), (&mut others, "left or unseen")] {
+        more.extend(
+            (members.len() > GONE_MAX)
+                .then(|| format!("{} more {state}", members.len() - GONE_MAX)),
+        );
+        members.truncate(GONE_MAX);
+    }
+    let omitted =
+        (!more.is_empty()).then(|| format!("and {}: headcount report --json", more.join(", ")));
+    ([down, up, others].concat(), omitted)
 }
 
 /// The summary of all members.
@@ -201,6 +230,25 @@ pub(super) mod tests {
         assert_eq!(alone.members[0].events, [event]);
         assert_eq!(shown(&alone).last().expect("lines"), "  1970-01-01T00:00:00Z  joined");
         assert_eq!(example().of_member("c"), None);
+    }
+
+    #[test]
+    fn the_latest_failures_and_live_members_are_listed_and_the_rest_is_summed_up() {
+        let mut history = History::default();
+        for number in 0..=100 {
+            let name = Name::new(&format!("n{number}")).expect("a name");
+            let end = [What::Left, What::Failed][number as usize % 2];
+            for what in [What::Joined].into_iter().chain((number < 100).then_some(end)) {
+                history.record(number * 1_000, name.id(), &name, None, what);
+            }
+        }
+        let lines = shown(&ReportView::new("n0", &history.report(200_000)));
+        let rows = &lines[5..];
+        assert!(rows[0].starts_with("n99 ") && rows[GONE_MAX].starts_with("n100 "), "{rows:?}");
+        assert_eq!(
+            rows[2 * GONE_MAX + 1..],
+            ["and 30 more down, 30 more left or unseen: headcount report --json"]
+        );
     }
 
     #[test]

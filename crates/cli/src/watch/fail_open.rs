@@ -6,18 +6,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::view::MemberView;
+use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
 use super::selection::{FORGOTTEN, Selection};
 use crate::filter::is_serving;
 use crate::show::state::State;
 
-const HOLD_MAX: Duration = Duration::from_secs(600);
+pub(super) const HOLD_MAX: Duration = Duration::from_secs(600);
 
 /// Members fail one by one when a partition begins, and return one by one when it heals. Either may take this many
 /// detection times.
 const SPREAD_FACTOR: u32 = 2;
+
+/// A connected agent hears at least half of its peers within a detection time, or half of this many in a large cluster.
+const PEERS_IN_CONTACT: usize = 6;
 
 /// What the agent knows in addition to its view.
 pub(super) struct Facts {
@@ -80,7 +83,7 @@ impl FailOpen {
         let pool: Vec<_> = members.values().map(|member| &member.view).collect();
         let is_outage = self.holds_for_outage(&pool, facts.detection_time, now);
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
-        let any_is_suspect = view.members.iter().any(|it| State::of(it) == State::Suspect);
+        let may_be_cut_off = may_be_cut_off(view, facts.detection_time);
 
         let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
         for member in pool {
@@ -104,7 +107,7 @@ impl FailOpen {
             };
             let since = held_since.unwrap_or(now);
             let is_held = match is_silent(member) {
-                true => any_is_suspect && now < since + facts.detection_time,
+                true => may_be_cut_off && now < since + facts.detection_time,
                 false => held_since.is_some() && now < since + HOLD_MAX,
             };
             if is_outage || is_held {
@@ -137,6 +140,16 @@ impl FailOpen {
     }
 }
 
+/// Whether further failures may follow. A small side of a partition fails the other side in rounds, and between two
+/// rounds no member is suspect. But the agent has not heard the remaining members either.
+fn may_be_cut_off(view: &View, detection_time: Duration) -> bool {
+    // The first verdict can come a period, or a fifth of the detection time, early.
+    let lately_s = detection_time.as_secs_f64() * 0.8;
+    let heard = view.contacts.iter().filter(|contact| contact.heard_s < lately_s).count();
+    2 * heard < view.live.saturating_sub(1).min(PEERS_IN_CONTACT)
+        || view.members.iter().any(|member| State::of(member) == State::Suspect)
+}
+
 fn is_down(member: &MemberView) -> bool {
     member.status == FORGOTTEN || State::of(member) == State::Down
 }
@@ -151,7 +164,7 @@ fn is_silent(member: &MemberView) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use headcount::view::AccusationView;
+    use headcount::view::{AccusationView, ContactView};
 
     use super::*;
     use crate::show::summary::tests::{member, view};
@@ -162,7 +175,7 @@ mod tests {
         let serving =
             |serving: &str, status| MemberView { serving: serving.into(), ..with(status) };
         match state {
-            '+' => with("alive"),
+            '+' | 'Q' => with("alive"),
             '?' => with("suspect"),
             'F' | 'K' | 'X' => with("failed"),
             '9' => MemberView { since_s: 540.0, ..with("failed") },
@@ -186,7 +199,8 @@ mod tests {
     }
 
     /// Each step is `SECOND STATES LISTED`, with one state for each of the members a, b, c and so on. The detection
-    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`. The ports of `P` are closed.
+    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`. The ports of `P` are closed. `Q` is alive, but the
+    /// agent has not heard it for 5 s.
     fn assert_steps(steps: &str) {
         let (mut fail_open, start) = (FailOpen::default(), Instant::now());
         let selector = Selector { fails_open: true, ..Selector::default() };
@@ -197,7 +211,14 @@ mod tests {
                 let states = states().filter(move |it| (it.1 == 'X') == is_forgotten);
                 states.map(|(name, state)| member_in_state(name, state)).collect::<Vec<_>>()
             };
-            let mut selection = selector.select(view(members(false)), members(true).iter());
+            let live = states()
+                .filter(|(name, state)| State::of(&member_in_state(*name, *state)).is_live());
+            let contacts = Vec::from_iter(live.map(|(name, state)| {
+                let heard_s = if state == 'Q' { 5.0 } else { 1.0 };
+                ContactView { name: name.into(), heard_s, load: None, warning: 0, link: None }
+            }));
+            let view = View { live: contacts.len() + 1, contacts, ..view(members(false)) };
+            let mut selection = selector.select(view, members(true).iter());
             let proven_dead = states().filter(|it| it.1 == 'K').map(|it| it.0.into()).collect();
             let facts = Facts { detection_time: Duration::from_secs(5), proven_dead };
             let now = start + Duration::from_secs(words[0].parse().unwrap());
@@ -260,6 +281,13 @@ mod tests {
     fn a_drop_waits_one_detection_time_while_another_member_is_suspect() {
         assert_steps("0 ++++ abcd, 1 F?++ abcd, 5 F?++ abcd, 6 F?++ bcd");
         assert_steps("0 ++++ abcd, 1 F?++ abcd, 2 F+++ bcd");
+    }
+
+    #[test]
+    fn a_drop_waits_one_detection_time_while_the_agent_hears_few_peers() {
+        assert_steps("0 ++++ abcd, 5 FFQQ abcd, 6 FF?? abcd, 20 FFFF abcd");
+        assert_steps("0 ++++ abcd, 5 FFQQ abcd, 10 FFQQ cd");
+        assert_steps("0 ++++ abcd, 5 F++Q bcd");
     }
 
     #[test]

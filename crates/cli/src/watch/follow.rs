@@ -1,5 +1,6 @@
 //! Follows an agent, and publishes the selection of its last view that can be trusted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::fail_open::{Exceptions, Facts, FailOpen};
 use super::log::Condition;
+use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
 use crate::api::change::ParametersView;
@@ -38,18 +40,25 @@ pub(super) struct Latest {
 /// `None` until the first view. It is marked as changed only if the selection differs.
 pub(super) type Selections = watch::Receiver<Option<Latest>>;
 
-pub(super) fn start(agent: Agent, selector: Selector) -> Selections {
+pub(super) fn start(
+    agent: Agent,
+    selector: Selector,
+    handled: watch::Receiver<BTreeSet<String>>,
+) -> Selections {
     let (sender, receiver) = watch::channel(None);
     tokio::spawn(async move {
         let event = Notify::new();
-        tokio::join!(read_events(&agent, &event), read_views(&agent, &event, selector, sender));
+        tokio::join!(
+            read_events(&agent, &event),
+            read_views(&agent, &event, selector, handled, sender)
+        );
     });
     receiver
 }
 
 async fn read_events(agent: &Agent, event: &Notify) {
     loop {
-        if let Ok(mut stream) = Stream::open(agent, "/v1/events", None).await {
+        if let Ok(mut stream) = Stream::open(agent, "/v1/events?failed_within=0s", None).await {
             while stream.next().await.is_some() {
                 event.notify_one();
             }
@@ -64,15 +73,20 @@ async fn read_views(
     agent: &Agent,
     event: &Notify,
     selector: Selector,
+    handled: watch::Receiver<BTreeSet<String>>,
     sender: watch::Sender<Option<Latest>>,
 ) {
     let (mut waiting, mut addresses) = (Condition::default(), Condition::default());
     let (mut holding, mut failing) = (Condition::default(), Condition::default());
     let (mut trust, mut fail_open) =
         (Trust::new(selector.unreachable_as_failed), FailOpen::default());
+    let mut views = RecentViews::default();
     loop {
         let begun = Instant::now();
-        let read = read_view(agent, selector.fails_open).await;
+        let mut needed = handled.borrow().clone();
+        needed.extend(trust.peers().cloned());
+        needed.extend(sender.borrow().iter().flat_map(|it| it.selection.members.keys().cloned()));
+        let read = read_view(agent, &selector, &mut views, &needed).await;
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
         let interval = match read.and_then(|read| trust.check(&read.0, begun).map(|()| read)) {
             Ok((view, facts)) => {
@@ -96,15 +110,24 @@ async fn read_views(
     }
 }
 
-async fn read_view(agent: &Agent, with_facts: bool) -> Result<(View, Option<Facts>), Failure> {
-    let view = agent.get("/v1/view").await?;
-    if !with_facts {
+async fn read_view(
+    agent: &Agent,
+    selector: &Selector,
+    views: &mut RecentViews,
+    needed: &BTreeSet<String>,
+) -> Result<(View, Option<Facts>), Failure> {
+    let view = match selector.filter.has_status() && selector.filter.admits_down() {
+        true => agent.get("/v1/view").await?,
+        false => views.read(agent, needed).await?,
+    };
+    if !selector.fails_open {
         return Ok((view, None));
     }
     let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
     let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
     // Agents of earlier releases report no proofs, so all their failures count as silence.
-    let proven_dead = agent.get_if_known("/v1/proven-dead").await?.unwrap_or_default();
+    let path = format!("/v1/proven-dead?{}", views.query());
+    let proven_dead = agent.get_if_known(&path).await?.unwrap_or_default();
     Ok((view, Some(Facts { detection_time, proven_dead })))
 }
 

@@ -1,8 +1,10 @@
 //! Brings the file and the command up to date with a selection.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Serialize;
+use tokio::sync::watch;
 
 use super::command::Command;
 use super::file::{RenderedFile, Update};
@@ -35,6 +37,7 @@ pub(super) struct Handler {
     format: Format,
     /// The members as the command knows them from its successful runs.
     handled: Members,
+    handled_names: watch::Sender<BTreeSet<String>>,
     /// True until the first run has succeeded.
     is_initial: bool,
     /// The last selection that was accepted. If there is a file, the file shows this selection.
@@ -50,8 +53,22 @@ impl Handler {
         command: Option<Command>,
         format: Format,
     ) -> Handler {
-        let handled = Members::new();
-        Handler { file, command, format, handled, is_initial: true, current: None, is_due: true }
+        let (handled, handled_names) = (Members::new(), watch::Sender::default());
+        Handler {
+            file,
+            command,
+            format,
+            handled,
+            handled_names,
+            is_initial: true,
+            current: None,
+            is_due: true,
+        }
+    }
+
+    /// The members that the command knows. It must learn how each of them has ended, however late.
+    pub(super) fn handled_names(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.handled_names.subscribe()
     }
 
     pub(super) fn read_template_again(&mut self) {
@@ -91,6 +108,7 @@ impl Handler {
             outcome = if self.is_initial { Outcome::Initialized } else { Outcome::Applied };
             (self.handled, self.is_initial, self.is_due) =
                 (selection.members.clone(), false, false);
+            self.handled_names.send_replace(self.handled.keys().cloned().collect());
         }
         Ok(if update == Update::Failed { Outcome::Failed } else { outcome })
     }

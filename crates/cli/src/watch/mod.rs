@@ -12,6 +12,7 @@ mod filters;
 mod follow;
 mod handler;
 mod log;
+mod recent;
 mod schedule;
 mod selection;
 mod serf;
@@ -205,7 +206,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         fails_open,
         unreachable_as_failed: args.unreachable_as_failed,
     };
-    let selections = follow::start(args.agent, selector);
+    let selections = follow::start(args.agent, selector, handler.handled_names());
     // In a task of its own, so that a blocked standard output or disk cannot delay the exit.
     let mut work = match args.once {
         true => tokio::spawn(handle_once(selections, handler, args.timeout)),

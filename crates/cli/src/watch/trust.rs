@@ -85,6 +85,11 @@ impl Trust {
         Ok(())
     }
 
+    /// The names of the other live members in the last trusted view.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &String> {
+        self.peers.iter().map(|peer| &peer.name)
+    }
+
     pub(super) fn forgotten(&self) -> impl Iterator<Item = &MemberView> {
         self.forgotten.values().map(|(member, _)| member)
     }

@@ -3,6 +3,7 @@
 // Some helpers serve only the tests of that feature.
 #![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
 
+mod age;
 mod agent;
 mod api;
 mod bad_input;

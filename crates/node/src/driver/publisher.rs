@@ -11,6 +11,7 @@ use headcount_swim::{ClusterHealth, Engine, Event};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
+use crate::listing::Missing;
 use crate::problem::diagnosis::SeedProblems;
 use crate::quorum::QuorumSnapshot;
 use crate::shared::contact;
@@ -217,8 +218,8 @@ impl Publisher {
             let shown: BTreeSet<_> = members.iter().map(|member| member.id()).collect();
             directory.retain(|id, _| shown.contains(id));
         }
-        let missing: Vec<_> = engine.missing_members().collect();
-        let count = u32::try_from(members.len() + missing.len()).unwrap_or(u32::MAX);
+        let missing = Missing::of(engine);
+        let count = u32::try_from(members.len() + missing.members.len()).unwrap_or(u32::MAX);
         self.next_snapshot = now + SNAPSHOT_INTERVAL_PER_MEMBER * count;
         self.dirty = false;
         // The snapshot comes last: a reader that finds a failure in it finds the failure in the others, too.

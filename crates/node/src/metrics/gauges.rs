@@ -9,10 +9,10 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::{describe, family};
+use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
 use crate::quorum::Quorum;
-use crate::shared::listing::Listing;
 use crate::stats::Condition;
 
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::Result {
@@ -28,7 +28,10 @@ fn view(encoder: &mut DescriptorEncoder<'_>, listing: &Listing) -> fmt::Result {
     let members = &listing.recorded;
     let help = "Members in this node's view, by status";
     let statuses = [Status::Alive, Status::Suspect, Status::Failed, Status::Left].into_iter();
-    let with = |status| listing.iter().filter(|member| member.status() == status).count();
+    let with = |status| {
+        let expired = if status == Status::Failed { listing.expired_len() } else { 0 };
+        members.iter().filter(|member| member.status() == status).count() + expired
+    };
     let counts = statuses.map(|status| (status.as_str(), with(status)));
     family(encoder, "members", help, "status", ConstGauge::new, counts)?;
     let serving = members.serving().count();

@@ -20,6 +20,7 @@ use crate::discovery::with_ports;
 use crate::error::NodeError;
 use crate::history::SharedHistory;
 use crate::join::{JoinReport, join};
+use crate::listing::Listing;
 use crate::problem::diagnosis::Facts;
 use crate::problem::{Problem, ProblemReporter};
 use crate::quorum::Quorum;
@@ -211,12 +212,18 @@ impl Node {
     /// The names of the members that are proven dead, including missing members whose records have expired.
     #[doc(hidden)]
     pub fn proven_dead(&self) -> Vec<String> {
-        let listing = self.listing();
+        self.proven_dead_within(Duration::MAX)
+    }
+
+    /// Those of the members that [`View::recent`](crate::view::View::recent) lists.
+    #[doc(hidden)]
+    pub fn proven_dead_within(&self, failed_within: Duration) -> Vec<String> {
+        let listing = self.listing().only(|since| self.elapsed(since) <= failed_within);
         let proven = listing.iter().filter(|member| member.is_proven_dead());
         proven.map(|member| member.name().to_string()).collect()
     }
 
-    pub(crate) fn listing(&self) -> crate::shared::listing::Listing {
+    pub(crate) fn listing(&self) -> Listing {
         self.inner.shared.listing()
     }
 
@@ -273,19 +280,23 @@ impl Node {
     /// What is wrong at this node or in its cluster, as far as this node can tell, and what to do. Empty if all
     /// is well. `headcount doctor` shows the same.
     pub fn problems(&self) -> Vec<Problem> {
-        let (Inner { name, shared, .. }, members) = (&*self.inner, self.members());
+        self.problems_of(&self.listing())
+    }
+
+    pub(crate) fn problems_of(&self, listing: &Listing) -> Vec<Problem> {
+        let Inner { name, shared, .. } = &*self.inner;
         let ban = self.bans().into_iter().find(|ban| ban.name == *name);
         let facts = Facts {
             name,
             tcp_only: self.inner.tcp_only,
             condition: self.condition(),
-            members: &members,
+            members: &listing.recorded,
             seeds: &shared.seed_problems.load(),
             reported: &shared.problems.list(),
             parts: &shared.parts.load(),
             quorum: shared.settled_quorum(),
             ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason)),
-            missing: &shared.missing.load(),
+            listing,
             rejoins_at: shared.report.load().rejoins_at,
             now: self.now(),
         };

@@ -1,5 +1,6 @@
 //! What is wrong at a node or in its cluster, as far as the node can tell, and what to do about it.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
 use headcount_swim::{Member, Members, SeedError};
 
+use crate::listing::Listing;
 use crate::problem::Problem;
 use crate::quorum::{Basis, Quorum};
 use crate::stats::{Condition, Part};
@@ -101,8 +103,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) quorum: Option<Quorum>,
     /// The milliseconds that are left, and the reason, of this node's own ban.
     pub(crate) ban: Option<(u64, String)>,
-    /// Failed members that have not returned, the latest first.
-    pub(crate) missing: &'a [Member],
+    /// Has the missing members.
+    pub(crate) listing: &'a Listing,
     /// When the rejoin back-off of this node ends, if its link stays as it is.
     pub(crate) rejoins_at: Option<Time>,
     pub(crate) now: Time,
@@ -123,14 +125,16 @@ impl Facts<'_> {
             problems.extend(of_quorum(quorum));
         }
         let at = self.members_by_address();
-        let listed = self.members.iter().filter_map(|member| {
+        // Live members come first, and then the latest failures.
+        let mut members: Vec<&Member> = self.members.iter().collect();
+        members.sort_by_key(|member| (!member.is_live()).then(|| Reverse(member.since())));
+        let listed = members.into_iter().filter_map(|member| {
             let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
             problem.map(|it| it.about(member.name())).or_else(|| self.of_member(member))
         });
-        let mut listed: Vec<Problem> = listed.chain(self.of_missing()).collect();
-        let more = listed.len().saturating_sub(MEMBERS_MAX);
-        listed.truncate(MEMBERS_MAX);
-        problems.extend(listed);
+        let listed: Vec<Problem> = listed.collect();
+        let more = (listed.len() + self.listing.expired_len()).saturating_sub(MEMBERS_MAX);
+        problems.extend(listed.into_iter().chain(self.of_missing()).take(MEMBERS_MAX));
         if more > 0 {
             let message = format!("{more} more members have problems");
             problems.push(Problem::public(
@@ -223,8 +227,10 @@ impl Facts<'_> {
     /// Configured voters that match no member.
     fn of_voters(&self, quorum: &Quorum) -> impl Iterator<Item = Problem> {
         let unknown = quorum.silent().iter().filter(|voter| {
-            let is_missing = self.missing.iter().any(|member| member.name().as_str() == *voter);
-            quorum.basis() == Basis::Voters && self.members.get(voter).is_none() && !is_missing
+            let is_missing = || {
+                self.listing.missing.members.iter().any(|member| member.name().as_str() == *voter)
+            };
+            quorum.basis() == Basis::Voters && self.members.get(voter).is_none() && !is_missing()
         });
         unknown.take(MEMBERS_MAX).map(|voter| {
             let mut names = self.members.iter().map(|member| member.name().as_str());
@@ -269,7 +275,7 @@ impl Facts<'_> {
 
     /// Members that failed so long ago that their records are gone.
     fn of_missing(&self) -> impl Iterator<Item = Problem> {
-        let gone = self.missing.iter().filter(|it| self.members.get(it.name().as_str()).is_none());
+        let gone = self.listing.expired();
         gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
     }
 
@@ -419,7 +425,7 @@ mod tests {
         let members = engine().snapshot(Time::ZERO);
         let name = Name::new("a").expect("a name");
         let ban = Some((u64::MAX, "too slow".to_owned()));
-        let (missing, now) = (&[][..], Time::ZERO);
+        let (listing, now) = (&Listing::new(members.clone(), Default::default()), Time::ZERO);
         let (reported, parts, quorum) = (&[][..], &[][..], None);
         Facts {
             reported,
@@ -431,7 +437,7 @@ mod tests {
             members: &members,
             seeds,
             ban,
-            missing,
+            listing,
             rejoins_at: None,
             now,
         }

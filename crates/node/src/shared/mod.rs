@@ -4,7 +4,6 @@ pub(crate) mod command;
 pub(crate) mod contact;
 pub(crate) mod contacts;
 pub(crate) mod events;
-pub(crate) mod listing;
 pub(crate) mod remote_view;
 pub(crate) mod restarts;
 
@@ -21,8 +20,8 @@ use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::{Notify, watch};
 
 use self::contact::Contact;
-use self::listing::Listing;
 use crate::clock::{Clock, WallClock, WallSteps};
+use crate::listing::{Listing, Missing};
 use crate::problem::ReportedProblems;
 use crate::problem::diagnosis::SeedProblems;
 use crate::quorum::{Quorum, QuorumSnapshot};
@@ -44,8 +43,7 @@ pub(crate) struct Shared {
     /// Published on request and when the node stops. The task of the state file takes it.
     pub(crate) persistent: ArcSwapOption<Persistent>,
     pub(crate) seed_problems: ArcSwap<SeedProblems>,
-    /// Failed members that have not returned, the latest first.
-    pub(crate) missing: ArcSwap<Vec<Member>>,
+    pub(crate) missing: ArcSwap<Missing>,
     /// Whether this node has learned which members were missing before it started.
     pub(crate) knows_missing: AtomicBool,
     /// Whether the members of the state file still have time to appear, and so are neither live nor missing.
@@ -173,7 +171,7 @@ impl Shared {
     }
 
     pub(crate) fn listing(&self) -> Listing {
-        Listing { recorded: self.members(), missing: self.missing.load_full() }
+        Listing::new(self.members(), self.missing.load_full())
     }
 
     pub(crate) fn member(&self, name: &str) -> Option<Member> {

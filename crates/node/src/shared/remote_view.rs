@@ -9,9 +9,9 @@ use headcount_swim::Member;
 use headcount_wire::{LinkReport, ViewReply, encode_view_reply_with};
 use serde::{Deserialize, Serialize};
 
+use crate::listing::Listing;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
-use crate::shared::listing::Listing;
 use crate::text::escape_controls;
 
 /// What another member sees.

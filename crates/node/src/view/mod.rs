@@ -18,17 +18,19 @@ mod quorum;
 mod remote;
 mod report;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use headcount_state::{Evidence, MemberId, Name, Time};
 use headcount_swim::{Census, Event, Member, Members};
 use serde::{Deserialize, Serialize};
 
+use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
-use crate::shared::listing::Listing;
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};
 pub use quorum::QuorumView;
@@ -194,6 +196,16 @@ impl View {
         View::listing(node, &node.listing(), |_| true)
     }
 
+    /// The view without the members that failed longer ago and have no record any more, and without their problems.
+    #[doc(hidden)]
+    pub fn recent(node: &Node, failed_within: Duration) -> View {
+        View::listing(
+            node,
+            &node.listing().only(|since| node.elapsed(since) <= failed_within),
+            |_| true,
+        )
+    }
+
     /// The view of `node`, with only some of its members.
     fn listing(node: &Node, listing: &Listing, is_listed: fn(&Member) -> bool) -> View {
         let contacts = ContactView::all(node, &listing.recorded);
@@ -201,19 +213,14 @@ impl View {
             cluster: node.cluster().to_owned(),
             joined: node.is_ready(),
             contacts,
-            problems: node.problems(),
+            problems: node.problems_of(listing),
             ..View::with_members(node.name(), listing, is_listed, node.now())
         }
     }
 
     /// The view of the node called `node`, at `now` on that node's clock. It lists only `members`.
     pub fn new(node: &str, members: &Members, now: Time) -> View {
-        View::with_members(
-            node,
-            &Listing { recorded: members.clone(), missing: Arc::default() },
-            |_| true,
-            now,
-        )
+        View::with_members(node, &Listing::new(members.clone(), Arc::default()), |_| true, now)
     }
 
     fn with_members(
@@ -223,7 +230,7 @@ impl View {
         now: Time,
     ) -> View {
         let agreement = listing.recorded.agreement();
-        let names = Names::of(listing.iter());
+        let names = Names::listed(listing);
         let listed = listing.iter().filter(|member| is_listed(member));
         let mut members: Vec<_> =
             listed.map(|member| MemberView::new(member, &names, now)).collect();
@@ -252,13 +259,13 @@ impl MemberView {
     pub fn of(node: &Node, name: &str) -> Option<MemberView> {
         let listing = node.listing();
         let member = listing.iter().find(|member| member.name().as_str() == name)?;
-        Some(MemberView::new(member, &Names::of(listing.iter()), node.now()))
+        Some(MemberView::new(member, &Names::listed(&listing), node.now()))
     }
 
     /// The members of these events, as `node` knew them then. One for each event that has a member.
     pub fn of_events(node: &Node, events: &[Event]) -> Vec<MemberView> {
         let (listing, now) = (node.listing(), node.now());
-        let names = Names::of(listing.iter());
+        let names = Names::listed(&listing);
         let about = events.iter().filter_map(Event::member);
         about.map(|member| MemberView::new(member, &names, now)).collect()
     }
@@ -308,16 +315,33 @@ impl MemberView {
 }
 
 /// Member names by id.
-struct Names<'a>(BTreeMap<MemberId, &'a Name>);
+struct Names<'a> {
+    recorded: BTreeMap<MemberId, &'a Name>,
+    /// These members may be many and are rarely needed, so they are indexed on demand.
+    missing: &'a [Arc<Member>],
+    missing_index: OnceCell<BTreeMap<MemberId, &'a Name>>,
+}
 
 impl<'a> Names<'a> {
     fn of(members: impl Iterator<Item = &'a Member>) -> Names<'a> {
-        Names(members.map(|member| (member.id(), member.name())).collect())
+        let recorded = members.map(|member| (member.id(), member.name())).collect();
+        Names { recorded, missing: &[], missing_index: OnceCell::new() }
+    }
+
+    fn listed(listing: &'a Listing) -> Names<'a> {
+        Names { missing: &listing.missing.members, ..Names::of(listing.recorded.iter()) }
+    }
+
+    /// The name of a member with an id in this range.
+    fn find(&self, from: MemberId, to: MemberId) -> Option<&'a Name> {
+        let index = || self.missing.iter().map(|member| (member.id(), member.name())).collect();
+        let missing = || self.missing_index.get_or_init(index).range(from..=to).next();
+        self.recorded.range(from..=to).next().or_else(missing).map(|(_, name)| *name)
     }
 
     /// The member's name, or its id if the name is unknown.
     fn name(&self, id: MemberId) -> String {
-        self.0.get(&id).map_or_else(|| id.to_string(), ToString::to_string)
+        self.find(id, id).map_or_else(|| id.to_string(), ToString::to_string)
     }
 
     /// The name of the member whose id starts with these 32 bits, or the bits if it is unknown.
@@ -325,8 +349,8 @@ impl<'a> Names<'a> {
         let bits = u64::from(prefix) << u32::BITS;
         let from = MemberId::from_u64(bits.max(1));
         let to = MemberId::from_u64(bits | u64::from(u32::MAX));
-        let known = from.zip(to).and_then(|(from, to)| self.0.range(from..=to).next());
-        known.map_or_else(|| format!("{prefix:08x}.."), |(_, name)| name.to_string())
+        let known = from.zip(to).and_then(|(from, to)| self.find(from, to));
+        known.map_or_else(|| format!("{prefix:08x}.."), ToString::to_string)
     }
 }
 

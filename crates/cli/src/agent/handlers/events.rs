@@ -1,20 +1,23 @@
 //! `GET /v1/events`: what happens, as server-sent events.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use axum::response::sse;
-use headcount::view::MemberView;
+use headcount::view::{MemberView, View};
 use headcount::{Event, Events, Node};
 use headcount_lead::{Leader, LeaderChanges};
+use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 
 use super::App;
 use super::error::Refusal;
 use super::feed::{CHANGES_KEPT, Changes, Source, unix_ms};
+use super::look::{RecentQuery, failed_within};
 use crate::api::leaders::LeaderView;
 
 /// Events about requests of this agent alone.
@@ -30,17 +33,35 @@ pub(super) struct Change {
 #[utoipa::path(
     get,
     path = "/v1/events",
-    params(("Last-Event-ID" = Option<String>, Header, description = "Continues after this event")),
+    params(RecentQuery, ("Last-Event-ID" = Option<String>, Header, description = "Continues after this event")),
     responses((status = 200, body = String, content_type = "text/event-stream"))
 )]
 pub(super) async fn events(
     State(app): State<Arc<App>>,
+    Query(query): Query<RecentQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    app.events.follow(&app, &headers, Arc::clone(&app))
+    let source =
+        NodeEvents { node: app.node.clone(), failed_within: failed_within(query.failed_within)? };
+    app.events.follow(&app, &headers, source)
 }
 
-impl Source for Arc<App> {
+struct NodeEvents {
+    node: Node,
+    /// Applies to snapshots.
+    failed_within: Duration,
+}
+
+/// As a `serde_json::Value`, this document would take ten times the memory of its text.
+#[derive(Serialize)]
+struct Snapshot {
+    at_ms: u64,
+    event: &'static str,
+    missed: u64,
+    view: View,
+}
+
+impl Source for NodeEvents {
     type Change = Change;
 
     fn record(&self, changes: watch::Sender<Changes<Change>>) {
@@ -48,9 +69,11 @@ impl Source for Arc<App> {
     }
 
     fn snapshot(&self, event: sse::Event, missed: u64) -> sse::Event {
-        let (at_ms, view) = (unix_ms(), self.view());
-        let document = json!({"event": "snapshot", "at_ms": at_ms, "missed": missed, "view": view});
-        event.event("snapshot").data(document.to_string())
+        let view = View::recent(&self.node, self.failed_within);
+        let text =
+            serde_json::to_string(&Snapshot { at_ms: unix_ms(), event: "snapshot", missed, view });
+        // Fails only for a map whose keys are no strings, and there is none.
+        event.event("snapshot").data(text.unwrap_or_default())
     }
 
     fn change(&self, event: sse::Event, Change { name, json }: &Change) -> Option<sse::Event> {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use super::App;
+use super::change::parse;
 use super::error::Refusal;
 use crate::api::error::Code;
 use crate::api::groups::GroupView;
@@ -23,6 +24,7 @@ use crate::api::leaders::LeaderView;
 use crate::api::restarts::{CaughtUp, ReleaseView};
 use crate::api::versions::VersionedView;
 use crate::filter::Filter;
+use crate::input;
 use crate::show::state;
 use crate::show::verdict::is_sure;
 
@@ -39,6 +41,19 @@ pub(super) struct ViewQuery {
     /// Also asks every live member for its view.
     #[param(required = false)]
     census: bool,
+    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer gossiped.
+    failed_within: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct RecentQuery {
+    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer gossiped.
+    pub(super) failed_within: Option<String>,
+}
+
+pub(super) fn failed_within(parameter: Option<String>) -> Result<Duration, Refusal> {
+    parameter.map_or(Ok(Duration::MAX), |text| parse("failed_within", &text, input::duration))
 }
 
 /// The view of this agent: its members, its peers, and what is wrong
@@ -47,7 +62,7 @@ pub(super) async fn view(
     State(app): State<Arc<App>>,
     Query(query): Query<ViewQuery>,
 ) -> Result<Json<View>, Refusal> {
-    let view = app.fresh_view().await;
+    let view = app.fresh_view(failed_within(query.failed_within)?).await;
     if !query.census {
         return Ok(Json(view));
     }
@@ -78,15 +93,19 @@ pub(super) async fn members(
     Query(parameters): Query<Vec<(String, String)>>,
 ) -> Result<Json<Vec<MemberView>>, Refusal> {
     let filter = Filter::from_query(parameters).map_err(Refusal::invalid)?;
-    let mut members = View::of(&app.node).members;
+    let failed_within = if filter.admits_down() { Duration::MAX } else { Duration::ZERO };
+    let mut members = View::recent(&app.node, failed_within).members;
     members.retain(|member| filter.matches(member));
     Ok(Json(members))
 }
 
 /// The names of the failed members whose crash is proven by fast crash detection, for as long as they are listed
-#[utoipa::path(get, path = "/v1/proven-dead", responses((status = 200, body = Vec<String>)))]
-pub(super) async fn proven_dead(State(app): State<Arc<App>>) -> Json<Vec<String>> {
-    Json(app.node.proven_dead())
+#[utoipa::path(get, path = "/v1/proven-dead", params(RecentQuery), responses((status = 200, body = Vec<String>)))]
+pub(super) async fn proven_dead(
+    State(app): State<Arc<App>>,
+    Query(query): Query<RecentQuery>,
+) -> Result<Json<Vec<String>>, Refusal> {
+    Ok(Json(app.node.proven_dead_within(failed_within(query.failed_within)?)))
 }
 
 /// One member
@@ -179,7 +198,7 @@ pub(super) async fn quorum(State(app): State<Arc<App>>) -> Json<QuorumView> {
 #[utoipa::path(get, path = "/v1/keys", responses((status = 200, body = KeysView)))]
 pub(super) async fn keys(State(app): State<Arc<App>>) -> Json<KeysView> {
     let mut view = KeysView::of(&app.node.members());
-    if !is_sure(&app.fresh_view().await) {
+    if !is_sure(&app.fresh_view(Duration::ZERO).await) {
         // Members that this agent does not know may need any key.
         view.keys.iter_mut().for_each(|key| key.removable = false);
     }

@@ -91,20 +91,16 @@ impl App {
         acknowledged
     }
 
-    fn view(&self) -> View {
-        View::of(&self.node)
-    }
-
     /// The view, once the node has caught up. After a pause of the process, a request may wake before the node does.
-    pub(crate) async fn fresh_view(&self) -> View {
+    pub(crate) async fn fresh_view(&self, failed_within: Duration) -> View {
         for wait_ms in CATCH_UP_MS {
-            let view = self.view();
+            let view = View::recent(&self.node, failed_within);
             if Doubt::of(&view) != Some(Doubt::Stalled) {
                 return view;
             }
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
         }
-        self.view()
+        View::recent(&self.node, failed_within)
     }
 
     /// Room for one more reader of a stream.

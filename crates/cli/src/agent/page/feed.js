@@ -111,7 +111,7 @@ let source;
 
 function listen() {
   source?.close();
-  source = new EventSource(`${base}/v1/events`);
+  source = new EventSource(`${base}/v1/events?failed_within=0s`);
   source.addEventListener("snapshot", ({ data }) => {
     const { missed, at_ms } = JSON.parse(data);
     ahead = Date.now() - at_ms;

@@ -7,6 +7,9 @@ import { conditionsOf, count, memberLink, servingOf, since, statusOf } from "./w
 /** At most this many rows are drawn. The filter finds the others. */
 const ROWS_MAX = 200;
 
+/** This many of the latest failures come before the live members, and the others last. */
+const FAILURES_ON_TOP = 20;
+
 const STEPS = { ArrowDown: 1, ArrowUp: -1 };
 
 const RANK = ["failed", "suspect", "strained", "alive", "left"];
@@ -47,7 +50,10 @@ export function memberList() {
     const text = searchable(member);
     return words.every((word) => text.includes(word));
   });
-  const rank = (member) => RANK.indexOf(member.words.look);
+  const age = (member) => (["failed", "left"].includes(member.words.look) ? member.since_s : 0);
+  found.sort((a, b) => age(a) - age(b));
+  const older = new Set(found.filter((member) => member.words.look === "failed").slice(FAILURES_ON_TOP));
+  const rank = (member) => (older.has(member) ? RANK.length : RANK.indexOf(member.words.look));
   const shown = found.sort((a, b) => rank(a) - rank(b)).slice(0, ROWS_MAX);
   const used = {
     zone: view.members.some(({ zone }) => zone),

@@ -3,6 +3,7 @@
 pub(crate) mod view;
 
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -61,8 +62,9 @@ const LOCAL_HEAD: &str = r#"<link rel="stylesheet" href="/page/local.css">
 
 /// The page at `/`, its files, and the view that it shows.
 pub(crate) fn routes(app: Arc<App>) -> Router {
-    let view =
-        get(async move || Json(PageView::new(app.fresh_view().await, &GroupView::all(&app.node))));
+    let view = get(async move || {
+        Json(PageView::new(app.fresh_view(Duration::MAX).await, &GroupView::all(&app.node)))
+    });
     files().route("/page/view", view)
 }
 

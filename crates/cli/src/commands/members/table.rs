@@ -37,7 +37,7 @@ pub(super) enum Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// The selected members, the most urgent first.
+    /// The selected members, the most urgent first. Among those that are down or have left, the latest is first.
     fn of<'v>(&self, view: &'v View) -> Vec<(State, &'v MemberView)> {
         // In doubt, the node does not list itself.
         let sure = is_sure(view);
@@ -49,7 +49,10 @@ impl Selection<'_> {
         });
         let mut members: Vec<_> =
             selected.map(|member| (State::in_view(member, view), member)).collect();
-        members.sort_by_key(|(state, member)| (*state, member.name != view.node));
+        members.sort_by_key(|(state, member)| {
+            let age_ms = (!state.is_live()).then_some((member.since_s * 1e3) as u64);
+            (*state, member.name != view.node, age_ms)
+        });
         members
     }
 }

@@ -1,0 +1,87 @@
+//! Reads views without the old failures that a watcher does not need.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use headcount::view::{MemberView, View};
+
+use super::fail_open::HOLD_MAX;
+use crate::client::Agent;
+use crate::failure::Failure;
+use crate::show::state::State;
+
+/// Failures grow older between two reads.
+const MARGIN: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct RecentViews {
+    /// The age of the oldest failure among the needed members.
+    oldest_s: u64,
+    /// The needed members that the agent does not know at all.
+    unknown: BTreeSet<String>,
+}
+
+impl RecentViews {
+    /// The query that selects the same members on other routes.
+    pub(super) fn query(&self) -> String {
+        format!(
+            "failed_within={}s",
+            self.oldest_s.max(HOLD_MAX.as_secs()).saturating_add(MARGIN.as_secs())
+        )
+    }
+
+    /// A view with the live members, the recent failures and leaves, and all `needed` members that the agent knows.
+    pub(super) async fn read(
+        &mut self,
+        agent: &Agent,
+        needed: &BTreeSet<String>,
+    ) -> Result<View, Failure> {
+        let view = match agent.get(&format!("/v1/view?{}", self.query())).await {
+            Ok(view) if self.is_enough(&view, needed) => view,
+            // Agents up to release 0.1.3 refuse the query.
+            Ok(_) | Err(Failure::Input(_)) => agent.get("/v1/view").await?,
+            Err(failure) => return Err(failure),
+        };
+        self.follow(&view, needed);
+        Ok(view)
+    }
+
+    fn is_enough(&self, view: &View, needed: &BTreeSet<String>) -> bool {
+        needed.difference(&self.unknown).all(|name| find(view, name).is_some())
+    }
+
+    fn follow(&mut self, view: &View, needed: &BTreeSet<String>) {
+        self.unknown = needed.iter().filter(|name| find(view, name).is_none()).cloned().collect();
+        let down = needed
+            .iter()
+            .filter_map(|name| find(view, name))
+            .filter(|it| State::of(it) == State::Down);
+        self.oldest_s = down.map(|member| member.since_s as u64).max().unwrap_or(0);
+    }
+}
+
+fn find<'a>(view: &'a View, name: &String) -> Option<&'a MemberView> {
+    view.members.get(view.members.binary_search_by(|member| member.name.cmp(name)).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+
+    #[test]
+    fn an_old_failure_is_read_for_as_long_as_it_is_needed() {
+        let (mut views, needed) =
+            (RecentViews::default(), ["a", "b", "gone"].map(String::from).into());
+        assert!(!views.is_enough(&view(vec![member("a", "alive")]), &needed));
+        let whole = view(vec![
+            member("a", "alive"),
+            MemberView { since_s: 3_600.0, ..member("b", "failed") },
+        ]);
+        views.follow(&whole, &needed);
+        assert_eq!(views.query(), "failed_within=3660s");
+        assert!(views.is_enough(&whole, &needed), "an unknown member costs one whole view");
+        views.follow(&whole, &BTreeSet::new());
+        assert_eq!(views.query(), "failed_within=660s");
+    }
+}

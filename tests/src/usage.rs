@@ -1,6 +1,7 @@
 //! What a process holds.
 
 use std::fs;
+use std::time::Duration;
 
 /// The resources that a running process holds.
 #[derive(Clone, Copy, Debug)]
@@ -11,6 +12,10 @@ pub struct Usage {
     pub threads: usize,
     /// Resident memory in KiB.
     pub memory_kib: usize,
+    /// The part of it that no file backs: the heap and the stacks.
+    pub anonymous_kib: usize,
+    /// The CPU time that its present threads have used.
+    pub cpu: Duration,
 }
 
 impl Usage {
@@ -22,13 +27,22 @@ impl Usage {
         Usage {
             descriptors: count("fd"),
             threads: count("task"),
-            memory_kib: memory_kib(process).expect("the process has memory"),
+            memory_kib: memory_kib(process, "VmRSS:").expect("the process has memory"),
+            anonymous_kib: memory_kib(process, "RssAnon:").expect("the process has memory"),
+            cpu: cpu(process),
         }
     }
 }
 
-fn memory_kib(process: u32) -> Option<usize> {
+fn memory_kib(process: u32, field: &str) -> Option<usize> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let resident = status.lines().find_map(|line| line.strip_prefix(field))?;
     resident.trim().strip_suffix(" kB")?.parse().ok()
+}
+
+fn cpu(process: u32) -> Duration {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).expect("the process runs");
+    let stats =
+        threads.flatten().filter_map(|it| fs::read_to_string(it.path().join("schedstat")).ok());
+    Duration::from_nanos(stats.filter_map(|it| it.split(' ').next()?.parse::<u64>().ok()).sum())
 }

@@ -43,6 +43,8 @@ mod proxies;
 #[cfg(feature = "system-tests")]
 mod redis;
 mod released;
+#[cfg(feature = "release-tests")]
+mod soak;
 mod testing_guide;
 mod tonic;
 #[cfg(feature = "system-tests")]

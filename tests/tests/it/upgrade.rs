@@ -2,8 +2,9 @@
 //!
 //! `tests/released/build` builds the binaries of the releases.
 
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
@@ -347,4 +348,49 @@ fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
         second.kill();
         eventually("doctor names the dead member", || run("doctor").1.contains("n2 has been down"));
     }
+}
+
+#[test]
+fn watch_follows_an_agent_that_cannot_omit_old_failures() {
+    let Some(older) = older("0.1.3") else { return };
+    let watched = run(&plain_agent(&older, &[]), "watch --once --serving");
+    let document: Value = serde_json::from_slice(&watched.stdout).expect("JSON");
+    assert_eq!(document["members"][0]["name"], "older");
+}
+
+#[test]
+fn forgetting_all_members_waits_for_free_bans_in_a_cluster_with_0_1_3() {
+    let Some(older) = older("0.1.3") else { return };
+    let new = Agent::start_with("new", &[], &[]);
+    let older = plain_agent(&older, &["--seed", &new.gossip]);
+    let both_have = |field: &str, count: u64| {
+        [&new, &older].iter().all(|it| it.get("/v1/health")[field] == count)
+    };
+    let victims = ["a", "b"].map(|name| Agent::start_with(name, &[&new.gossip], &[]));
+    eventually("all have joined", || both_have("present", 4));
+    drop(victims);
+    eventually("two are missing", || both_have("missing", 2));
+    for number in 0..63 {
+        let ban = json!({ "name": format!("x{number}"), "for": "1h" }).to_string();
+        assert_eq!(request(&new.http, "POST", "/v1/evict", &ban).0, 200);
+    }
+
+    let mut forget = Command::new(program());
+    forget.args(["forget", "--all-down", "--yes", "--agent", &new.http]);
+    let mut forget = forget.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
+    let mut note = String::new();
+    BufReader::new(forget.stderr.as_mut().expect("piped")).read_line(&mut note).expect("text");
+    assert!(run(&new, "unban x0").status.success());
+    let ended = forget.wait_with_output().expect("it ends");
+    assert!(note.contains("forgot 1 member, 1 to go; waiting"), "{note}");
+    assert!(ended.status.success() && ended.stdout.starts_with(b"forgot 2 members"), "{ended:?}");
+    eventually("nobody is missing", || both_have("missing", 0));
+}
+
+/// An agent of an older release, without keys or files.
+fn plain_agent(older: &Path, flags: &[&str]) -> Agent {
+    let mut command = Command::new(older);
+    command.args(["agent", "--name", "older", "--cluster", "end-to-end"]);
+    command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]).args(flags);
+    Agent::spawn("older", command)
 }

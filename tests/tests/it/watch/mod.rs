@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use headcount_tests::{program, skip};
 
 /// A process that is killed when its test ends.
-struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl Running {
-    fn start(command: &mut Command) -> Running {
+    pub(crate) fn start(command: &mut Command) -> Running {
         Running(command.spawn().expect("it starts"))
     }
 }
@@ -26,7 +26,7 @@ impl Drop for Running {
 }
 
 /// `headcount watch` for this agent, with flags that are separated by spaces.
-fn watch(agent: &str, flags: &str) -> Command {
+pub(crate) fn watch(agent: &str, flags: &str) -> Command {
     let mut command = Command::new(program());
     command.args(["watch", "--agent", agent]).args(flags.split(' '));
     command

@@ -1,0 +1,5 @@
+//! Memory, measured by a counting allocator. These tests are a program of their own, so that the allocator slows down
+//! no other test.
+
+mod churn;
+mod store;

@@ -213,6 +213,18 @@ mod tests {
     }
 
     #[test]
+    fn an_isolated_agent_whose_only_peer_is_its_session_speaks_for_the_cluster() {
+        for (agent, doubt) in [("n1", None), ("other", Some(Doubt::Isolated))] {
+            let mut view =
+                View { problems: troubled("isolated").problems, ..with(&[("s", "alive")]) };
+            for member in view.members.iter_mut().filter(|member| member.name == "s") {
+                member.tags.insert("session".into(), agent.into());
+            }
+            assert_eq!(Doubt::of(&view), doubt);
+        }
+    }
+
+    #[test]
     fn a_doubt_reads_the_same_in_the_verdict_and_on_the_terminal() {
         for (view, title, what) in [
             (View { joined: false, ..well() }, "NOT JOINED", "is not part of"),

@@ -51,6 +51,8 @@ impl Groups {
 #[derive(Clone, Debug, Default)]
 pub(super) struct LostTurns {
     next_recent: u64,
+    /// The latest silent loss that has had its first stream.
+    checked: Option<(Time, MemberId)>,
     fading_pings: Turns,
     faded_pings: Turns,
     active_streams: Turns,
@@ -90,7 +92,18 @@ impl LostTurns {
             lost.extend(take(cx, ids, &mut turns.cursor, due));
         }
         lost.extend(any_if_due(cx, &mut self.faded_streams, groups.faded, STREAM_ROUNDS));
+        if !groups.fading.is_empty() {
+            lost.extend(self.next_unchecked(cx));
+        }
         lost.into_iter().map(|(_, address)| address).collect()
+    }
+
+    /// Where members crash, a silent loss is often a crash too. An early stream finds that out, and saves minutes of pings.
+    fn next_unchecked(&mut self, cx: &Context<'_>) -> Option<Lost> {
+        let latest = cx.table.silent_losses().take(FEW).map(|(id, at)| (at, id));
+        let (at, id) = latest.filter(|loss| Some(*loss) > self.checked).min()?;
+        self.checked = Some((at, id));
+        cx.table.random_lost_member(id.as_u64())
     }
 
     /// The silent address that is next in turn for a stream.

@@ -71,6 +71,16 @@ fn addresses_that_refuse_cost_little_traffic() {
 }
 
 #[test]
+fn a_crash_that_looked_like_silence_fades_within_seconds() {
+    let mut net = without_seeds(3);
+    lose(&mut net, 0..110);
+    net.run(SECOND * 70);
+    lose(&mut net, 110..111);
+    net.run(SECOND * 10);
+    assert!((0..3).all(|node| net.engine(node).table().silent_losses().next().is_none()));
+}
+
+#[test]
 fn a_fresh_partition_heals_within_ten_seconds_among_a_thousand_dead_addresses() {
     for (dead_are_silent, cut_is_silent) in
         [(true, true), (true, false), (false, true), (false, false)]

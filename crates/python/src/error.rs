@@ -57,6 +57,13 @@ pub(crate) fn of_call(error: CallError) -> PyErr {
     }
 }
 
+pub(crate) fn of_store(error: headcount::store::Error) -> PyErr {
+    match error {
+        headcount::store::Error::Stopped => of_node(NodeError::Stopped),
+        _ => limit(error),
+    }
+}
+
 pub(crate) fn limit(error: impl ToString) -> PyErr {
     LimitError::new_err(error.to_string())
 }

@@ -5,7 +5,7 @@ use headcount::Node;
 use headcount::store::{self, Batch, Change, EntryChange, Published};
 use pyo3::prelude::*;
 
-use crate::error::{check_running, duration, limit, of_node};
+use crate::error::{check_running, duration, of_node, of_store};
 use crate::fork::ProcessBound;
 use crate::runtime::spawn;
 use crate::source::Source;
@@ -32,7 +32,7 @@ impl Store {
                 (None, _) => batch.delete(key),
             };
         }
-        self.running()?.write(batch).map_err(limit)
+        self.running()?.write(batch).map_err(of_store)
     }
 
     fn get(&self, member: &str, key: &str) -> PyResult<Option<Vec<u8>>> {
@@ -56,7 +56,7 @@ impl Store {
     }
 
     fn publish(&self, topic: &str, content: &[u8]) -> PyResult<()> {
-        self.running()?.publish(topic, content).map_err(limit)
+        self.running()?.publish(topic, content).map_err(of_store)
     }
 
     fn subscribe(&self, topic: &str) -> PyResult<Source> {
@@ -97,7 +97,7 @@ impl SharedMap {
     fn put(&self, key: String, value: Option<Vec<u8>>) -> PyResult<()> {
         let (map, node) = self.0.get()?;
         check_running(node)?;
-        map.update(key, |_| value.map(Into::into)).map_err(limit)
+        map.update(key, |_| value.map(Into::into)).map_err(of_store)
     }
 
     fn get(&self, key: &str) -> PyResult<Option<Vec<u8>>> {

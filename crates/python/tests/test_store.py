@@ -4,6 +4,7 @@ import pytest
 
 import headcount
 from headcount.store import Deleted, Entry, Message, Missed, Reset
+from headcount.testing import Cluster
 from support import first, until
 
 
@@ -58,3 +59,24 @@ def test_wrong_writes_name_the_remedy(observer):
     with pytest.raises(headcount.ConfigError, match="ttl"):
         observer.store.set("key", "", ttl=float("inf"))
     assert observer.store.prefix() == []
+
+
+async def test_close_reports_whether_the_last_key_has_arrived() -> None:
+    async with Cluster(3) as cluster:
+        connected, cut_off = cluster["n0"], cluster["n1"]
+        connected.store.set("position", "final")
+        await connected.close()
+        assert connected.writes_delivered
+        cluster.cut(["n1"], ["n2"])
+        cut_off.store.set("position", "final")
+        await cut_off.close()
+        assert not cut_off.writes_delivered
+
+
+async def test_a_closed_node_refuses_writes() -> None:
+    async with Cluster(1) as cluster:
+        store = cluster["n0"].store
+        flags = store.map("flags")
+    for write in (store.set, store.publish, flags.__setitem__):
+        with pytest.raises(headcount.NotRunningError):
+            write("key", "value")

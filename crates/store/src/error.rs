@@ -53,4 +53,7 @@ pub enum Error {
         /// The most that a member may take.
         max: usize,
     },
+    /// The node has stopped, so the write would reach no other member.
+    #[error("this node has stopped; start a new one")]
+    Stopped,
 }

@@ -76,7 +76,7 @@ pub(crate) struct Inner {
     pub(crate) runtime: Handle,
     pub(crate) driver: AbortHandle,
     pub(crate) history: SharedHistory,
-    /// Closes once the history and the state file are written.
+    /// Closes once the history and the state file are written, and a dedicated thread has ended.
     pub(crate) written: watch::Receiver<()>,
 }
 
@@ -587,7 +587,7 @@ impl Node {
             // Not a `Problem`: the node is about to stop.
             tracing::event!(
                 tracing::Level::WARN,
-                "not all peers have confirmed this node's last messages and map entries, so some may be lost; stop \
+                "not all peers have confirmed this node's last keys, messages and map entries, so some may be lost; stop \
                  writing before the leave, wait until restarted members have caught up, and allow more time for the leave"
             );
         }

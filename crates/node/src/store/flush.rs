@@ -1,20 +1,27 @@
-//! Delivers the last messages, and the entries of shared maps that only this node holds, before this node leaves.
+//! Delivers the last keys and messages, and the entries of shared maps that only this node holds, before this node leaves.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use headcount_state::{Status, Time};
 use headcount_store::HandOver;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::store::{ASK_INTERVAL, Store};
+use crate::store::{ASK_INTERVAL, Store, process};
 
 /// A flush takes this long at most, whatever the deadline of the leave.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// How often members are asked to confirm the last message. It is short, because the leave waits for them.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Keys count as spread after this many periods, which leaves anti-entropy time to repair what gossip has missed.
+const SPREAD_PERIODS: u32 = 3;
+
+/// The store's gossip does not get faster with a shorter period.
+const SPREAD_TIME_MIN: Duration = Duration::from_secs(3);
 
 /// This node's own writes are handed over to this many peers, which pass them on to the others.
 const PEERS: usize = 8;
@@ -23,12 +30,49 @@ const PEERS: usize = 8;
 const HOLDERS_ASKED: usize = 3;
 
 impl Store {
-    /// Changes with each message of this node, and with each of its writes to a shared map.
-    pub(crate) fn last_writes(&self) -> (u64, u64) {
-        (self.lock().message_revision(), self.inner.map_writes.load(Ordering::Relaxed))
+    /// Changes with each message of this node, and with each of its writes to a key or a shared map.
+    pub(crate) fn last_writes(&self) -> (u64, u64, u64) {
+        (
+            self.lock().message_revision(),
+            self.inner.map_writes.load(Ordering::Relaxed),
+            self.inner.key_revision.load(Ordering::Relaxed),
+        )
     }
 
-    /// Waits until all live members have this node's messages, enough of them have its writes to shared maps,
+    /// Records that some peer may lack this node's keys from now on.
+    pub(super) fn restart_spreading(&self) {
+        self.inner
+            .spreading_since_us
+            .fetch_max(self.inner.clock.now().as_micros(), Ordering::Relaxed);
+    }
+
+    /// Waits for up to one period until the responsive peers have confirmed this node's recent keys. Returns false if
+    /// any live peer has not. Older keys need no confirmation, so that a silent peer does not delay every leave.
+    async fn flush_keys(&self) -> bool {
+        let (shared, now) = (&self.inner.shared, self.inner.clock.now());
+        let period = shared.report.load().parameters.period;
+        let since = Time::from_micros(self.inner.spreading_since_us.load(Ordering::Relaxed));
+        let is_old = now.since(since) >= SPREAD_TIME_MIN.max(period * SPREAD_PERIODS);
+        if is_old && !shared.condition().isolated && self.lock().lag(now).is_none() {
+            return true;
+        }
+        let revision = self.inner.key_revision.load(Ordering::Relaxed);
+        let is_awaited = |peer: &Member| {
+            peer.status() == Status::Alive
+                && !peer.is_unreachable()
+                && !self.lock().has_confirmed(process(peer), revision)
+        };
+        let confirmed = async {
+            while shared.is_running() && self.live_peers().iter().any(is_awaited) {
+                self.change_and_send(|store| store.ask_to_confirm(revision));
+                sleep(CONFIRM_INTERVAL).await;
+            }
+        };
+        let _ = timeout(period, confirmed).await;
+        self.unconfirmed(revision).is_empty()
+    }
+
+    /// Waits until all live members have this node's keys and messages, enough of them have its writes to shared maps,
     /// and one has all other entries.
     /// Messages must reach each member now, because nobody passes on the keys of a member that has left. Returns
     /// false if some may lack them.
@@ -40,7 +84,7 @@ impl Store {
         let shared = &self.inner.shared;
         // Peers ignore a node that has left already, or was evicted.
         if !shared.is_running() || shared.directory.get(&own).is_none_or(|own| !own.is_live()) {
-            return self.last_writes() == (0, 0);
+            return self.last_writes() == (0, 0, 0);
         }
         let messages = self.until_confirmed(revision, CONFIRM_INTERVAL);
         let (own, others) = {
@@ -56,8 +100,8 @@ impl Store {
         }
         let own = self.hand_over_entries(own, PEERS, PEERS);
         let others = self.hand_over_entries(others, HOLDERS_ASKED, 1);
-        let all = async { tokio::join!(messages, own, others) };
-        timeout(time.min(FLUSH_TIME_MAX), all).await.is_ok() && shared.is_running()
+        let all = async { tokio::join!(self.flush_keys(), messages, own, others).0 };
+        timeout(time.min(FLUSH_TIME_MAX), all).await.unwrap_or(false) && shared.is_running()
     }
 
     /// The live peers, in an order that differs between members, so that those that leave together choose different ones.

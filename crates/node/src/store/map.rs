@@ -104,6 +104,7 @@ impl SharedMap {
         written: Option<SystemTime>,
         change: impl FnOnce(Option<&Bytes>) -> Result<Option<Bytes>, E>,
     ) -> Result<bool, E> {
+        self.store.check_running()?;
         let key = key.into();
         let written_ms = written.map(|written| {
             let since = written.duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -83,6 +83,10 @@ struct Inner {
     dropped: AtomicU64,
     /// Counts this node's writes to shared maps.
     map_writes: AtomicU64,
+    /// The revision that has the application's last change of a key.
+    key_revision: AtomicU64,
+    /// When the keys last began to spread: at a write, or when a peer came within reach.
+    spreading_since_us: AtomicU64,
 }
 
 impl Store {
@@ -99,6 +103,8 @@ impl Store {
         }
         Store {
             inner: Arc::new(Inner {
+                key_revision: AtomicU64::new(own_revision(&store)),
+                spreading_since_us: AtomicU64::new(clock.now().as_micros()),
                 store: Mutex::new(store),
                 clock,
                 shared,
@@ -154,7 +160,7 @@ impl Store {
     /// As [`Store::set`].
     pub fn write(&self, batch: Batch) -> Result<u64, Error> {
         let now = self.inner.clock.now();
-        self.change_and_send(|store| store.write(now, batch))
+        self.write_keys(batch, |store, batch| store.write(now, batch))
     }
 
     /// Makes several changes if a key of this member still has the `expected` revision, from
@@ -169,7 +175,30 @@ impl Store {
         batch: Batch,
     ) -> Result<Option<KeyRevision>, Error> {
         let now = self.inner.clock.now();
-        self.change_and_send(|store| store.write_if(now, key, expected, batch))
+        self.write_keys(batch, |store, batch| store.write_if(now, key, expected, batch))
+    }
+
+    /// Runs `write`, and records what a graceful leave has to deliver.
+    fn write_keys<R>(
+        &self,
+        batch: Batch,
+        write: impl FnOnce(&mut headcount_store::Store, Batch) -> Result<R, Error>,
+    ) -> Result<R, Error> {
+        self.check_running()?;
+        self.change_and_send(|store| {
+            let (before, is_awaited) = (own_revision(store), batch.has_application_keys());
+            let result = write(store, batch)?;
+            let revision = own_revision(store);
+            if is_awaited && revision != before {
+                self.inner.key_revision.store(revision, Ordering::Relaxed);
+                self.restart_spreading();
+            }
+            Ok(result)
+        })
+    }
+
+    fn check_running(&self) -> Result<(), Error> {
+        self.inner.shared.is_running().then_some(()).ok_or(Error::Stopped)
     }
 
     /// The value of a live member's key.
@@ -333,6 +362,10 @@ impl Store {
     fn close(&self) {
         self.inner.changed.send_replace(true);
     }
+}
+
+fn own_revision(store: &headcount_store::Store) -> u64 {
+    store.keys_of(store.owner()).revision()
 }
 
 /// The process that a member is now.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Status, rough_duration};
 use headcount_store::{Lag, Message, Output};
-use headcount_swim::{Member, StoreInput, follow_members};
+use headcount_swim::{Event, Member, StoreInput, follow_members};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -55,6 +55,9 @@ impl StoreTask {
                 event = self.events.next() => match event {
                     Some(event) => {
                         self.store.change(|store| follow_members(store, &event));
+                        if brings_peer_within_reach(&event) {
+                            self.store.restart_spreading();
+                        }
                         // Some readers follow tags and serving states, which the store does not hold.
                         self.store.wake_readers();
                     }
@@ -131,6 +134,21 @@ impl StoreTask {
             }
         }
     }
+}
+
+/// Whether the event may concern a peer that has missed this node's writes.
+fn brings_peer_within_reach(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::Joined(_)
+            | Event::Recovered(_)
+            | Event::Restarted(_)
+            | Event::Refuted(_)
+            | Event::Reachable(_)
+            | Event::Reconnected
+            | Event::Returned
+            | Event::Gap { .. }
+    )
 }
 
 fn keys_differ(Lag { member, owner, duration, .. }: Lag) -> Problem {

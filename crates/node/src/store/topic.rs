@@ -12,6 +12,7 @@ impl Store {
     /// [`Error::TooFast`] after too many messages. [`Error`] if the topic, the message or all keys of this member are
     /// too long.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.check_running()?;
         let now = self.inner.clock.now();
         self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }

@@ -4,6 +4,7 @@ mod cache;
 mod call_all;
 mod calls;
 mod delivery;
+mod last_writes;
 mod leave;
 mod member_keys;
 mod memory;

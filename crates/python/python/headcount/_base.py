@@ -132,7 +132,7 @@ class BaseNode:
 
     @property
     def writes_delivered(self) -> bool:
-        """Whether `close` has left gracefully, and the peers have confirmed all messages and writes to shared maps."""
+        """Whether `close` has left gracefully, and the peers have the last keys, messages and map writes."""
         return self._writes_delivered
 
     @property

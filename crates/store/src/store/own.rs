@@ -40,6 +40,12 @@ impl Batch {
         self.changes.insert(key.into(), (None, None));
         self
     }
+
+    /// Whether the batch changes a key that Headcount does not reserve for itself.
+    #[doc(hidden)]
+    pub fn has_application_keys(&self) -> bool {
+        self.changes.keys().any(|key| !is_reserved(key))
+    }
 }
 
 /// The write that gave a key its value. Another value has another one, also after a restart.

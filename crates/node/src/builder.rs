@@ -37,6 +37,7 @@ pub struct Builder {
     pub(crate) tcp_only: bool,
     pub(crate) will: bool,
     pub(crate) quiet: bool,
+    pub(crate) dedicated_thread: bool,
     pub(crate) config: Config,
 }
 
@@ -75,6 +76,7 @@ impl Builder {
             tcp_only: false,
             will: true,
             quiet: false,
+            dedicated_thread: false,
         }
     }
 
@@ -103,6 +105,19 @@ impl Builder {
     /// that restarts, the living look dead.
     pub fn will(mut self, will: bool) -> Builder {
         self.will = will;
+        self
+    }
+
+    /// Runs the membership protocol and its sockets on a dedicated thread, so that blocking code in the application
+    /// cannot get this member declared failed. The price is that a hung application still looks alive to its peers.
+    /// Default: off.
+    ///
+    /// Handlers, discovery sources and the gossip of the key-value store stay on the runtime that calls
+    /// [`Builder::start`]. The thread ends when the node stops or that runtime shuts down.
+    ///
+    /// [`Builder::start_on`] rejects this option, and `testing::Cluster` ignores it.
+    pub fn dedicated_thread(mut self) -> Builder {
+        self.dedicated_thread = true;
         self
     }
 

@@ -11,6 +11,13 @@ use std::task::Poll;
 use bytes::Bytes;
 use headcount_state::Name;
 use headcount_wire::CallFailure;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+/// At most this many handlers are passed to the application's runtime at once. That is more than the calls in flight, but
+/// a hung runtime also keeps the tasks of cancelled calls.
+const HANDLER_TASKS_MAX: usize = 1_024;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Bytes, CallFailure>> + Send>>;
 pub(crate) type Service = Arc<dyn Fn(Call) -> Answer + Send + Sync>;
@@ -90,15 +97,24 @@ impl CallScope {
 ///
 /// A handler is never dropped under the lock, because its destructor may use the node.
 #[derive(Clone)]
-pub(crate) struct Services(Arc<Mutex<Option<BTreeMap<String, Service>>>>);
+pub(crate) struct Services {
+    handlers: Arc<Mutex<Option<BTreeMap<String, Service>>>>,
+    /// The application's runtime, if the driver runs on another.
+    application: Option<Handle>,
+    tasks: Arc<Semaphore>,
+}
 
 /// Drops all handlers when it is dropped. A handler that holds its node would otherwise keep both in memory for good.
 #[derive(Debug)]
 pub(crate) struct ServicesOwner(Services);
 
 impl Services {
-    pub(crate) fn new() -> (Services, ServicesOwner) {
-        let services = Services(Arc::new(Mutex::new(Some(BTreeMap::new()))));
+    pub(crate) fn new(application: Option<Handle>) -> (Services, ServicesOwner) {
+        let services = Services {
+            handlers: Arc::new(Mutex::new(Some(BTreeMap::new()))),
+            application,
+            tasks: Arc::new(Semaphore::new(HANDLER_TASKS_MAX)),
+        };
         (services.clone(), ServicesOwner(services))
     }
 
@@ -107,6 +123,27 @@ impl Services {
             Some(services) => services.insert(name, service),
             None => Some(service),
         };
+    }
+
+    /// As [`Services::answer`], for the driver's tasks. Dropping the future cancels the handler.
+    pub(crate) async fn answer_peer(
+        &self,
+        service: String,
+        call: Call,
+    ) -> Option<Result<Bytes, CallFailure>> {
+        let Some(application) = &self.application else { return self.answer(&service, call).await };
+        let permit = Arc::clone(&self.tasks).acquire_owned().await.ok()?;
+        // A task that a hung runtime never starts must not keep the request in memory.
+        let call = Arc::new(call);
+        let (services, pending) = (self.clone(), Arc::downgrade(&call));
+        let handler = async move {
+            let _permit = permit;
+            let call = Arc::unwrap_or_clone(pending.upgrade()?);
+            services.answer(&service, call).await
+        };
+        let mut task = JoinSet::new();
+        task.spawn_on(handler, application);
+        task.join_next().await?.ok()?
     }
 
     /// Runs the handler of a service. `None` if the node has stopped.
@@ -129,12 +166,14 @@ impl Services {
 
     fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<String, Service>>> {
         // No code panics while it holds the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handlers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for ServicesOwner {
     fn drop(&mut self) {
+        // The destructor of a handler may spawn a task.
+        let _runtime = self.0.application.as_ref().map(Handle::enter);
         let _handlers = self.0.lock().take();
     }
 }

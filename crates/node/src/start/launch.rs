@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::prepare::Prepared;
+use super::thread::ProtocolThread;
 use crate::clock::WallSteps;
 use crate::discovery::address_watch::AddressWatch;
 use crate::discovery::seeds::Seeds;
@@ -55,7 +56,11 @@ const STORE_INPUTS_MAX: usize = 256;
 
 impl Prepared {
     /// The driver starts last, so that the other tasks miss none of its events.
-    pub(super) fn launch(mut self, transport: impl Transport) -> Node {
+    pub(super) fn launch(
+        mut self,
+        transport: impl Transport,
+        thread: Option<ProtocolThread>,
+    ) -> Node {
         let (cluster, period) = (self.engine.config().cluster, self.engine.config().period);
         let problems = self.announce();
         let advertised = (self.address, self.origin.clone());
@@ -67,7 +72,8 @@ impl Prepared {
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
 
         let seeds = self.spawn_resolver(&shared);
-        let written = self.spawn_file_tasks(&shared, &commands);
+        let (writing, written) = watch::channel(());
+        self.spawn_file_tasks(&shared, &commands, writing.clone());
         let Prepared { settings, name, instance, clock, .. } = self;
         let (limits, kept) = (StreamLimits::for_period(period), Kept::default());
         let calls = Arc::new(CallState::new(&shared.problems));
@@ -82,7 +88,7 @@ impl Prepared {
         let requester = Arc::new(requester);
         let link = Link { requester: Arc::clone(&requester), commands: commands.downgrade() };
         let store = Store::new(self.store, instance, clock, Arc::clone(&shared), link);
-        let (services, services_owner) = Services::new();
+        let (services, services_owner) = Services::new(thread.is_some().then(Handle::current));
         let answers = Arc::new(Answers {
             cluster,
             name: name.clone(),
@@ -122,6 +128,11 @@ impl Prepared {
             publisher,
         };
 
+        let driver = Box::new(driver).run().in_current_span();
+        let driver = match thread {
+            Some(thread) => tokio::spawn(while_open(writing, thread.run(driver))),
+            None => tokio::spawn(driver),
+        };
         let node = Node::new(Inner {
             cluster: settings.cluster,
             name,
@@ -133,7 +144,7 @@ impl Prepared {
             requester,
             commands,
             runtime: Handle::current(),
-            driver: tokio::spawn(Box::new(driver).run().in_current_span()).abort_handle(),
+            driver: driver.abort_handle(),
             history: self.history.shared,
             written,
         });
@@ -205,18 +216,18 @@ impl Prepared {
         Seeds::start(std::mem::take(&mut self.seeds), interval, has_peers, &shared.problems)
     }
 
-    /// Watches the key file, and keeps the state file and the history. The result closes when those two are written for
+    /// Watches the key file, and keeps the state file and the history. `writing` is dropped when those two are written for
     /// the last time.
     fn spawn_file_tasks(
         &mut self,
         shared: &Arc<Shared>,
         commands: &mpsc::Sender<Command>,
-    ) -> watch::Receiver<()> {
+        writing: watch::Sender<()>,
+    ) {
         if let Some(path) = self.settings.keys.file.take() {
             let (keys, reporter) = (self.keys.clone(), shared.problems.reporter());
             tokio::spawn(keys::watch(path, keys, commands.downgrade(), reporter).in_current_span());
         }
-        let (writing, written) = watch::channel(());
         if let Some(file) = self.state_file.take() {
             let (saved, ttl) = (self.saved.clone(), self.engine.config().missing_ttl);
             let keep = state_file::keep(file, saved, Arc::clone(shared), commands.downgrade(), ttl);
@@ -225,7 +236,6 @@ impl Prepared {
         let recorder = Recorder::new(&mut self.history, self.name.id(), shared.problems.reporter());
         let events = Events::new(shared.subscribe(), Arc::clone(shared));
         tokio::spawn(while_open(writing, recorder.run(events)).in_current_span());
-        written
     }
 }
 

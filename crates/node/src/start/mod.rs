@@ -3,6 +3,7 @@
 
 mod launch;
 mod prepare;
+mod thread;
 
 use std::net::SocketAddr;
 
@@ -17,6 +18,7 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::random::random;
 use crate::transport::{Sockets, Transport};
+use thread::ProtocolThread;
 
 impl Builder {
     /// Checks the settings, binds the port, starts the protocol and returns. Joining continues in
@@ -26,15 +28,31 @@ impl Builder {
     /// # Errors
     /// [`NodeError`] names the setting and the remedy. No port stays bound.
     pub async fn start(self) -> Result<Node, NodeError> {
-        let sockets = Sockets::bind(self.bind_address().await?, self.tcp_only).await?;
-        self.start_on(sockets).await
+        let bind = Sockets::bind(self.bind_address().await?, self.tcp_only);
+        let (sockets, thread) = if self.dedicated_thread {
+            let thread = ProtocolThread::start().await.map_err(|error| {
+                thread_error(format!(
+                    "cannot start a thread: {error}; raise the limits of the process"
+                ))
+            })?;
+            // A socket is polled by the runtime on which it was opened.
+            let sockets = thread.runtime.spawn(bind);
+            (sockets.await.map_err(|_| NodeError::Stopped)??, Some(thread))
+        } else {
+            (bind.await?, None)
+        };
+        self.start_with(sockets, NewProcess::now()?, thread).await
     }
 
     /// Like [`Builder::start`], on another transport than UDP and TCP. Ignores [`Builder::bind`].
     ///
     /// # Errors
-    /// As [`Builder::start`].
+    /// As [`Builder::start`]. [`NodeError::Setting`] if [`Builder::dedicated_thread`] is set.
     pub async fn start_on(self, transport: impl Transport) -> Result<Node, NodeError> {
+        if self.dedicated_thread {
+            let problem = "cannot move an open transport to another thread; use `start`";
+            return Err(thread_error(problem.to_owned()));
+        }
         self.start_as(transport, NewProcess::now()?).await
     }
 
@@ -43,6 +61,15 @@ impl Builder {
         transport: impl Transport,
         process: NewProcess,
     ) -> Result<Node, NodeError> {
+        self.start_with(transport, process, None).await
+    }
+
+    async fn start_with(
+        self,
+        transport: impl Transport,
+        process: NewProcess,
+        thread: Option<ProtocolThread>,
+    ) -> Result<Node, NodeError> {
         let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
         let cluster = crate::text::escape_controls(&self.cluster);
         let span = tracing::info_span!("headcount", %cluster, node = %name);
@@ -50,7 +77,7 @@ impl Builder {
         // Boxed, so that the caller's future stays small.
         let prepared =
             Box::pin(self.prepare(name, facts, process)).instrument(span.clone()).await?;
-        Ok(span.in_scope(|| prepared.launch(transport)))
+        Ok(span.in_scope(|| prepared.launch(transport, thread)))
     }
 
     async fn bind_address(&self) -> Result<SocketAddr, NodeError> {
@@ -60,6 +87,10 @@ impl Builder {
             .map_err(|error| problem(format!("is not an address: {error}; use ip:port")))?;
         found.next().ok_or_else(|| problem("resolves to no address; use ip:port".to_owned()))
     }
+}
+
+fn thread_error(problem: String) -> NodeError {
+    NodeError::Setting { field: "dedicated_thread", value: "true".to_owned(), problem }
 }
 
 fn host_name() -> String {

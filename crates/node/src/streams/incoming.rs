@@ -240,7 +240,7 @@ impl Answers {
             Request::Call { service, body } => {
                 let scope = CallScope::of_handler(header.depth);
                 let call = Call { caller: header.caller.clone(), body, scope };
-                match self.services.answer(&service, call).await {
+                match self.services.answer_peer(service, call).await {
                     Some(Ok(body)) => body.into(),
                     Some(Err(failure)) => return Reply::Failure(failure),
                     None => return Reply::Closed,

@@ -3,6 +3,7 @@
 mod cache;
 mod call_all;
 mod calls;
+mod dedicated_thread;
 mod delivery;
 mod last_writes;
 mod leave;

@@ -5,6 +5,7 @@ mod call_all;
 mod calls;
 mod dedicated_thread;
 mod delivery;
+mod isolation;
 mod last_writes;
 mod leave;
 mod member_keys;

@@ -5,8 +5,8 @@ use crate::tally::Totals;
 
 /// How reliable an estimate is, by its number of samples.
 ///
-/// The levels follow the width of the exact 95 % interval of a rate. With fewer than five failures
-/// its ends differ by a factor of more than seven, with twenty by two and a half.
+/// The levels reflect the width of the 95 % confidence interval. With fewer than five samples, the upper bound is more
+/// than seven times the lower bound. With twenty samples, it is 2.5 times the lower bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Confidence {
     /// No samples, so there is no estimate.
@@ -30,7 +30,7 @@ impl Confidence {
         }
     }
 
-    /// The name in lower case, as shown to people and machines. Stable.
+    /// The name in lower case. The text is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Confidence::None => "none",
@@ -44,21 +44,21 @@ impl Confidence {
 /// Mean time between failures: observed uptime divided by observed failures.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mtbf {
-    /// The mean; `None` without a failure, when only `at_least` is known.
+    /// The mean time between failures. `None` if no failure was observed, in which case only `at_least` is known.
     pub mean: Option<Duration>,
     /// Number of failures.
     pub samples: u64,
     /// Lower end of the 95 % confidence interval, if failures are independent and come at a steady
     /// rate. `None` if the member was never seen up.
     pub at_least: Option<Duration>,
-    /// Upper end of that interval; `None` without a failure.
+    /// Upper end of the 95 % confidence interval. `None` if no failure was observed.
     pub at_most: Option<Duration>,
 }
 
 /// Mean time to recovery, over the outages that were observed from beginning to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mttr {
-    /// The mean; `None` without such an outage.
+    /// The mean time to recovery. `None` if no outage was observed from beginning to end.
     pub mean: Option<Duration>,
     /// Number of outages.
     pub samples: u64,
@@ -78,14 +78,14 @@ pub struct Frequency {
 const DAY_MS: f64 = 24.0 * 60.0 * 60.0 * 1_000.0;
 
 impl Mtbf {
-    /// How much it is worth.
+    /// How reliable this estimate is, judged by its number of samples.
     pub fn confidence(&self) -> Confidence {
         Confidence::of(self.samples)
     }
 }
 
 impl Mttr {
-    /// How much it is worth.
+    /// How reliable this estimate is, judged by its number of samples.
     pub fn confidence(&self) -> Confidence {
         Confidence::of(self.samples)
     }

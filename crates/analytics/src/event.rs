@@ -1,25 +1,25 @@
 use headcount_state::Instance;
 
-/// What happened to a member, as its observer saw it.
+/// The kind of an event in a member's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum What {
-    /// It joined.
+    /// The member joined.
     Joined,
-    /// It is suspected. It may still refute and counts as up.
+    /// The member is suspected. It may still refute and counts as up.
     Suspected,
-    /// It refuted the suspicion.
+    /// The member refuted the suspicion.
     Refuted,
-    /// It was declared dead.
+    /// The member was declared dead.
     Failed,
     /// The same process returned after it was declared dead.
     Recovered,
-    /// Another process took over its name.
+    /// The member restarted as a new process.
     Restarted,
-    /// It left the cluster, which is not a failure.
+    /// The member left the cluster, which is not a failure.
     Left,
-    /// The observer dropped its record.
+    /// The observing node removed the member from its member table.
     Forgotten,
-    /// The observer itself stopped. The member's state is unknown until it is heard of again.
+    /// The observing node stopped, so the member's state is unknown until the node sees it again.
     Unseen,
 }
 
@@ -37,7 +37,7 @@ impl What {
         What::Unseen,
     ];
 
-    /// The name in lower case, as shown and as written to files. Stable.
+    /// The name in lower case, as shown and as written to files. The text is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             What::Joined => "joined",
@@ -70,7 +70,7 @@ pub struct Happened {
     pub at_ms: u64,
     /// What happened.
     pub what: What,
-    /// The member's process, if known.
+    /// The instance id of the member's process, if known.
     pub instance: Option<Instance>,
     /// The time that the observer had watched by then, in milliseconds.
     pub(crate) watched_ms: u64,

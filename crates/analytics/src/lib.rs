@@ -1,8 +1,7 @@
 //! History of the members over weeks, as seen by one observer, and their reliability.
 //!
-//! A [`History`] records events with their wall times, which are arguments because they outlive the
-//! process. It keeps each member's last events one by one and folds older ones into sums. So every
-//! count and duration stays exact in bounded memory.
+//! A [`History`] records events with wall-clock timestamps, which the caller supplies. It keeps each member's recent
+//! events, and reduces older events to totals. Counts and durations therefore stay exact in bounded memory.
 //!
 //! ```text
 //!            joined, refuted, recovered, restarted            failed
@@ -46,12 +45,11 @@ struct Readme;
 /// Bounds of a [`History`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryLimits {
-    /// Number of members, at least 1; default 16,384. When full, the member makes room that left,
-    /// was forgotten or was last seen longest ago. Its sums stay part of the cluster's. If all are
-    /// live members, events of a new member are refused and counted.
+    /// The maximum number of members with a history: at least 1, default 16,384. At the limit, the member that has been
+    /// gone longest is dropped, but still counts in the cluster's totals. If all members are live, the events of a new
+    /// member are refused and counted.
     pub members: usize,
-    /// Number of events kept one by one for each member, at least 1; default 64. Older ones are
-    /// folded into sums.
+    /// The number of recent events kept for each member: at least 1, default 64. Older events are reduced to totals.
     pub events: usize,
 }
 
@@ -61,7 +59,8 @@ impl Default for HistoryLimits {
     }
 }
 
-/// History of the members, as seen by one observer. The page of this crate says what counts.
+/// The history of the cluster's members, as observed by one node. Only the time in which that node was running and
+/// connected counts as uptime or downtime.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     limits: HistoryLimits,
@@ -85,14 +84,14 @@ impl History {
         History { limits, ..History::default() }
     }
 
-    /// The observer starts to watch.
+    /// Records that the observing node started at the given time.
     pub fn started(&mut self, at_ms: u64) {
         let at_ms = self.advance_to(at_ms);
         self.watch.end_gap(at_ms);
     }
 
-    /// The observer stopped at this time. No member counts as up until it is heard of again. A
-    /// member that is down stays down, because it would have been seen otherwise.
+    /// Records that the observing node stopped at the given time. Members that were up count as unseen until they are
+    /// seen again. Members that were down stay down.
     pub fn stopped(&mut self, at_ms: u64) {
         let at_ms = self.advance_to(at_ms);
         self.watch.start_gap(at_ms);
@@ -108,26 +107,28 @@ impl History {
         }
     }
 
-    /// The observer hears no other member from now on, so its view of them is no evidence.
+    /// Records that the observing node lost contact with all members. The time until it reconnects counts as neither
+    /// uptime nor downtime.
     pub fn isolated(&mut self, at_ms: u64) {
         let at_ms = self.advance_to(at_ms);
         self.watch.start_gap(at_ms);
     }
 
-    /// The observer hears other members again.
+    /// Records that the observing node is in contact with other members again.
     pub fn reconnected(&mut self, at_ms: u64) {
         self.started(at_ms);
     }
 
-    /// The observer is still watching. After a crash, this shows how long it ran.
+    /// Records that the observing node is still running, so that the history shows when observation ended if the node
+    /// crashes.
     pub fn watching(&mut self, at_ms: u64) {
         self.advance_to(at_ms);
     }
 
     /// Records an event of a member. `at_ms` is in Unix milliseconds.
     ///
-    /// An earlier event is inserted at its place in time. If it is older than all events kept one
-    /// by one, it counts as the first of them. Events at the same time keep their order of arrival.
+    /// Events may be recorded out of order, and are sorted by time. An event that predates all retained events is
+    /// treated as the oldest retained event. Events with equal times keep their order of arrival.
     pub fn record(
         &mut self,
         at_ms: u64,
@@ -156,8 +157,8 @@ impl History {
         self.members.get(&id)
     }
 
-    /// The events that explain the difference between this history and the members `shown` now. For
-    /// readers that missed events.
+    /// Reconstructs missed events: returns the events that would bring this history up to date with the current
+    /// members, given in `shown`.
     pub fn missed<'a>(
         &self,
         shown: impl IntoIterator<Item = (&'a Name, Option<Instance>, Presence)>,

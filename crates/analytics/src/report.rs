@@ -14,13 +14,13 @@ pub struct HistoryReport {
     pub at_ms: u64,
     /// The start of the observation; `None` if it has not started.
     pub since_ms: Option<u64>,
-    /// The time watched since then.
+    /// The total time for which the node has observed the cluster.
     pub watched: Duration,
     /// Number of times the observer was stopped or isolated.
     pub gaps: u64,
     /// The cluster as a whole.
     pub cluster: ClusterReliability,
-    /// All members. Most failures come first, then lowest availability, then name.
+    /// The reliability of each member, sorted by most failures, then by lowest availability, then by name.
     pub members: Vec<Reliability>,
 }
 
@@ -28,17 +28,18 @@ pub struct HistoryReport {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Reliability {
-    /// The member.
+    /// The member's id.
     pub id: MemberId,
-    /// Its name.
+    /// The member's name.
     pub name: Name,
-    /// Whether it is up.
+    /// Whether the member is up, down, unseen or has left.
     pub presence: Presence,
-    /// When it was first heard of, in Unix milliseconds.
+    /// When the member was first seen, in Unix milliseconds.
     pub since_ms: u64,
-    /// Counts and total times. Estimates follow from them: [`Totals::mtbf`] and others.
+    /// The member's event counts, uptime and downtime. Methods such as [`Totals::mtbf`] derive estimates from these
+    /// totals.
     pub totals: Totals,
-    /// The current outage, while the member is down and not given up.
+    /// The member's ongoing outage. `None` if the member is not down, or is no longer expected to return.
     pub outage: Option<OutageNow>,
 }
 
@@ -46,11 +47,11 @@ pub struct Reliability {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OutageNow {
-    /// Its start in Unix milliseconds.
+    /// When the outage began, in Unix milliseconds.
     pub since_ms: u64,
-    /// The observed part, which counts as downtime.
+    /// How long the outage has been observed. Only this time counts as downtime.
     pub seen: Duration,
-    /// Whether its beginning was observed. If not, it does not count as a failure.
+    /// Whether the start of the outage was observed. If not, the outage does not count as a failure.
     pub witnessed: bool,
 }
 
@@ -60,9 +61,9 @@ pub struct OutageNow {
 pub struct ClusterReliability {
     /// Number of members with a history.
     pub members: usize,
-    /// Number of them by presence, in the order of [`Presence::ALL`].
+    /// Number of members in each [`Presence`] state, in the order of [`Presence::ALL`].
     pub by_presence: [usize; 4],
-    /// Number of members that are down and not given up.
+    /// Number of members that are down and still expected to return.
     pub outages_now: usize,
     /// Sums over all members, including those whose history was dropped.
     pub totals: Totals,

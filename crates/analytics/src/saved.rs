@@ -12,7 +12,7 @@ use crate::tally::{Outage, Presence, Tally, Totals};
 use crate::watch::{Gap, Watch};
 use crate::{History, HistoryLimits};
 
-/// The parts of a history apart from its members.
+/// The serializable form of a history, without the per-member data, which is in [`SavedMember`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedHistory {
     since_ms: Option<u64>,
@@ -27,7 +27,7 @@ pub struct SavedHistory {
     events_refused: u64,
 }
 
-/// One member's history.
+/// The serializable form of one member's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMember {
     name: String,
@@ -46,7 +46,7 @@ pub struct SavedMember {
     events: Vec<(u64, String, Option<String>, u64, bool)>,
 }
 
-/// A saved value that is invalid.
+/// The error returned when saved history data is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {field}: {value:?}")]
 pub struct Unusable {
@@ -61,7 +61,7 @@ impl Unusable {
 }
 
 impl History {
-    /// Saves everything except the members.
+    /// Exports the history for storage, without the per-member data. Export that with [`History::save_members`].
     pub fn save(&self) -> SavedHistory {
         SavedHistory {
             since_ms: self.since_ms,
@@ -75,7 +75,7 @@ impl History {
         }
     }
 
-    /// Saves each member, sorted by id.
+    /// Exports each member's history for storage, sorted by member id.
     pub fn save_members(&self) -> impl Iterator<Item = SavedMember> {
         self.members.values().map(SavedMember::of)
     }
@@ -83,7 +83,7 @@ impl History {
     /// Restores a saved history without its members. Add them with [`History::restore`].
     ///
     /// # Errors
-    /// If gaps overlap.
+    /// If the saved interruptions of observation overlap in time.
     pub fn continued(limits: HistoryLimits, saved: &SavedHistory) -> Result<History, Unusable> {
         let gap = |&(from_ms, to_ms, watched_ms)| Gap { from_ms, to_ms, watched_ms };
         let gaps: VecDeque<Gap> = saved.gaps.iter().map(gap).collect();

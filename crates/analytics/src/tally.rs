@@ -16,7 +16,7 @@ pub(super) const GIVEN_UP_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60
 /// Whether a member is up, as far as its observer knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Presence {
-    /// Not heard of since the observer started to watch.
+    /// The observing node has not seen the member since the node started.
     #[default]
     Unseen,
     /// Alive or suspect.
@@ -31,7 +31,7 @@ impl Presence {
     /// All values.
     pub const ALL: [Presence; 4] = [Presence::Unseen, Presence::Up, Presence::Down, Presence::Left];
 
-    /// The name in lower case, as shown and as written to files. Stable.
+    /// The name in lower case, as shown and as written to files. The text is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Presence::Unseen => "unseen",
@@ -41,13 +41,13 @@ impl Presence {
         }
     }
 
-    /// The presence with this name.
+    /// Parses a name as returned by [`Presence::as_str`]. Returns `None` for an unknown name.
     pub fn from_name(name: &str) -> Option<Presence> {
         Presence::ALL.into_iter().find(|presence| presence.as_str() == name)
     }
 }
 
-/// Counts and total times.
+/// Event counts, uptime and downtime, for one member or the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Totals {
@@ -55,8 +55,7 @@ pub struct Totals {
     pub failures: u64,
     /// Number of times a member came back after it was declared dead.
     pub recoveries: u64,
-    /// Number of times another process took over the name. Planned restarts, which leave the
-    /// cluster first, do not count.
+    /// Number of times a member restarted without a graceful leave.
     pub restarts: u64,
     /// Number of suspicions.
     pub suspicions: u64,
@@ -68,9 +67,9 @@ pub struct Totals {
     pub down_ms: u64,
     /// Number of outages that were observed from beginning to end.
     pub repairs: u64,
-    /// Total length of these outages, in milliseconds.
+    /// Total length of the outages that were observed from beginning to end, in milliseconds.
     pub repair_ms: u64,
-    /// Length of the longest of them, in milliseconds.
+    /// Length of the longest outage that was observed from beginning to end, in milliseconds.
     pub longest_ms: u64,
 }
 

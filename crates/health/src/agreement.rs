@@ -2,24 +2,23 @@
 
 use std::time::Duration;
 
-/// How many of the peers heard lately have the same view as this node.
+/// How many of the recently contacted peers have the same view as this node.
 ///
 /// It covers only the peers heard within the window. Other peers may have any view, within the
 /// bound of [`Agreement::differing_at_most`]. A census asks all members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Agreement {
-    /// Peers whose latest heartbeat had this node's view.
+    /// Number of peers whose latest heartbeat showed the same view as this node's.
     pub agree: usize,
-    /// Peers whose latest heartbeat counts. It must have arrived within the window. If it has
-    /// another view, it must also have arrived since this node's view last changed, because older
-    /// heartbeats prove no disagreement.
+    /// Number of peers that sent a heartbeat within the window. A heartbeat with a different view is ignored if it
+    /// predates the last change of this node's view.
     pub heard: usize,
     /// Number of live members in this node's view, itself included.
     pub live: usize,
-    /// Number of members declared dead that have neither returned nor been given up. If they are
-    /// alive, their view is unknown here.
+    /// Number of failed members that still count as missing. They may be alive behind a partition, with a different
+    /// view.
     pub failed: usize,
-    /// Length of the window: ten periods, or the time since the node started if that is less.
+    /// How far back heartbeats are counted: ten periods, or the time since the node started if that is less.
     pub window: Duration,
 }
 
@@ -38,8 +37,8 @@ impl Agreement {
         self.failed > 0
     }
 
-    /// An upper bound, with 95 % confidence, for the share of live members that have another view,
-    /// 0 to 1. `None` unless all peers heard agree.
+    /// An upper bound, with 95 % confidence, for the share of live members that have a different view, 0 to 1. `None`
+    /// unless all peers heard agree.
     ///
     /// It assumes that the peers heard are a random sample. If all h of them agree, it is `1 -
     /// 0.05^(1/h)`, about 3/h (Hanley and Lippman-Hand, JAMA 249, 1983). It is 0 if all members

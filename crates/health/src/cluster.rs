@@ -11,11 +11,11 @@ pub enum HealthLevel {
     /// At least 90 % of the members are up.
     #[default]
     Healthy,
-    /// At least 70 % are up.
+    /// At least 70 % of the members are up.
     Degraded,
-    /// At least half are up.
+    /// At least half of the members are up.
     Critical,
-    /// Less than half are up.
+    /// Less than half of the members are up.
     Failed,
 }
 
@@ -34,7 +34,8 @@ impl HealthLevel {
         }
     }
 
-    /// The level when `present` of `of` members are up. With 0 members it is healthy.
+    /// The health level of a cluster in which `present` members are up, out of a total given by `of`. An empty cluster
+    /// is healthy.
     pub fn of(present: usize, of: usize) -> HealthLevel {
         let at_least = |percent: usize| present * 100 >= of * percent;
         match () {
@@ -55,9 +56,9 @@ impl fmt::Display for HealthLevel {
 /// Why members are missing, as far as this node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
-    /// They failed one by one, or their processes died.
+    /// The missing members failed one at a time, or their processes are known to have ended.
     Failed,
-    /// Most were lost together, and none of their ports refused connections. That suggests a
+    /// Most of the missing members were lost together, and none of their ports refused connections. That suggests a
     /// network partition, in which they may be alive on the other side.
     CutOff,
     /// This node hears no other member. The fault is probably its own, and the state of the others
@@ -66,7 +67,7 @@ pub enum MissingCause {
 }
 
 impl MissingCause {
-    /// The cause in lower case with underscores, as shown to people and machines.
+    /// The cause in lower case with underscores.
     pub const fn as_str(self) -> &'static str {
         match self {
             MissingCause::Failed => "members_failed",
@@ -78,25 +79,25 @@ impl MissingCause {
 
 /// Cluster health as seen by one node.
 ///
-/// A failed member counts as missing until it returns, leaves, or is given up after 24 hours. So
+/// A failed member counts as missing until it returns, leaves, or `missing_ttl` (by default 24 hours) has passed. So
 /// health does not improve just because records are dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
-    /// The level. It falls at once, and rises only after members have been back for two detection
-    /// times. So a flapping member does not change it all the time.
+    /// The health level. It worsens at once, but improves only after members have been back for twice the detection
+    /// time, so that a flapping member does not keep changing it.
     pub level: HealthLevel,
-    /// Members that are alive or suspect, this node included. Only this node while it is isolated.
+    /// Members that are alive or suspect, this node included. The count is 1 while this node is isolated.
     pub present: usize,
-    /// Number of these that are suspect.
+    /// Number of present members that are suspect.
     pub suspect: usize,
-    /// Members that failed and have not returned, left or been given up.
+    /// Number of failed members that have not returned, left or been forgotten.
     pub missing: usize,
     /// Why members are missing; `None` if none are.
     pub cause: Option<MissingCause>,
 }
 
 impl ClusterHealth {
-    /// Share of the members that are up, 0 to 1.
+    /// Fraction of the members that are up, 0 to 1.
     pub fn share(&self) -> f64 {
         let of = self.present + self.missing;
         if of == 0 { 1.0 } else { self.present as f64 / of as f64 }

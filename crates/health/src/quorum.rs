@@ -14,21 +14,21 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-/// What a majority is counted of.
+/// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// The known members. Advisory: each side of a partition may forget members of the other, so no
-    /// majority is asserted.
+    /// All known members count as voters. The verdict is only advisory, and `is_majority` is always false, because each
+    /// side of a partition may forget the other side's members.
     #[default]
     Learned,
     /// A configured list of voters.
     Voters,
-    /// A configured number of members, with any names.
+    /// A configured cluster size. Every member counts as a voter.
     ExpectedSize,
 }
 
 impl Basis {
-    /// The basis in lower case with underscores, as shown in views and metrics. Stable.
+    /// The basis in lower case with underscores, as shown in views and metrics. The text is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Basis::Learned => "learned",
@@ -38,7 +38,7 @@ impl Basis {
     }
 }
 
-/// On which side of a network partition a node is, if there is one.
+/// Whether a node can reach a majority of the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuorumVerdict {
     /// No other voter has answered within the detection time, or the node is not a member.
@@ -51,7 +51,7 @@ pub enum QuorumVerdict {
 }
 
 impl QuorumVerdict {
-    /// The verdict in lower case, as shown to people and machines. Stable.
+    /// The verdict in lower case. The text is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             QuorumVerdict::Lost => "lost",

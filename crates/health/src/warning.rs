@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-/// From this warning on, in percent, a member is degrading.
+/// The early-warning score, on a scale of 0 to 100, at which a member starts to count as degrading.
 pub const DEGRADING: u8 = 50;
 
 /// Rises linearly from 0 at `from` to 1 at `to`.

@@ -14,10 +14,9 @@ pub struct LinkCondition {
     pub latency: Option<Duration>,
     /// Mean deviation of the round-trip time.
     pub jitter: Duration,
-    /// Share of the latest 64 pings that were not answered in time, 0 to 1. Includes loss in both
-    /// directions.
+    /// Fraction of the latest 64 pings that were not answered in time, 0 to 1. Includes loss in both directions.
     pub loss: f32,
-    /// Number of pings behind `loss`, 0 to 64. With few pings, `loss` is unreliable.
+    /// Number of pings on which `loss` is based, 0 to 64. With few pings, `loss` is unreliable.
     pub samples: u32,
 }
 

@@ -100,9 +100,9 @@ impl Builder {
         self
     }
 
-    /// Whether this node gives its will to three members and keeps those of others, so that all know within milliseconds
-    /// when a process is killed. Default true. Switch it off if a proxy carries all traffic between the members: while
-    /// that restarts, the living look dead.
+    /// Turns fast crash detection on or off. Default: on. Three peers keep a connection to this process, so that the
+    /// cluster learns of a crash within milliseconds, and this node watches other members in the same way. Turn it off
+    /// if a proxy carries all traffic between members, because a restart of the proxy looks like a crash.
     pub fn will(mut self, will: bool) -> Builder {
         self.will = will;
         self
@@ -121,7 +121,8 @@ impl Builder {
         self
     }
 
-    /// Logs events about members at debug level. For a process with many nodes, which would all log the same.
+    /// Lowers the log level of membership events to debug. Use it when one process runs many nodes, which would all log
+    /// the same events.
     pub fn quiet(mut self) -> Builder {
         self.quiet = true;
         self
@@ -137,20 +138,20 @@ impl Builder {
     /// - the local address from which other networks are reached,
     /// - loopback.
     ///
-    /// The log says which address was chosen and why. If a default address leaves the host, as with DHCP, the
-    /// node takes another from which it reaches a member. A host name is then resolved again. An IP address
-    /// that is given here or to [`Builder::bind`] never changes.
+    /// The log says which address was chosen and why. If the host loses an automatically chosen address, as can happen
+    /// with DHCP, the node switches to another local address that reaches a member. A configured host name is resolved
+    /// again in that case. An IP address given here or to [`Builder::bind`] never changes.
     pub fn advertise(mut self, address: impl ToString) -> Builder {
         self.advertise = Some(address.to_string());
         self
     }
 
     /// Members through which to join the cluster, as `host:port`, or as `host` for port 7946. Default: none; the node
-    /// then begins a cluster of one, which others may join.
+    /// then starts a cluster of one, which others may join.
     ///
-    /// The node tries all seeds at once and retries forever. It resolves host names anew each time,
-    /// and once a minute when it has joined. That never removes a member. The node is ready once a
-    /// seed has let it in or another member is known.
+    /// The node tries all seeds at once and retries forever. It resolves host names for each attempt, and once a minute
+    /// after it has joined. A member that disappears from DNS stays in the cluster. The node is ready once a seed has
+    /// accepted it or it knows another member.
     ///
     /// Seeds that are this node's own address are skipped, so all nodes can share one list. A node
     /// begins the cluster if all its seeds are its own address, written as IP addresses. A host
@@ -161,16 +162,15 @@ impl Builder {
         self
     }
 
-    /// How long a failed member counts as missing if it does not return: one detection time to a year, default
-    /// 24 h. Choose less where machines are replaced by others with new names, so that the cluster's health
-    /// soon forgets the old ones.
+    /// Sets how long a failed member counts as missing, which lowers the cluster's health. Range: the detection time to
+    /// one year. Default: 24 h. Choose a shorter time if failed machines are replaced under new names.
     pub fn missing_ttl(mut self, ttl: Duration) -> Builder {
         self.config.missing_ttl = ttl;
         self
     }
 
-    /// Adds a source of seeds that may change while the node runs, such as a
-    /// [`SeedFile`](crate::discovery::SeedFile). The node then never begins a cluster for want of seeds.
+    /// Adds a source of seeds that may change while the node runs, such as a [`SeedFile`](crate::discovery::SeedFile).
+    /// If the source lists no seeds, the node waits for some instead of starting a new cluster.
     pub fn discover(mut self, discovery: impl Discovery) -> Builder {
         self.sources.push(Source::new(discovery));
         self
@@ -180,15 +180,15 @@ impl Builder {
     /// cluster start at once and must not work before they have met. A node that finds the peers of its last run
     /// in its [state file](Builder::state_file) does not wait.
     ///
-    /// With 1, a node whose seeds all lead to itself begins a cluster, also if they are names. Default: 0, so any
-    /// other member, or a seed that lets the node in, is enough.
+    /// Default: 0, which means that the node is ready as soon as it has found any other member. With 1, the node also
+    /// starts a new cluster if all its seeds are host names that resolve to the node itself.
     pub fn bootstrap_expect(mut self, members: usize) -> Builder {
         self.bootstrap_expect = members;
         self
     }
 
-    /// Joins with a ticket: takes its keys, and its seeds in addition to those of [`Builder::seeds`].
-    /// All nodes use the same ticket, including the first one. Keep it as secret as a key.
+    /// Sets the ticket, a join token that contains encryption keys and seeds. The ticket's seeds are added to
+    /// [`Builder::seeds`]. All nodes use the same ticket, including the first node. Keep it secret.
     ///
     /// A node that other hosts can reach needs a ticket, a key, or [`Builder::plain`]. On loopback
     /// addresses none is needed.
@@ -197,8 +197,8 @@ impl Builder {
         self
     }
 
-    /// The file with the keys of the cluster, one a line; `headcount keygen` prints one. Replaces the
-    /// keys of a ticket.
+    /// Reads the cluster's encryption keys from a file, one key per line. `headcount keygen` generates a key. The file
+    /// takes precedence over the keys in a ticket.
     ///
     /// The node reads the file again when it changes, so that keys can change while the cluster runs.
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Builder {
@@ -206,8 +206,8 @@ impl Builder {
         self
     }
 
-    /// The keys of the cluster as text, in the format of [`Builder::key_file`]. Replaces the keys of a
-    /// ticket. A key file replaces them.
+    /// Sets the cluster's encryption keys as text, in the format of [`Builder::key_file`]. A key file takes precedence
+    /// over this setting, and this setting takes precedence over a ticket.
     pub fn keys(mut self, text: impl Into<String>) -> Builder {
         self.keys.keys = Some(Secret(text.into()));
         self
@@ -258,46 +258,46 @@ impl Builder {
         self
     }
 
-    /// Silence after which a member is declared failed, with [`Detector::Observers`]: 1 s to 60 s,
-    /// default 5 s. The same on all members.
+    /// Sets how long a member may be silent before [`Detector::Observers`] declares it failed: 1 s to 60 s, default 5
+    /// s. Use the same value on all members.
     ///
-    /// The protocol period becomes a fifth of it, within 200 ms to 5 s, and intervals that are
-    /// multiples of the period follow. A member that pauses for at most this time minus one period
-    /// never fails.
+    /// This also sets the protocol period to a fifth of the detection time, limited to between 200 ms and 5 s, and
+    /// rescales the intervals that depend on the period. A member survives any pause up to the detection time minus one
+    /// period.
     pub fn detection_time(mut self, detection_time: Duration) -> Builder {
         self.config = self.config.with_detection_time(detection_time);
         self
     }
 
-    /// The protocol period: 10 ms to 60 s, default 1 s. The same on all members. Intervals that are
-    /// multiples of the period follow, among them the detection time of five periods.
+    /// Sets the protocol period (the probe interval): 10 ms to 60 s, default 1 s. Use the same value on all members.
+    /// This also rescales the intervals that depend on the period, and sets the detection time to five periods.
     pub fn period(mut self, period: Duration) -> Builder {
         self.config = self.config.with_period(period);
         self
     }
 
-    /// How two different member tables are made equal. Default: [`Exchange::Auto`].
+    /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub fn exchange(mut self, exchange: Exchange) -> Builder {
         self.config.exchange = exchange;
         self
     }
 
-    /// The names of the voters, 1 to 101, for [`Node::quorum`]. Default: none, so no majority is
-    /// asserted. Replaces an expected size.
+    /// Names the 1 to 101 members that count towards [`Node::quorum`]. Overrides [`Builder::expected_size`]. With
+    /// neither setting, the node never reports a majority.
     ///
-    /// All nodes need the same list, whether they are voters or not. An odd number is best. A
-    /// majority is counted of the whole list, including voters that failed or left. Two processes
-    /// with the same voter name must never run at the same time.
+    /// All nodes need the same list, whether they are voters or not. An odd number is best. A majority means more than
+    /// half of the whole list, including voters that failed or left. Two processes with the same voter name must never
+    /// run at the same time.
     pub fn voters<S: Into<String>>(mut self, names: impl IntoIterator<Item = S>) -> Builder {
         self.voters = Some(names.into_iter().map(Into::into).collect());
         self
     }
 
-    /// The expected number of members, 1 to 101, for [`Node::quorum`]. Default: none, so no
-    /// majority is asserted. Replaces a list of voters.
+    /// Sets the cluster size, 1 to 101, of which [`Node::quorum`] requires a majority. Overrides [`Builder::voters`].
+    /// With neither setting, the node never reports a majority.
     ///
-    /// All nodes need the same number. More processes must never run at the same time. If more
-    /// members are known, no node has a majority; members that failed without leaving count too.
+    /// Use the same number on all nodes, and never run more processes than that. While the cluster has more members,
+    /// counting failed members, no node has a majority.
     pub fn expected_size(mut self, members: usize) -> Builder {
         self.voters = None;
         self.config.electorate = Electorate::ExpectedSize(members);
@@ -333,26 +333,25 @@ impl Builder {
         self
     }
 
-    /// The most that the keys of a member may take, with their values and 32 bytes each: up to 16 MiB, default 1 MiB.
-    /// All nodes must have the same limit. See [`crate::store`].
+    /// Sets the size limit of each member's data in the [store](crate::store): up to 16 MiB, default 1 MiB. Each entry
+    /// counts as its key, its value and 32 bytes of overhead. All nodes must have the same limit.
     pub fn store_bytes(mut self, bytes: usize) -> Builder {
         self.store_bytes = bytes;
         self
     }
 
-    /// Sets a key in the [store](crate::store) before any member can see this one. All such keys are one batch, so a
-    /// reader that has one has all: see [`Store::watch_serving`](crate::store::Store::watch_serving).
+    /// Sets a key in the [store](crate::store) before this node joins. Peers receive all initial keys together, as one
+    /// atomic batch. See [`Store::watch_serving`](crate::store::Store::watch_serving).
     pub fn initial_key(mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> Builder {
         self.initial_keys.batch.set(key, value);
         self
     }
 
-    /// Adds an [initial key](Builder::initial_key) whose value is the number of this process, in decimal. Unlike the
-    /// generation, it stays the same while the process runs.
+    /// Adds an [initial key](Builder::initial_key) whose value identifies this process: its start time in Unix
+    /// milliseconds, as a decimal number. Unlike the generation, the number never changes while the process runs.
     ///
-    /// It is the Unix time of the start in milliseconds, so a later process of this name has a larger one. With a
-    /// [state file](Builder::state_file) that holds even if the clock was set back, provided that the earlier
-    /// process wrote the file: after ten seconds, or at its shutdown.
+    /// A restarted member gets a larger number. With a [state file](Builder::state_file), this holds even if the clock
+    /// was set back, provided that the previous process ran for ten seconds or shut down cleanly.
     pub fn process_number_key(mut self, key: impl Into<Key>) -> Builder {
         self.initial_keys.process_number = Some(key.into());
         self
@@ -371,8 +370,8 @@ impl Builder {
     /// The file that keeps what this node needs to find its cluster again: the members, its generation, and
     /// the bans and the parameters of the cluster. Default: none.
     ///
-    /// A restarted node then needs no seeds. If none of the peers answers within five periods, it begins a
-    /// cluster, and joins them later. Each node needs a file of its own, in a writable folder.
+    /// A restarted node then needs no seeds. If none of the peers answers within five periods, it starts a new cluster,
+    /// which merges with those peers once they answer. Each node needs a file of its own, in a writable folder.
     pub fn state_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.state_file = Some(path.into());
         self

@@ -25,12 +25,12 @@ pub enum NodeError {
     Setting {
         /// The name of the setting.
         field: &'static str,
-        /// Its value.
+        /// The rejected value.
         value: String,
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// The ticket or the keys are invalid. The text shows nothing of them.
+    /// The ticket or the encryption keys are invalid. The error message contains no secrets.
     #[error("the {field} {problem}")]
     Secret {
         /// The name of the setting.
@@ -58,7 +58,8 @@ pub enum NodeError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// Other hosts can reach the node, and the settings do not say how to keep strangers out.
+    /// The node would be reachable from other hosts, but has no encryption key. Set a ticket or a key, or opt out with
+    /// [`Builder::plain`](crate::Builder::plain).
     #[error(
         "members on other hosts need a key, and this node has none; pass a ticket (`headcount \
          ticket --new --seed {address}` prints one) or a key file, or choose `plain`: then every \
@@ -77,9 +78,9 @@ pub enum NodeError {
     /// Another member does not answer.
     #[error("{member} does not answer: {problem}")]
     NoAnswer {
-        /// Its name.
+        /// The member's name.
         member: String,
-        /// Why.
+        /// A description of why no answer arrived.
         problem: String,
     },
     /// The node has been shut down.
@@ -88,7 +89,7 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// For the error of a call: as [`CallError::may_have_run`].
+    /// Whether the handler of the failed call may have run. See [`CallError::may_have_run`].
     pub fn may_have_run(&self) -> bool {
         match self {
             NodeError::UnknownMember(_) => false,
@@ -106,11 +107,11 @@ impl NodeError {
     }
 }
 
-/// Why [`Node::try_call`](crate::Node::try_call) has no answer.
+/// The error of a call to a member's service, such as [`Node::try_call`](crate::Node::try_call).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The member got the call, and says why it has no answer.
+    /// The member received the call, but the service is unknown, returned an error or panicked.
     #[error("the service {service} of {member} {failure}")]
     Service {
         /// The member's name.
@@ -127,8 +128,8 @@ pub enum CallError {
         /// The member's name.
         member: String,
     },
-    /// Too many calls were in flight, from this node or to the member, and this one found no room before its deadline.
-    /// It had no effect.
+    /// The call timed out while waiting for capacity, because this node or the called member had too many calls in
+    /// flight. The handler did not run.
     #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
     #[non_exhaustive]
     Overloaded {

@@ -44,7 +44,7 @@ pub enum SeedOutcome {
     Failed(SeedError),
     /// The seed's name does not resolve.
     Unresolved(String),
-    /// The seed had not answered when another one did, or when the time was up.
+    /// The join ended before this seed answered, because another seed succeeded or the deadline passed.
     Pending,
 }
 

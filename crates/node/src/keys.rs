@@ -1,4 +1,4 @@
-//! The keys of a cluster, and tickets.
+//! Encryption keys, and tickets (join tokens).
 //!
 //! Every member has the same key, 32 random bytes. Processes without it can neither read nor send
 //! anything. `docs/security.md` says how to change it in a running cluster.

@@ -2,7 +2,7 @@
 //! everyone agree?
 //!
 //! A [`Node`] makes its process a member of a cluster. It gossips with random peers over UDP and
-//! TCP, on one port number, and shows which members are alive.
+//! TCP, on one port number, and shows which members are alive. It runs on a [tokio] runtime with I/O and time enabled.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -31,6 +31,23 @@
 //! # }
 //! ```
 //!
+//! # Beyond membership
+//! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast messages to all members.
+//! - **Sharding.** [`Node::assignment`] gives each key an owner and replicas. See [`ownership`].
+//! - **Calls between members.** Register a handler with [`Node::serve`]. Of the six ways to call it, start with
+//!   [`Node::try_call`].
+//!
+//! | to | use |
+//! |---|---|
+//! | call one member | [`Node::try_call`] |
+//! | set a deadline | [`Node::try_call_within`] |
+//! | retry an idempotent request after a broken connection | [`Node::try_call_repeatable`] |
+//! | call several members | [`Node::call_all`] |
+//! | get a [`NodeError`] instead of the more detailed [`CallError`] | [`Node::call`], [`Node::call_repeatable`] |
+//!
+//! Code that blocks the runtime can get this member declared failed. Move it to [`tokio::task::spawn_blocking`], or
+//! set [`Builder::dedicated_thread`].
+//!
 //! # What to rely on
 //! - One task owns the protocol. Readers never wait for it, and it never waits for readers.
 //! - [`Node::members`] is a snapshot. [`Node::member`] reads a directory that never lags behind the
@@ -45,12 +62,12 @@
 //! All are off by default.
 //! - `serde`: members, events and statuses are `Serialize`.
 //! - `openapi`: the documents of the module [`view`] have schemas for `utoipa`.
-//! - `metrics`: the module `metrics` adds those of a node to a registry of `prometheus-client`.
+//! - `metrics`: the module `metrics` adds a node's metrics to a registry of `prometheus-client`.
 //! - `testing`: the module `testing` runs clusters in memory, for your own tests.
 //!
 //! # Encryption
 //! All traffic is encrypted once a node has a ticket or a key: [`Builder::ticket`], [`Builder::key_file`].
-//! A node that other hosts can reach does not start without one, unless [`Builder::plain`] says so.
+//! A node that other hosts can reach must have either, or opt out with [`Builder::plain`].
 //!
 //! # Logs
 //! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log
@@ -103,7 +120,7 @@ pub use rpc::service::{Call, CallScope};
 pub use shared::events::Events;
 pub use shared::remote_view::{RemoteLink, RemoteView};
 
-/// What a [`Member`] consists of, and what this node knows of it besides.
+/// The types of a [`Member`]'s attributes, and of this node's observations about a member.
 pub mod member {
     pub use crate::shared::contact::Contact;
     pub use crate::shared::contacts::Contacts;

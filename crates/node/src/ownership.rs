@@ -81,8 +81,8 @@ impl Assignment {
 
     /// The `count` members that hold `key`, the owner first; fewer if there are not enough members.
     ///
-    /// No zone gets another replica while a zone with fewer replicas has a member left. Members without a zone
-    /// count as one zone. When a member fails or leaves, the other replicas of its keys remain replicas.
+    /// Replicas are spread over the zones as evenly as possible. Members without a zone count as one zone. When a
+    /// member fails or leaves, the other replicas of its keys remain replicas.
     pub fn replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         let score = scores(key.as_ref());
         let mut replicas: Vec<&Member> = self.members().collect();
@@ -126,7 +126,7 @@ pub fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Change {
-    /// The `new` assignment of the previous change. It has no members in the first change.
+    /// The assignment before this change. It is empty in the first change of a stream.
     pub old: Assignment,
     /// The current assignment.
     pub new: Assignment,
@@ -137,8 +137,9 @@ pub struct Change {
 }
 
 impl Change {
-    /// Those of the `count` replicas of `key` that need a copy of its value, because they may not have been replicas
-    /// all the time since `old`. A member that has restarted, or has dropped out and returned, counts as new.
+    /// The members that need a copy of `key` after this change, given `count` replicas per key. These are the members
+    /// that have become replicas since `old`, including any replica that has restarted, or has dropped out and
+    /// returned.
     pub fn new_replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         // A replica among all members is also a replica among any part of them.
         let before = [&self.old, &self.all].map(|assignment| assignment.replicas(&key, count));

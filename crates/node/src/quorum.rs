@@ -1,4 +1,4 @@
-//! Whether this node is on the side of a majority.
+//! Split-brain protection: whether this node can reach a majority of the voters.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,9 +31,9 @@ impl QuorumSnapshot {
 /// The lease that protects against split-brain: whether a node is on the majority side of a network
 /// partition. Read it with [`crate::Node::quorum`].
 ///
-/// At most one side of a network partition has a majority of the voters. Each node asks the voters
-/// again and again. A strict majority of answers to requests sent within the detection time makes a
-/// lease. The lease ends one detection time after the requests were sent.
+/// At most one side of a network partition has a majority of the voters. Each node pings the voters periodically, and
+/// holds a lease while a strict majority of them answers. The lease expires one detection time after the answered pings
+/// were sent.
 ///
 /// So [`Quorum::is_majority`] is true on both sides for at most the detection time after a
 /// partition begins (5 s by default). On the side with the majority it stays true.
@@ -100,24 +100,25 @@ impl Quorum {
         self.snapshot.counted.is_majority(self.clock.now())
     }
 
-    /// The verdict at the moment of this call. With [`Basis::Learned`] it is advisory: it assumes
-    /// that the known members are all members.
+    /// Whether this node is currently in the majority, in a minority, or out of contact. With [`Basis::Learned`] the
+    /// result is only advisory, because the node may not know all members.
     pub fn verdict(&self) -> QuorumVerdict {
         self.snapshot.counted.verdict(self.clock.now())
     }
 
-    /// What the majority is counted of.
+    /// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known
+    /// members.
     pub fn basis(&self) -> Basis {
         self.snapshot.counted.basis
     }
 
-    /// Number of voters heard within the detection time. It includes this node if it is a voter and
-    /// has been up for that long.
+    /// Number of voters that have answered within the detection time. This node counts too, if it is a voter and has
+    /// run for at least that time.
     pub fn heard(&self) -> usize {
         self.snapshot.counted.heard
     }
 
-    /// Number of voters, heard or not.
+    /// Total number of voters, whether or not they answer.
     pub fn of(&self) -> usize {
         self.snapshot.counted.of
     }
@@ -127,8 +128,8 @@ impl Quorum {
         self.snapshot.counted.need()
     }
 
-    /// Number of members known beyond the expected size. If it is above 0, no node has a majority,
-    /// because the promise behind the expected size is broken. 0 with any other basis.
+    /// Number of known members in excess of the configured expected size. While it is above 0, no node has a majority.
+    /// Always 0 if no expected size is configured.
     pub fn excess(&self) -> usize {
         self.snapshot.counted.excess
     }

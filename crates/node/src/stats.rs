@@ -17,21 +17,23 @@ pub struct NodeStats {
     /// Encryption counters.
     pub seal: SealStats,
     /// Datagrams of the key-value store that were dropped because a queue between its task and the protocol task was
-    /// full. Later comparisons repair the loss.
+    /// full. Anti-entropy repairs the loss.
     pub store_dropped: u64,
-    /// Counters of calls that found no room.
+    /// Counters of calls that were delayed or refused.
     pub calls: CallStats,
 }
 
-/// Counters of calls that found no room or were refused, including those of the voters and the store.
+/// Counters of calls that were delayed by overload or refused. They include the internal calls of leader election and
+/// the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CallStats {
-    /// Calls of this node that had to wait for room, here or at the member.
+    /// Outgoing calls that had to wait for capacity, at this node or at the called member.
     pub waited: u64,
-    /// Calls of this node that were still waiting when their deadline passed or their caller gave up.
+    /// Outgoing calls that timed out or were cancelled while waiting for capacity.
     pub overloaded: u64,
-    /// Times that this node refused a call for lack of room. The caller repeats the call until its deadline.
+    /// Incoming calls that this node refused because it was overloaded. The caller retries until its deadline, and each
+    /// refusal counts.
     pub refused: u64,
     /// Calls that this node refused because their caller is banned.
     pub banned: u64,
@@ -45,11 +47,11 @@ pub struct SealStats {
     pub refused_plain: u64,
     /// Datagrams refused because this node does not have their key.
     pub refused_key: u64,
-    /// Datagrams refused because they did not open: damaged, forged, or of another cluster.
+    /// Datagrams refused because decryption failed: they were damaged, forged, or from another cluster.
     pub refused_altered: u64,
     /// Datagrams refused because they were copies of earlier ones.
     pub refused_replayed: u64,
-    /// Streams refused because the peer had no key of this node.
+    /// Streams refused because the peer shares no encryption key with this node.
     pub streams_without_key: u64,
     /// Bytes that encryption added to the datagrams sent. Included in [`Stats::bytes_sent`].
     pub overhead_sent: u64,
@@ -109,31 +111,32 @@ impl Parameters {
 pub struct Condition {
     /// Whether the protocol task is running.
     pub running: bool,
-    /// Time since the protocol task last ran. It wakes at least once a period and every two seconds.
+    /// Time since the protocol task last ran. A healthy task runs at least once per protocol period or every two
+    /// seconds, whichever is shorter.
     pub last_tick: Duration,
     /// Whether the protocol task exists but has not run for two periods, because its runtime is
     /// blocked or starved.
     pub stalled: bool,
     /// See [`crate::Node::is_ready`].
     pub ready: bool,
-    /// This node's standing in its own view: member, left, displaced, evicted or backing off.
+    /// Whether this node considers itself a member of the cluster, and if not, why.
     pub standing: Standing,
     /// Local health score (Lifeguard): 0 is healthy. With the detector `lifeguard`, a node with a higher score is slower
     /// to suspect others.
     pub local_health: u8,
     /// Whether this node knows other members but hears none of them.
     pub isolated: bool,
-    /// How strained this node is, in percent: an early warning that it is degrading. Based on its
-    /// observers' measurements of their links to it, on late timers, and on its load. Advisory.
+    /// This node's early-warning score, from 0 (healthy) to 100. Poor links, late timers and high load raise the score.
+    /// It does not affect membership.
     pub warning: u8,
-    /// Whether no member reaches this node at its advertised address, though this node hears them.
+    /// True if this node receives packets from other members, but none of them can reach its advertised address.
     pub not_reached: bool,
-    /// Whether this process wakes up so late that its machine must be short of processor time.
+    /// Whether this process's timers fire so late that the host is probably short of CPU.
     pub late: bool,
-    /// Whether large datagrams of this node get lost, and small ones arrive.
+    /// Whether this node's large datagrams are lost while small datagrams arrive, which suggests an MTU problem.
     pub loses_large_datagrams: bool,
-    /// By how many milliseconds the clocks of most peers are ahead of this node's. 0 if by less than a
-    /// minute.
+    /// How far the clocks of most peers are ahead of this node's clock, in milliseconds. Negative if they are behind,
+    /// and 0 if the difference is under a minute.
     pub clock_difference_ms: i64,
 }
 

@@ -16,7 +16,7 @@ pub const RETIRED_FOR: Duration = Duration::from_secs(600);
 /// The most keys in a list.
 const KEYS_MAX: usize = KeyIds::MAX - 1;
 
-/// What a key file says. One item a line, or separated by commas:
+/// The contents of a key file. Items are separated by line breaks or commas:
 ///
 /// ```text
 /// # comment
@@ -30,11 +30,11 @@ pub struct KeyList {
     pub keys: Vec<Key>,
     /// Whether to accept frames without encryption.
     pub plain: bool,
-    /// Removed keys that must not open anything any more.
+    /// The ids of revoked keys, which must no longer be accepted for decryption.
     pub revoked: Vec<KeyId>,
 }
 
-/// Why a text is not a list of keys. Never contains a key.
+/// An error from parsing a list of keys. The error never contains key material.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyListError {
     /// A line is invalid.
@@ -45,7 +45,7 @@ pub enum KeyListError {
         /// What is wrong.
         problem: KeyError,
     },
-    /// A revoked key is not named by its id.
+    /// An entry that revokes a key does not give a valid key id.
     #[error("line {0} does not name a key id; write `revoked 3f`, as `headcount keys` shows it")]
     Revoked(usize),
     /// There is neither a key nor the word `plain`.
@@ -62,7 +62,7 @@ pub enum KeyListError {
 }
 
 impl KeyList {
-    /// No key: frames without encryption alone.
+    /// Creates a list without keys, which allows only unencrypted traffic.
     pub fn plain() -> KeyList {
         KeyList { plain: true, ..KeyList::default() }
     }

@@ -11,7 +11,7 @@ const PREFIX: &str = "hc1_";
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// All that a node needs to join a cluster, in one line: the cluster's name, seeds and keys.
+/// A join token: one line of text with the cluster's name, seeds and encryption keys.
 ///
 /// A ticket is as secret as the keys in it.
 ///
@@ -25,14 +25,14 @@ pub struct Ticket {
     pub cluster: String,
     /// Members to join through, each as `host:port`.
     pub seeds: Vec<String>,
-    /// The keys.
+    /// The cluster's encryption keys.
     pub keys: KeyList,
 }
 
-/// Why a text is not a ticket. Never contains a part of it.
+/// An error from parsing a ticket. The error never contains any part of the ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// The text does not begin as a ticket does.
+    /// The text does not start with the ticket prefix.
     #[error("is not a ticket; `headcount ticket` prints one, which begins with {PREFIX}")]
     NotATicket,
     /// Some characters are wrong or missing.

@@ -23,36 +23,40 @@ pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 /// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
 pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
 
-/// One life of a member: from its start, or its return after a failure, to the next.
+/// Identifies one continuous period of membership. A new period begins when the member restarts, or rejoins after it
+/// was declared failed.
 ///
-/// Only the owner raises the generation: when it restarts, and to refute its own failure.
+/// Only the member itself increases its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
-    /// Starts as the Unix time in milliseconds.
+    /// A number that increases with each restart or rejoin. Its initial value is the Unix time of the start, in
+    /// milliseconds.
     pub generation: u64,
-    /// The process.
+    /// The random id of the member's process.
     pub instance: Instance,
 }
 
-/// The status of a member in one life. Declared in the order of the lattice.
+/// The membership status of a member. The variants are ordered by their precedence when updates are merged, lowest
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// The member says that it is alive.
+    /// The member is running, and is not suspected.
     Alive,
     /// The member did not answer probes, and may still refute this.
     Suspect,
     /// Declared dead. The member may return with a larger generation.
     Failed,
-    /// This generation is over, for a reason that is forgotten. Terminal.
+    /// This generation of the member has ended, and the reason is no longer recorded. The status is final for the
+    /// generation.
     Closed,
-    /// The member said goodbye. Terminal.
+    /// The member left gracefully. The status is final for this generation of the member.
     Left,
-    /// An operator removed the member. Terminal.
+    /// An operator evicted the member. The status is final for this generation of the member.
     Evicted,
 }
 
 impl Status {
-    /// All statuses, in lattice order.
+    /// All statuses, in the order of their declaration.
     pub const ALL: [Status; 6] = [
         Status::Alive,
         Status::Suspect,
@@ -67,7 +71,8 @@ impl Status {
         self <= Status::Suspect
     }
 
-    /// Whether the life is over for good: closed, left or evicted. No incarnation can follow.
+    /// Whether the status is `Closed`, `Left` or `Evicted`. A member cannot refute these statuses with a higher
+    /// incarnation.
     pub fn is_terminal(self) -> bool {
         self >= Status::Closed
     }

@@ -48,15 +48,15 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// The most witnesses. Later ones are dropped.
+    /// The maximum number of witnesses stored. Further witnesses are dropped.
     pub const MAX: usize = 4;
 
-    /// These members, as witnesses.
+    /// Creates a set of witnesses from member ids.
     pub fn of(ids: impl IntoIterator<Item = MemberId>) -> Witnesses {
         Witnesses::from_prefixes(ids.into_iter().map(prefix))
     }
 
-    /// The members with these first 32 bits of their ids.
+    /// Creates a set of witnesses from id prefixes, each the first 32 bits of a member id.
     pub fn from_prefixes(prefixes: impl IntoIterator<Item = u32>) -> Witnesses {
         let mut witnesses = Witnesses::default();
         for prefix in prefixes {
@@ -70,7 +70,7 @@ impl Witnesses {
         &self.prefixes[..self.len()]
     }
 
-    /// Whether this member is a witness, or one whose id begins with the same 32 bits.
+    /// Whether the given member is a witness. Only the first 32 bits of the id are compared.
     pub fn contains(&self, id: MemberId) -> bool {
         self.prefixes().contains(&prefix(id))
     }
@@ -99,16 +99,16 @@ fn prefix(id: MemberId) -> u32 {
     (id.as_u64() >> u32::BITS) as u32
 }
 
-/// The evidence for a suspect or failed claim.
+/// The evidence on which a member was suspected or declared failed.
 ///
-/// Not part of versions or hashes: of two updates with the same version, a table keeps the evidence
+/// Evidence does not affect which update wins a merge. If two updates have the same version, a node keeps the evidence
 /// that arrived first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
     /// Why the member is accused.
     pub reason: Reason,
-    /// Time from the last ack that any witness received to the claim. Tables and the wire keep
-    /// whole milliseconds, at most 2^32 - 1.
+    /// How long the member had been silent when it was accused, measured from the last ack that any witness received.
+    /// Stored in whole milliseconds, up to 2^32 - 1.
     pub last_ack_age: Duration,
     /// The members that confirmed the accusation.
     pub witnesses: Witnesses,

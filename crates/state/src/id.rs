@@ -29,7 +29,7 @@ pub enum NameError {
 }
 
 impl Name {
-    /// The most bytes of a name. A fully qualified host name fits.
+    /// The maximum length of a name, in bytes. A fully qualified host name fits.
     pub const MAX_BYTES: usize = 255;
 
     /// Checks `text` and makes it a name.
@@ -86,8 +86,8 @@ impl fmt::Display for Name {
 
 /// A member's id: the 64-bit hash (XXH3) of its name. The same on every node, in every version.
 ///
-/// Any two of 100,000 names share an id with probability 3e-10. A table refuses and counts a record
-/// whose id is already taken by another name.
+/// Among 100,000 names, the probability of any collision is 3e-10. A node refuses a member whose id already belongs to
+/// another name, and counts the refusal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(NonZeroU64);
 
@@ -100,7 +100,7 @@ impl MemberId {
         MemberId::from_u64(xxh3_64(name.as_bytes())).unwrap_or(MemberId::MIN)
     }
 
-    /// The id with this number. `None` for zero, which stands for no member.
+    /// Converts a number into an id. Returns `None` for zero, which is not a valid id.
     pub fn from_u64(raw: u64) -> Option<MemberId> {
         NonZeroU64::new(raw).map(MemberId)
     }
@@ -123,17 +123,17 @@ impl fmt::Display for MemberId {
     }
 }
 
-/// One process: 64 random bits drawn at its start, never zero.
+/// A random, non-zero 64-bit id that identifies one start of a process.
 ///
 /// Tells two processes apart that happen to use the same generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(NonZeroU64);
 
 impl Instance {
-    /// The lowest instance.
+    /// The smallest valid instance id.
     pub const MIN: Instance = Instance(NonZeroU64::MIN);
 
-    /// The instance with this number. `None` for zero, which stands for no process.
+    /// Converts a number into an id. Returns `None` for zero, which is not a valid id.
     pub fn from_u64(raw: u64) -> Option<Instance> {
         NonZeroU64::new(raw).map(Instance)
     }

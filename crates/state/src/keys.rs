@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// The id of a key: a byte of a hash of the key, never 0. It reveals nothing else about the key.
+/// A one-byte id of an encryption key, taken from the key's hash. The id of a real key is never 0, and is safe to
+/// publish.
 ///
 /// [`KeyId::PLAIN`] stands for frames without encryption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,8 +33,8 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// The ids of the keys with which a member opens frames, its preferred key first. At most
-/// [`KeyIds::MAX`]. Without a key, this is [`KeyId::PLAIN`] alone.
+/// The ids of the keys that a member can decrypt with, its preferred key first. Holds up to [`KeyIds::MAX`] ids. A
+/// member without encryption has only [`KeyId::PLAIN`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct KeyIds {
     ids: [KeyId; KeyIds::MAX],
@@ -41,14 +42,14 @@ pub struct KeyIds {
 }
 
 impl KeyIds {
-    /// The most ids, including [`KeyId::PLAIN`].
+    /// The maximum number of ids, including [`KeyId::PLAIN`].
     pub const MAX: usize = 7;
 
-    /// No key: the member opens plain frames only.
+    /// The list of a member that has no key, and accepts only unencrypted traffic.
     pub const PLAIN: KeyIds = KeyIds { ids: [KeyId::PLAIN; KeyIds::MAX], len: 1 };
 
-    /// These ids without duplicates. Drops all above [`KeyIds::MAX`]. No id counts as
-    /// [`KeyId::PLAIN`].
+    /// Creates a list from the given ids, without duplicates and truncated to [`KeyIds::MAX`] entries. Empty input
+    /// gives [`KeyIds::PLAIN`].
     pub fn new(ids: impl IntoIterator<Item = KeyId>) -> KeyIds {
         let mut all = KeyIds { len: 0, ..KeyIds::PLAIN };
         for id in ids {
@@ -65,18 +66,17 @@ impl KeyIds {
         &self.ids[..usize::from(self.len)]
     }
 
-    /// The preferred id.
+    /// The id of the key that the member prefers to encrypt with.
     pub fn preferred(&self) -> KeyId {
         self.ids[0]
     }
 
-    /// Whether the member opens frames of this key.
+    /// Whether the list contains the given key id.
     pub fn contains(&self, id: KeyId) -> bool {
         self.as_slice().contains(&id)
     }
 
-    /// The key for frames that everybody in `others` must open: the first of these ids that all of
-    /// them have. `None` if there is none.
+    /// The first id in this list that is also in every list of `others`. `None` if the lists have no key in common.
     pub fn first_common(&self, others: impl IntoIterator<Item = KeyIds>) -> Option<KeyId> {
         let mut common = [true; KeyIds::MAX];
         for other in others {

@@ -43,22 +43,21 @@ pub(crate) struct Own {
     attributes: Attributes,
 }
 
-/// Whether the owner of a table is a member of the cluster.
+/// Whether this node is a member of the cluster, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// The owner is a member.
+    /// This node is a member.
     Member,
-    /// The owner said goodbye.
+    /// This node has left gracefully.
     Left,
-    /// The owner lost a name conflict: another live process of the same name is the member.
+    /// This node lost a name conflict: another live process of the same name is the member.
     Displaced {
-        /// The instance of the winner.
+        /// The instance id of the process that now has the name.
         by: Instance,
     },
-    /// An operator removed the owner. It stays out until the eviction expires.
+    /// An operator removed this node. It stays out until the eviction expires.
     Evicted,
-    /// The owner was declared dead repeatedly, or because of a bad link, and waits before it
-    /// rejoins.
+    /// This node was declared dead repeatedly, or because of a bad link, and waits before it rejoins.
     BackingOff,
 }
 

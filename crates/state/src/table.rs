@@ -23,21 +23,23 @@ use crate::time::Time;
 use crate::update::Update;
 use crate::version_vector::VersionVector;
 
-/// The bounds of a table.
+/// Size limits and retention times of the member table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The most records, live and dead together. A full table refuses new members. Default 262,144.
+    /// The maximum number of member records, live and dead together. A full table refuses new members. Default 262,144.
     pub records: usize,
     /// How long the record of a dead member (its tombstone) is kept and gossiped. Default 5
     /// minutes.
     pub tombstone_ttl: Duration,
-    /// The most closed generations in the graveyard. Default 65,536.
+    /// The maximum number of expired tombstones that a node remembers, in order to reject stale updates about those
+    /// members. Default 65,536.
     pub graves: usize,
-    /// How long the graveyard remembers a closed generation. Default 24 hours.
+    /// How long a node remembers an expired tombstone, in order to reject stale updates about that member. Default 24
+    /// hours.
     pub grave_ttl: Duration,
-    /// The most addresses of failed members in the roster. Default 1,024.
+    /// The maximum number of failed members that a node keeps trying to reconnect to. Default 1,024.
     pub roster: usize,
-    /// How long the roster keeps the address of a failed member. Default 24 hours.
+    /// How long a node keeps trying to reconnect to a failed member. Default 24 hours.
     pub roster_ttl: Duration,
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct Time(u64);
 
 impl Time {
-    /// The origin.
+    /// The origin of the clock, from which all instants are measured.
     pub const ZERO: Time = Time(0);
     /// The latest instant, for deadlines that never come.
     pub const MAX: Time = Time(u64::MAX);

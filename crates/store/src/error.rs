@@ -1,6 +1,6 @@
 use crate::limits::Limits;
 
-/// Why a write is refused. Nothing has changed then.
+/// Why a write was refused. A refused write changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,27 +15,27 @@ pub enum Error {
         "the value of {key} has {bytes} bytes, and at most {max} are allowed; split it, or share a reference to it"
     )]
     Value {
-        /// Its key.
+        /// The key whose value is too long.
         key: String,
-        /// Its length.
+        /// The length of the value, in bytes.
         bytes: usize,
-        /// The longest value.
+        /// The maximum length of a value, in bytes.
         max: usize,
     },
     /// The key does not have the expected revision.
     #[error("{0} was changed meanwhile; read it again")]
     Changed(String),
-    /// All shared maps together would take too much memory at all members.
+    /// The write would exceed the limit on the total size of all shared maps.
     #[error(
         "the shared maps would take {bytes} bytes, and at most {max} are allowed; delete some entries first"
     )]
     Shared {
-        /// Bytes after the write.
+        /// The total size that the write would result in, in bytes.
         bytes: usize,
-        /// The most that they may take.
+        /// The maximum total size, in bytes.
         max: usize,
     },
-    /// Too many messages were published lately.
+    /// Too many messages were published recently.
     #[error("64 messages were published in the last 5 s; wait, or put several into one")]
     TooFast,
     /// The time of a write to a shared map is more than an hour ahead.
@@ -43,14 +43,14 @@ pub enum Error {
         "the time of the write is more than an hour ahead; correct it, or the clock of this host"
     )]
     Ahead,
-    /// The keys and values of this member would take too much memory at all members.
+    /// The write would exceed the limit on the total size of this member's keys and values.
     #[error(
         "the keys of this member would take {bytes} bytes, and at most {max} are allowed; delete some first"
     )]
     Total {
-        /// Bytes after the write.
+        /// The total size that the write would result in, in bytes.
         bytes: usize,
-        /// The most that a member may take.
+        /// The maximum total size, in bytes.
         max: usize,
     },
     /// The node has stopped, so the write would reach no other member.

@@ -3,19 +3,20 @@
 /// How much a member may write. All members of a cluster must have the same limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The longest value.
+    /// The maximum length of a value, in bytes.
     pub value_bytes: usize,
-    /// The most that all keys of a member may take, with their values and 32 bytes each. The keys of leader election
-    /// may take a quarter of it besides.
+    /// The maximum total size of one member's keys and values, counting 32 bytes of overhead per key. Leader election
+    /// may use an additional 25 % for its own keys.
     pub member_bytes: usize,
-    /// The most that all shared maps may take. The marks of deleted entries may take a quarter of it besides.
+    /// The maximum total size of all shared maps, in bytes. Tombstones of deleted entries may use an additional 25 %.
     pub shared_bytes: usize,
-    /// The longest message in a datagram. Members may differ in this.
+    /// The maximum size of a store message in one datagram, in bytes. Unlike the other limits, it may differ between
+    /// members.
     pub datagram_bytes: usize,
 }
 
 impl Limits {
-    /// The longest key.
+    /// The maximum length of a key, in bytes.
     pub const KEY_BYTES: usize = 255;
 
     /// The most that all keys of a member may take, including the [reserved](is_reserved) ones.

@@ -11,16 +11,16 @@ use crate::store::Store;
 /// A change of a shared map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EntryChange {
-    /// An entry has this value now.
+    /// An entry was created or updated.
     Set {
-        /// Its key.
+        /// The entry's key.
         key: Key,
-        /// Its value.
+        /// The new value.
         value: Bytes,
     },
     /// An entry was deleted, or has expired.
     Deleted {
-        /// Its key.
+        /// The entry's key.
         key: Key,
     },
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::content::{Content, Index, Key};
 
-/// The keys of one process at one revision. Cheap to clone and to hold: later revisions share what has not changed.
+/// An immutable snapshot of one member's keys. Cheap to clone and to keep, because snapshots share unchanged data.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     index: Index,
@@ -31,7 +31,7 @@ impl Keys {
         self.prefix("")
     }
 
-    /// Rises with each write of the process. 0: none has arrived.
+    /// The revision of this snapshot, which increases with each write by the member. 0 if no write has arrived yet.
     pub fn revision(&self) -> u64 {
         self.revision
     }

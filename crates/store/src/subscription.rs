@@ -17,21 +17,22 @@ const PROCESSES_MAX: usize = 4;
 /// returns, its last messages are delivered again.
 const PUBLISHERS_MIN: usize = 1_024;
 
-/// What a subscriber reads.
+/// An item of a subscription: a message, or a notice that messages were missed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Published {
     /// A message.
     Message {
-        /// The member that published it.
+        /// The member that published the message.
         member: Name,
-        /// Its content.
+        /// The message payload.
         content: Bytes,
     },
-    /// The subscriber was too slow, or this member was away, for messages of any topic.
+    /// Some of a publisher's messages were missed, because the subscriber was too slow or this node was disconnected.
+    /// The missed messages may belong to any topic.
     Missed {
-        /// The member that published them.
+        /// The member that published the missed messages.
         member: Name,
-        /// How many.
+        /// The number of missed messages.
         count: u64,
     },
 }

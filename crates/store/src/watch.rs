@@ -9,29 +9,29 @@ use headcount_state::{MemberId, Name};
 use crate::content::{Entry, Key};
 use crate::store::{Member, Store};
 
-/// A change that a reader sees.
+/// A change to a member's keys, as reported by a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A member has this value now.
+    /// A member created or updated a key.
     Set {
-        /// The member.
+        /// The member that owns the key.
         member: Name,
         /// The key.
         key: Key,
-        /// Its value.
+        /// The new value.
         value: Bytes,
     },
     /// A member deleted this key.
     Deleted {
-        /// The member.
+        /// The member that owns the key.
         member: Name,
         /// The key.
         key: Key,
     },
-    /// A member has none of the keys that were reported: it restarted, failed, left, or the reader was too slow. If
-    /// it has others now, they follow.
+    /// Discard all keys reported so far for this member: the member restarted, failed or left, or the reader fell too
+    /// far behind. Any current keys follow as `Set` changes.
     Reset {
-        /// The member.
+        /// The member whose keys must be discarded.
         member: Name,
     },
 }

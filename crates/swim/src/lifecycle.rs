@@ -88,14 +88,14 @@ impl MemberChange {
     }
 }
 
-/// How full a bounded part of the engine is. Everything that peers can make grow is bounded.
+/// The usage and capacity of one of the protocol's internal queues or tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// What it holds, in one word.
+    /// The name of the queue or table.
     pub name: &'static str,
-    /// How many of them now.
+    /// The current number of entries.
     pub len: usize,
-    /// How many at most.
+    /// The maximum number of entries.
     pub bound: usize,
 }
 

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-/// Running totals of one engine. All start at zero and never decrease.
+/// The protocol counters of one node. All start at zero and never decrease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Datagrams handed to the driver.
+    /// Datagrams that the protocol has sent.
     pub datagrams_sent: u64,
-    /// Bytes of these datagrams, without IP and UDP headers.
+    /// Bytes of the datagrams sent, without IP and UDP headers.
     pub bytes_sent: u64,
     /// Datagrams received, including invalid ones.
     pub datagrams_received: u64,
-    /// Bytes of these datagrams, without IP and UDP headers.
+    /// Bytes of the datagrams received, without IP and UDP headers.
     pub bytes_received: u64,
     /// Bytes sent on streams, including length prefixes.
     pub stream_bytes_sent: u64,
@@ -22,9 +22,9 @@ pub struct Stats {
     pub foreign_rejected: u64,
     /// Malformed or damaged frames, dropped.
     pub malformed_rejected: u64,
-    /// Claims dropped because they exceeded a limit.
+    /// Membership updates dropped because they exceeded a limit.
     pub claims_refused: u64,
-    /// Newer claims sent to peers that had sent outdated ones.
+    /// Membership updates sent to correct peers that had gossiped outdated information.
     pub newer_claims_sent: u64,
     /// Probes started.
     pub probes: u64,
@@ -36,70 +36,74 @@ pub struct Stats {
     pub refutations: u64,
     /// Members that this node itself declared failed.
     pub failures_declared: u64,
-    /// Failures that this node accepted at once, because a will proved them.
+    /// Failures that this node accepted at once, because fast crash detection proved them.
     pub failures_proven: u64,
-    /// Wills of other members that this node took.
+    /// Times that this node agreed to watch another member for fast crash detection.
     pub wills_taken: u64,
-    /// Investigations of silent members. Only with the detector `observers`.
+    /// Times that this node asked a member's other observers about a missed ping. Only with the detector `observers`.
     pub investigations: u64,
     /// Queries sent to other observers about a member.
     pub queries_sent: u64,
-    /// Link tests started.
+    /// Link tests started. In a link test, several members vote on whether a member's links lose too many packets.
     pub link_tests: u64,
     /// Pings sent to voters to renew their leases.
     pub quorum_pings: u64,
     /// Cluster parameters received that this node cannot use.
     pub parameters_refused: u64,
-    /// Times when this node accused nobody for a while, because it had been stalled or isolated.
+    /// Times that this node temporarily stopped suspecting other members, because it had itself been stalled or
+    /// isolated.
     pub quarantines: u64,
-    /// Death claims that this node first verified with the member itself.
+    /// Failure reports that this node checked by probing the reported member.
     pub verifications: u64,
-    /// Table exchanges started with tables in datagrams.
+    /// Anti-entropy exchanges that this node started by sending its member table in a datagram.
     pub exchanges_datagram: u64,
     /// Table exchanges started with sketches (set reconciliation).
     pub exchanges_sketch: u64,
     /// Table exchanges started over streams.
     pub exchanges_stream: u64,
-    /// Recent updates sent to peers whose table hash showed that they missed them.
+    /// Recent membership updates sent again to peers that had missed them, as detected by comparing table hashes.
     pub missing_updates_sent: u64,
-    /// Callers redirected to other members because the transfer budget was spent.
+    /// Requests for the member table that this node redirected to other members, because it had reached its rate limit
+    /// for table transfers.
     pub streams_redirected: u64,
     /// Outgoing datagrams dropped because the queue was full.
     pub outbox_dropped: u64,
-    /// The longest that the queue of outgoing datagrams has been. The driver empties it after each input.
+    /// The peak length of the queue of outgoing datagrams.
     pub outbox_peak: u64,
-    /// Claims dropped from the gossip queue because it was full. Table exchanges spread them later.
+    /// Membership updates dropped from the gossip queue because it was full. Table exchanges spread them later.
     pub dissemination_dropped: u64,
     /// Incoming streams refused because too many were open.
     pub streams_refused: u64,
     /// Ping-reqs dropped because too many pings were pending.
     pub relays_dropped: u64,
-    /// Queries that got no answer: the sender is no live member here, or too many queries were open.
+    /// Queries from other observers that this node ignored, because the sender was not a known live member or too many
+    /// queries were pending.
     pub queries_dropped: u64,
-    /// Answers that went without their records, because the request came from another address than the
-    /// sender's recorded one, and that address was not verified. Table exchanges send the records later.
+    /// Replies sent without their member records, because the request came from an unverified address. Anti-entropy
+    /// delivers the records later.
     pub records_withheld: u64,
     /// Datagrams sent over streams, because UDP did not reach their recipient.
     pub datagrams_tunneled: u64,
-    /// Datagrams that should have gone over a stream too, but found none in time.
+    /// Datagrams that could not be tunneled over TCP, because no connection was available in time.
     pub tunnel_dropped: u64,
     /// Round trips of pings.
     pub round_trips: RoundTrips,
 }
 
-/// A histogram of ping round trips: from the first datagram to the ack of the target itself, late acks
+/// A histogram of round-trip times, measured from the first ping of a probe to the target's direct ack. Late acks are
 /// included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoundTrips {
-    /// Number of round trips in each bucket. Those above the last bound are at the end.
+    /// Number of round trips in each bucket. The last bucket counts the round trips that exceed all of
+    /// [`RoundTrips::BOUNDS`].
     pub buckets: [u64; RoundTrips::BOUNDS.len() + 1],
     /// Sum of all round trips.
     pub sum: Duration,
 }
 
 impl RoundTrips {
-    /// The largest round trip of each bucket but the last.
+    /// The inclusive upper bounds of the histogram's buckets. One more bucket holds all longer round trips.
     pub const BOUNDS: [Duration; 13] = [
         Duration::from_micros(250),
         Duration::from_micros(500),

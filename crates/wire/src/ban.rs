@@ -9,14 +9,14 @@ pub const MAX_BANS: usize = 64;
 /// The most bytes of the reason of a ban.
 pub const MAX_BAN_REASON_BYTES: usize = 100;
 
-/// A member that an operator keeps out.
+/// A ban that keeps an evicted member out of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ban {
     /// The member's name.
     pub name: Name,
     /// When the ban ends, in Unix milliseconds.
     pub until_ms: u64,
-    /// Why, in the operator's words. May be empty. At most [`MAX_BAN_REASON_BYTES`].
+    /// The operator's reason for the ban. May be empty, and has at most [`MAX_BAN_REASON_BYTES`] bytes.
     pub reason: String,
 }
 

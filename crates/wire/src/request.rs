@@ -163,7 +163,7 @@ fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
     }
 }
 
-/// Why a [`Request::Call`] has no reply.
+/// Why a member that received a call could not answer it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallFailure {

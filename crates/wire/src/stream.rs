@@ -101,19 +101,18 @@ pub struct Refuse {
     pub others: Vec<Update>,
 }
 
-/// Why a hello is refused.
+/// Why a peer refused a join or an exchange of member tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RefuseCode {
-    /// Another reason, described in the detail text. Also a code that this build does not know.
+    /// Another reason, described in the detail text. Unknown codes from newer releases also map to this variant.
     Other,
     /// The two nodes support no common protocol version.
     Protocol,
-    /// The node has sent too much of its table lately. Ask one of the named members, or retry
-    /// later.
+    /// The peer has reached its rate limit for transfers of the member table. Try another member, or retry later.
     Busy,
     /// The node is leaving the cluster.
     Leaving,
-    /// Another live process has the name of the caller.
+    /// Another live process already uses the name of the joining node.
     NameInUse,
 }
 

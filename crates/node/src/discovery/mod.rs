@@ -26,7 +26,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A source of seeds, such as the API of a cloud. Add it with [`Builder::discover`](crate::Builder::discover).
 ///
-/// It only helps to find members. What it no longer lists stays a member.
+/// The source is used only to find members. A member that the source stops listing stays in the cluster.
 ///
 /// ```
 /// use headcount::discovery::Discovery;
@@ -43,9 +43,9 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// # let _ = headcount::Node::builder("orders").discover(Environment);
 /// ```
 pub trait Discovery: fmt::Debug + Send + Sync + 'static {
-    /// The present seeds as `host` or `host:port`. Names are resolved. The node asks before it starts and then every few
-    /// seconds, for as long as it runs. After an error, an empty list or 5 s without an answer it keeps the
-    /// seeds that it had.
+    /// Returns the current seeds as `host` or `host:port`. The node calls this at startup and then every few seconds,
+    /// and resolves the host names. The node keeps its previous seeds if the call fails, returns an empty list or takes
+    /// more than 5 s.
     fn find(&self) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 }
 

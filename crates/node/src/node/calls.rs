@@ -21,12 +21,13 @@ use crate::rpc::client::{Delivery, too_late};
 use crate::rpc::service::{Call, CallScope, Service};
 
 impl Node {
-    /// Answers the calls of other members to a service. Another service of this name is replaced. The answer must come
-    /// within ten periods, and at least five seconds are left for it. The handler goes on after its caller has given up.
-    /// It is cancelled when that time is over, unless this node itself is the caller and still waits.
+    /// Registers the handler of a service that members can call, and replaces any previous handler of that name. Each
+    /// call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler keeps running if
+    /// its caller gives up, and is cancelled at the time limit. A call from this node to itself has no limit while its
+    /// caller waits.
     ///
-    /// The handler is dropped when the node stops. If it holds a [`Node`], the node runs until [`Node::shutdown`]; with a
-    /// [`WeakNode`](crate::WeakNode), dropping the last other handle stops it, too.
+    /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
+    /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -50,7 +51,7 @@ impl Node {
         });
     }
 
-    /// As [`Node::serve`], for a service that needs the name of its caller or can fail. The caller gets the text of
+    /// Like [`Node::serve`], for a service that needs the name of its caller or can fail. The caller gets the text of
     /// the error as [`CallFailure::Failed`].
     pub fn try_serve<A, E>(
         &self,
@@ -67,11 +68,13 @@ impl Node {
         self.services().insert(service.into(), answer);
     }
 
-    /// Calls a service of a member: see [`Node::serve`]. The call and its answer are as safe as all messages of this
-    /// cluster. It runs at most once, and [may have run](NodeError::may_have_run) even if no answer comes. It ends
-    /// early if the member is declared failed meanwhile. At most 4 MiB. Cancel safe.
+    /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request may have
+    /// up to 4 MiB, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
+    /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
+    /// Cancel safe.
     ///
-    /// While too many calls are in flight, it waits for room, for up to ten periods. `docs/embedding.md` has the limits.
+    /// While too many calls are in flight, the call waits for capacity, for up to ten periods. `docs/embedding.md` has
+    /// the limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
@@ -84,7 +87,8 @@ impl Node {
         Ok(self.try_call(member, service, body).await?)
     }
 
-    /// As [`Node::call`], with an error from which a program can tell the causes apart.
+    /// Calls a service of a member like [`Node::call`], but returns a [`CallError`], which distinguishes the causes of
+    /// a failure. Prefer this method.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -97,11 +101,11 @@ impl Node {
         self.deliver(member, service, body.into(), Delivery::default()).await
     }
 
-    /// As [`Node::try_call`], with a deadline for waiting and for the answer together. It does not extend the time that
-    /// the handler has.
+    /// Like [`Node::try_call`], with a deadline for the whole call, including any wait for capacity. A long deadline
+    /// does not extend the handler's own time limit.
     ///
     /// # Errors
-    /// At the deadline, [`CallError::Overloaded`] if the call is still waiting for room, and otherwise
+    /// At the deadline, [`CallError::Overloaded`] if the call is still waiting for capacity, and otherwise
     /// [`NodeError::NoAnswer`].
     pub async fn try_call_within(
         &self,
@@ -114,11 +118,11 @@ impl Node {
         self.deliver(member, service, body.into(), delivery).await
     }
 
-    /// As [`Node::call`], but if a connection that was kept open fails, the call is sent again over a new one. So the
-    /// service may get it twice: use this only for what may be repeated.
+    /// Like [`Node::call`], but retries on a new connection if a pooled connection fails. The handler may then run
+    /// twice, so use this only for idempotent requests.
     ///
     /// # Errors
-    /// As [`Node::call`].
+    /// The same as for [`Node::call`].
     pub async fn call_repeatable(
         &self,
         member: &str,
@@ -128,7 +132,7 @@ impl Node {
         Ok(self.try_call_repeatable(member, service, body).await?)
     }
 
-    /// As [`Node::call_repeatable`], with the error of [`Node::try_call`].
+    /// Like [`Node::call_repeatable`], but returns a [`CallError`], which distinguishes the causes of a failure.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -205,8 +209,8 @@ impl Node {
 
     /// Calls a service of each of `members` at the same time, as [`Node::try_call_within`] does, and returns one result
     /// per member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not
-    /// answered by then gets [`NodeError::NoAnswer`], and its call may still have had an effect. A call
-    /// that found no room gets [`CallError::Overloaded`]. Cancel safe.
+    /// answered by then gets [`NodeError::NoAnswer`], and its call may still have had an effect. A call that is still
+    /// waiting for capacity gets [`CallError::Overloaded`]. Cancel safe.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

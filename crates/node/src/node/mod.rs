@@ -56,7 +56,8 @@ pub struct WeakNode {
 }
 
 impl WeakNode {
-    /// The node, unless every [`Node`] handle has been dropped. It may have been shut down.
+    /// Returns a [`Node`] handle, or `None` if all such handles have been dropped. The returned node may already be
+    /// shut down.
     pub fn upgrade(&self) -> Option<Node> {
         self.inner.upgrade().map(|inner| Node { inner })
     }
@@ -90,9 +91,9 @@ pub struct Leave {
     /// smaller cluster. Also true, with 0 acknowledged, for a cluster's only member. False if the
     /// deadline passed first or the node has stopped.
     pub complete: bool,
-    /// Whether the peers have confirmed all [messages](Store::publish) and writes to [shared maps](Store::map) of this
-    /// node and one peer has all other entries, or no peer is live. If not, some may be lost: the time was too short,
-    /// the node was no member any more, or it wrote during the leave.
+    /// Whether this node's last keys, [messages](Store::publish) and entries of [shared maps](Store::map) have reached
+    /// its peers. Also true if no peer is live. If false, some writes may be lost: a peer did not confirm them in time,
+    /// this node was no longer a member, or the application wrote during the leave.
     pub writes_delivered: bool,
 }
 
@@ -127,8 +128,8 @@ impl Node {
         self.inner.bound
     }
 
-    /// A snapshot of the members that this node sees. It follows a change within 20 µs per member,
-    /// plus a tick of the timer.
+    /// A snapshot of the members that this node sees. The snapshot can lag behind a change by about 20 µs per member,
+    /// which is 2 ms for 100 members.
     pub fn members(&self) -> Members {
         self.inner.shared.members()
     }
@@ -186,7 +187,7 @@ impl Node {
         self.inner.shared.own(self.name())
     }
 
-    /// The keys that members write for all others: see [`crate::store`].
+    /// The cluster's replicated key-value store. See [`crate::store`].
     pub fn store(&self) -> &Store {
         &self.inner.store
     }
@@ -196,8 +197,8 @@ impl Node {
         Events::new(self.inner.shared.subscribe(), Arc::clone(&self.inner.shared))
     }
 
-    /// Load, uptime and link measurements of the members heard directly. The handle stays up to
-    /// date and does not keep the node running.
+    /// Load, uptime and link measurements of the members in direct contact with this node. The handle stays up to date
+    /// and does not keep the node running.
     pub fn contacts(&self) -> Contacts {
         Contacts::new(Arc::clone(&self.inner.shared))
     }
@@ -220,26 +221,25 @@ impl Node {
         self.inner.shared.listing()
     }
 
-    /// How long ago a time was, such as [`Member::since`]: `node.elapsed(member.since())`.
+    /// The time that has passed since a timestamp of this node's clock, as in `node.elapsed(member.since())`.
     pub fn elapsed(&self, since: Time) -> Duration {
         self.now().since(since)
     }
 
-    /// The current time on this node's clock, which the times of its members refer to. Monotonic.
+    /// The current time on this node's monotonic clock. Timestamps such as [`Member::since`] use this clock.
     pub fn now(&self) -> Time {
         self.inner.shared.now()
     }
 
-    /// A copy of the other members' history: recent events one by one, older ones as sums. With
-    /// [`crate::Builder::history_file`] it includes earlier runs of this node. It is recorded from
-    /// [`Node::events`] and lags slightly behind them.
+    /// A copy of the other members' history: their recent events, and totals of their older events. With
+    /// [`crate::Builder::history_file`] it includes earlier runs of this node. It is recorded from [`Node::events`] and
+    /// lags slightly behind them.
     pub fn history(&self) -> History {
         self.inner.history.history()
     }
 
-    /// Reliability of the other members, each and all together: failures, mean times between
-    /// failures and to recovery, availability. Computed from [`Node::history`], in time
-    /// proportional to the number of members.
+    /// Reliability statistics for each peer and for the whole cluster: failures, mean times between failures and to
+    /// recovery, availability. Computed from [`Node::history`], in time proportional to the number of members.
     pub fn reliability(&self) -> HistoryReport {
         self.inner.history.report()
     }
@@ -297,10 +297,10 @@ impl Node {
         self.inner.shared.problems.reporter()
     }
 
-    /// Whether this node is on the majority side of a network partition. It guards work that must
-    /// not run on both sides: `if node.quorum().is_majority() { .. }`. Configure
-    /// [`crate::Builder::voters`] or [`crate::Builder::expected_size`] first; otherwise no majority is asserted.
-    /// [`Quorum`] lists the limits.
+    /// Whether this node is on the majority side of a network partition. It guards work that must not run on both
+    /// sides: `if node.quorum().is_majority() { .. }`. Configure [`crate::Builder::voters`] or
+    /// [`crate::Builder::expected_size`] first; otherwise the node never reports a majority. [`Quorum`] lists the
+    /// limits.
     pub fn quorum(&self) -> Quorum {
         self.inner.shared.quorum()
     }
@@ -320,9 +320,10 @@ impl Node {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
     }
 
-    /// What this node still waits for after its start, as a sentence. `None`: it has caught up, so a rolling restart may
-    /// stop the next member. It then has joined, knows the missing members, holds the shared maps of its peers, and hears
-    /// every live voter. A node that is alone has nothing to catch up with, so call [`Node::wait_for`] first.
+    /// Describes what this node is still waiting for after its start. Returns `None` once the node has caught up: it
+    /// has joined, knows which members are missing, holds the shared maps, and is in contact with every live voter. A
+    /// rolling restart may then stop the next member. A node without peers counts as caught up, so call
+    /// [`Node::wait_for`] first.
     ///
     /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
     pub async fn catching_up(&self) -> Option<String> {
@@ -372,12 +373,12 @@ impl Node {
         report
     }
 
-    /// Replaces the seeds of [`crate::Builder::seeds`], which the node tries forever. Those of a ticket and of other
-    /// sources remain. Known members remain, too.
+    /// Replaces the seeds of [`crate::Builder::seeds`], which the node tries forever. Seeds from a ticket or a
+    /// discovery source are kept, and no member is removed.
     ///
     /// # Errors
-    /// [`NodeError::Setting`] if a seed is no address; the old seeds then remain. [`NodeError::Stopped`] if the
-    /// node has stopped.
+    /// [`NodeError::Setting`] if a seed is not a valid address; the old seeds then remain. [`NodeError::Stopped`] if
+    /// the node has stopped.
     pub async fn set_seeds<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,
@@ -403,7 +404,7 @@ impl Node {
     /// Sets one tag of this member and keeps the others.
     ///
     /// # Errors
-    /// As [`Node::set_tags`].
+    /// The same as for [`Node::set_tags`].
     pub async fn set_tag(
         &self,
         key: impl Into<String>,
@@ -420,10 +421,11 @@ impl Node {
         self.change_tags([(key, None::<String>)]).await
     }
 
-    /// Sets some tags of this member, removes those without a value, and keeps the others.
+    /// Changes several tags of this member at once: `Some(value)` sets a tag, and `None` removes it. Other tags are
+    /// kept.
     ///
     /// # Errors
-    /// As [`Node::set_tags`].
+    /// The same as for [`Node::set_tags`].
     pub async fn change_tags<K: Into<String>, V: Into<String>>(
         &self,
         changes: impl IntoIterator<Item = (K, Option<V>)>,
@@ -457,8 +459,8 @@ impl Node {
 
     /// Changes the failure detector and the detection time of the whole cluster.
     ///
-    /// The detection time is the silence after which a member is declared failed, 1 s to 60 s. The
-    /// protocol period becomes a fifth of it, within 200 ms to 5 s.
+    /// The detection time is how long a member may be silent before it is declared failed: 1 s to 60 s. The protocol
+    /// period becomes a fifth of that time, limited to between 200 ms and 5 s.
     ///
     /// The change applies here at once and elsewhere within a few periods. Members that join later
     /// adopt it. Running suspicions start over. A cluster that is restarted as a whole begins with
@@ -477,13 +479,13 @@ impl Node {
             .await??)
     }
 
-    /// Removes a member from the cluster, and keeps its name out for this time: all its processes, through
-    /// their restarts and through partitions. All members know the ban within a few periods, and members that
-    /// join later learn it. It is lost only if all processes of the cluster stop, and none has a state file.
+    /// Removes a member from the cluster, and bans its name for `duration`. The ban also holds across restarts of the
+    /// member and network partitions. All members know the ban within a few periods, and members that join later learn
+    /// it. It is lost only if all processes of the cluster stop, and none has a state file.
     ///
-    /// The member's own process goes on and shows [`Standing::Evicted`](crate::health::Standing::Evicted).
-    /// It is a member again when the time is over, or after [`Node::unban`]. A member that failed no longer
-    /// counts as missing.
+    /// The evicted process keeps running, and reports [`Standing::Evicted`](crate::health::Standing::Evicted). It
+    /// rejoins when the ban expires, or after [`Node::unban`]. Evicting a failed member also stops it from counting as
+    /// missing.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Ban`]: nothing has changed. [`NodeError::Stopped`] if the node has
@@ -520,14 +522,14 @@ impl Node {
         self.execute(|reply| Command::Forget(names, reply)).await
     }
 
-    /// The members that operators keep out, as this node knows them.
+    /// The bans that this node knows of. See [`Node::evict`].
     pub fn bans(&self) -> Vec<Ban> {
         self.inner.shared.bans.load().to_vec()
     }
 
-    /// Asks every live member, itself included, for its view. [`Members::agreement`] only estimates
-    /// this. Takes one or two periods, and six with 10,000 members or more. Simultaneous callers
-    /// share one census. Cancel safe.
+    /// Asks every live member whether it sees the same members as this node. [`Members::agreement`] is a cheaper
+    /// estimate. Takes one or two periods, and six with 10,000 members or more. Simultaneous callers share one census.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -535,9 +537,8 @@ impl Node {
         self.execute(Command::Census).await
     }
 
-    /// Asks another member what it sees: its members and its links. So people compare views, and learn
-    /// the round trip between any two members. Takes a round trip or two; up to 15 periods if the member is
-    /// silent. Cancel safe.
+    /// Fetches another member's member list and link measurements, for example to compare them with this node's. Takes
+    /// a round trip or two; up to 15 periods if the member is silent. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has
@@ -560,12 +561,13 @@ impl Node {
     /// node keeps answering until it is shut down.
     ///
     /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
-    /// 2. It delivers the [messages](Store::publish) and the entries of [shared maps](Store::map) that peers lack, for
+    /// 2. It delivers the keys, [messages](Store::publish) and entries of [shared maps](Store::map) that peers lack, for
     ///    half the deadline at most.
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
-    /// 4. If it has ever been called, it waits until no handler runs and no call has come for 250 ms.
+    /// 4. If the node has ever received a call, it waits until no handler runs and no call has come for 250 ms.
     ///
-    /// Neither wait for handlers takes longer than the time limit of a handler.
+    /// Steps 1 and 4 each end after the time limit of a handler at the latest. Step 2 waits for keys for one protocol
+    /// period at most, and not for suspect or unreachable peers.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         let (Inner { shared, store, requester, .. }, start) =
             (&*self.inner, tokio::time::Instant::now());

@@ -24,15 +24,15 @@ const QUIET: Duration = Duration::from_secs(30);
 #[serde(from = "ProblemDocument")]
 #[non_exhaustive]
 pub struct Problem {
-    /// The kind, in lower case with underscores. Stable.
+    /// A stable identifier for the kind of problem, in snake case, such as `maps_full`.
     pub kind: String,
-    /// The member or the seed that it is about. `None`: the node itself.
+    /// The member or seed that the problem concerns. Absent if it concerns the node itself.
     pub about: Option<String>,
     /// The message and the remedy in one sentence.
     pub text: String,
     /// What is wrong.
     pub message: String,
-    /// What to do, if that is known apart from the message.
+    /// How to fix the problem, if a separate remedy is known.
     pub remedy: Option<String>,
     /// See [`Problem::without_secrets`].
     #[serde(skip)]
@@ -127,8 +127,8 @@ impl Problem {
         "persistent_drain",
     ];
 
-    /// A problem of what is built on the cluster. Write the kind in lower case with underscores. The text says what is
-    /// wrong, and [`Problem::with_remedy`] adds what to do. A [`ProblemReporter`] reports it.
+    /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The kind is an identifier in
+    /// snake case, and the text says what is wrong. Add advice with [`Problem::with_remedy`].
     pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
         let text = text.into();
         Problem {
@@ -275,7 +275,7 @@ impl ReportedProblems {
 pub struct ProblemReporter(Arc<Mutex<Option<Report>>>);
 
 impl ProblemReporter {
-    /// Says what is wrong at present. The log tells when a kind of problem begins and when it ends.
+    /// Sets the current problem, or clears it with `None`. The start and the end of each kind of problem are logged.
     pub fn set(&self, problem: Option<Problem>) {
         match (self.replace(problem.clone(), None), problem) {
             (Some(old), Some(new)) if old.kind == new.kind => {}

@@ -26,14 +26,14 @@ tokio::task_local! {
     static SCOPE: CallScope;
 }
 
-/// A call as its service gets it: see [`Node::try_serve`](crate::Node::try_serve).
+/// An incoming call, as passed to a handler of [`Node::try_serve`](crate::Node::try_serve).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Call {
-    /// The name that the caller gives; `None` if it runs an older version. Any holder of the cluster's
-    /// key can give any name.
+    /// The calling member's name, or `None` if the caller runs an older release. The name is not authenticated: anyone
+    /// with the cluster's key can claim any name.
     pub caller: Option<Name>,
-    /// What the service is asked.
+    /// The request payload.
     pub body: Bytes,
     pub(crate) scope: CallScope,
 }

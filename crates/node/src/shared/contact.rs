@@ -9,7 +9,7 @@ use headcount_swim::{Engine, LinkCondition};
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Contact {
-    /// When the member was last heard, on this node's clock ([`crate::Node::now`]).
+    /// When the member was last heard from, on this node's clock ([`crate::Node::now`]).
     pub heard: Time,
     /// The member's load in percent; `None` if it does not report any, or has not yet.
     pub load: Option<u8>,
@@ -18,13 +18,14 @@ pub struct Contact {
     /// Smoothed round-trip time of pings. Known for members that this node observes, with
     /// [`crate::config::Detector::Observers`].
     pub round_trip: Option<Duration>,
-    /// Latency, jitter and loss of the link. Known for the same members.
+    /// Latency, jitter and loss of the link to the member. `None` unless this node is one of the observers that probe
+    /// the member.
     pub link: Option<LinkCondition>,
-    /// How suspicious the member's silence is: phi accrual, 0 to 100. Advisory. Known for the same
-    /// members.
+    /// The suspicion level of the phi accrual failure detector, 0 to 100, for information only. `None` unless this node
+    /// is one of the observers that probe the member.
     pub phi: Option<f32>,
-    /// The strain that the member reports, in percent: an early warning that it is degrading.
-    /// [`crate::Event::Degrading`] is sent from 50 on. Advisory.
+    /// The member's early-warning score, from 0 (healthy) to 100. A score of 50 or more triggers
+    /// [`crate::Event::Degrading`]. The score does not affect membership.
     pub warning: u8,
 }
 

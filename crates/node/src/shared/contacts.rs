@@ -5,11 +5,10 @@ use headcount_state::MemberId;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
 
-/// What members reported to this node directly, and how their links perform. Refreshed every period.
+/// The load, uptime and link quality of the members in direct contact with this node. Refreshed every protocol period.
 ///
-/// Members report their load to the members that ping them. In a cluster of up to nine members, a
-/// node hears the load of all others. In a larger cluster it hears that of eight to ten members,
-/// which change.
+/// Members report their load to the members that ping them. In a cluster of up to nine members, a node hears the load
+/// of all others. In a larger cluster it knows the load of a changing set of eight to ten members.
 #[derive(Clone, Debug)]
 pub struct Contacts {
     shared: Arc<Shared>,
@@ -20,14 +19,14 @@ impl Contacts {
         Contacts { shared }
     }
 
-    /// Data about this member; `None` if it was not heard for ten periods.
+    /// Data about this member; `None` if it was not heard from for ten periods.
     pub fn get(&self, member: MemberId) -> Option<Contact> {
         let contacts = self.shared.contacts.load();
         let found = contacts.binary_search_by_key(&member, |(id, _)| *id).ok()?;
         contacts.get(found).map(|(_, contact)| *contact)
     }
 
-    /// Data about all members heard in the last ten periods, sorted by member id.
+    /// Data about all members heard from in the last ten periods, sorted by member id.
     pub fn all(&self) -> Vec<(MemberId, Contact)> {
         Vec::clone(&self.shared.contacts.load())
     }

@@ -14,20 +14,21 @@ use crate::shared::contact::Contact;
 use crate::shared::listing::Listing;
 use crate::text::escape_controls;
 
-/// What another member sees.
+/// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RemoteView {
     /// The member's name.
     pub name: Name,
-    /// The hash of the live members in its view. Compare with [`Members::view_id`](crate::Members::view_id).
+    /// The hash of the live members in the remote member's view. Compare with
+    /// [`Members::view_id`](crate::Members::view_id).
     pub view_id: u64,
     /// Whether the member is part of its cluster.
     pub joined: bool,
-    /// The members in its table and those that it misses, sorted by name. Without what only that node observes,
-    /// such as [`Member::is_recovering`].
+    /// The members that the remote member knows, including missing members, sorted by name. Its local observations,
+    /// such as [`Member::is_recovering`], are not included.
     pub members: Vec<Member>,
-    /// Its links to the members that it heard lately.
+    /// The remote member's links to the peers that it has recently heard from.
     pub links: Vec<RemoteLink>,
     /// The release that the member runs, such as `0.1.3`. `None`: 0.1.2 or older.
     pub release: Option<String>,
@@ -42,15 +43,15 @@ struct Release {
     release: String,
 }
 
-/// The link of another member to a third one.
+/// The link between the member that supplied a [`RemoteView`] and one of its peers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct RemoteLink {
-    /// The third member.
+    /// The peer at the other end of the link.
     pub member: MemberId,
-    /// How long ago it was heard.
+    /// Time since the remote member last heard from this peer.
     pub heard: Duration,
-    /// Quality of the link; `None` if the member does not ping the third one.
+    /// Quality of the link. `None` if the remote member does not ping this peer.
     pub condition: Option<LinkCondition>,
 }
 

@@ -44,10 +44,10 @@ impl Builder {
         self.start_with(sockets, NewProcess::now()?, thread).await
     }
 
-    /// Like [`Builder::start`], on another transport than UDP and TCP. Ignores [`Builder::bind`].
+    /// Like [`Builder::start`], but uses a custom transport instead of UDP and TCP. Ignores [`Builder::bind`].
     ///
     /// # Errors
-    /// As [`Builder::start`]. [`NodeError::Setting`] if [`Builder::dedicated_thread`] is set.
+    /// The same as for [`Builder::start`]. [`NodeError::Setting`] if [`Builder::dedicated_thread`] is set.
     pub async fn start_on(self, transport: impl Transport) -> Result<Node, NodeError> {
         if self.dedicated_thread {
             let problem = "cannot move an open transport to another thread; use `start`";

@@ -8,7 +8,7 @@ use headcount_store::{EntryChange, Error, Key, MapName, MapWatch};
 
 use crate::store::{Changes, Store};
 
-/// A map that any member writes, and all read. Of two writes to an entry, the later one wins.
+/// A replicated map that every member can read and write. If writes to an entry conflict, the last write wins.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -21,8 +21,8 @@ use crate::store::{Changes, Store};
 /// # }
 /// ```
 ///
-/// Entries outlive the process that wrote them. Each write replaces the whole value. So give each thing an entry of its
-/// own: members that change parts of one value at the same time overwrite each other.
+/// Entries outlive the process that wrote them. Each write replaces the whole value, so keep data that changes
+/// independently in separate entries.
 #[derive(Clone, Debug)]
 pub struct SharedMap {
     store: Store,
@@ -30,9 +30,9 @@ pub struct SharedMap {
 }
 
 impl Store {
-    /// A shared map. With a lifetime, each entry is dropped so long after its last write, and so are the marks of
-    /// deleted ones. Without one, entries are kept for ever. All members must use the same lifetime: maps with
-    /// different ones are different maps.
+    /// Returns a handle to the shared map `name`. With a `lifetime`, each entry or tombstone expires that long after
+    /// its last write. With `None`, entries never expire. The lifetime is part of the map's identity, so all members
+    /// must pass the same value.
     pub fn map(&self, name: impl Into<Key>, lifetime: Option<Duration>) -> SharedMap {
         let seconds = lifetime.map_or(0, |lifetime| lifetime.as_secs().max(1));
         let lifetime_s = u32::try_from(seconds).unwrap_or(u32::MAX);
@@ -47,12 +47,12 @@ impl Store {
 }
 
 impl SharedMap {
-    /// Its name.
+    /// The name of the map.
     pub fn name(&self) -> &str {
         &self.name.name
     }
 
-    /// How long its entries live after their last write. `None`: for ever.
+    /// How long an entry is kept after its last write. `None` if entries never expire.
     pub fn lifetime(&self) -> Option<Duration> {
         let seconds = self.name.lifetime_s;
         (seconds > 0).then(|| Duration::from_secs(seconds.into()))
@@ -61,13 +61,14 @@ impl SharedMap {
     /// Writes an entry.
     ///
     /// # Errors
-    /// [`Error`] if the key, the value or all shared maps are too long; nothing has changed then.
+    /// [`Error`] if the key, the value or the total size of the shared maps exceeds its limit, or if the node has
+    /// stopped. The map is then unchanged.
     pub fn put(&self, key: impl Into<Key>, value: impl Into<Bytes>) -> Result<(), Error> {
         self.try_update(key, None, |_| Ok(Some(value.into()))).map(drop)
     }
 
-    /// Writes an entry with a time of its own, such as the time of the event that it tells of. Returns whether it is
-    /// the latest write; if not, nothing has changed.
+    /// Writes an entry with the timestamp `written` instead of the current time. Returns false and changes nothing if
+    /// the entry already has a later write.
     ///
     /// # Errors
     /// As [`SharedMap::put`], and if the time is more than an hour ahead.
@@ -80,11 +81,12 @@ impl SharedMap {
         self.try_update(key, Some(written), |_| Ok(Some(value.into())))
     }
 
-    /// Writes what `change` makes of the value that this member holds. `None` stands for no entry. The store is locked
-    /// meanwhile, so `change` must not use it.
+    /// Replaces an entry with the result of `change`, which receives this node's current value, or `None` if there is
+    /// no entry. Returning `None` deletes the entry. The store is locked while `change` runs, so `change` must not
+    /// block or use the store.
     ///
     /// # Errors
-    /// As [`SharedMap::put`].
+    /// The same as for [`SharedMap::put`].
     pub fn update(
         &self,
         key: impl Into<Key>,
@@ -93,11 +95,12 @@ impl SharedMap {
         self.try_update(key, None, |value| Ok(change(value))).map(drop)
     }
 
-    /// As [`SharedMap::update`], but changes nothing if `change` fails. `written` is the time of the write, by default
-    /// the present one. Returns whether it is the latest write; if not, nothing has changed.
+    /// Like [`SharedMap::update`], but `change` may fail, which leaves the entry unchanged. `written` is the timestamp
+    /// of the write, or `None` for the current time. Returns false and changes nothing if the entry already has a later
+    /// write.
     ///
     /// # Errors
-    /// As [`SharedMap::put_at`], and those of `change`.
+    /// The errors of [`SharedMap::put_at`], and any error that `change` returns.
     pub fn try_update<E: From<Error>>(
         &self,
         key: impl Into<Key>,
@@ -122,7 +125,7 @@ impl SharedMap {
     /// Deletes an entry.
     ///
     /// # Errors
-    /// [`Error`] if the key is too long.
+    /// [`Error`] if the key is invalid or the node has stopped.
     pub fn delete(&self, key: impl Into<Key>) -> Result<(), Error> {
         self.try_update(key, None, |_| Ok(None)).map(drop)
     }
@@ -139,7 +142,8 @@ impl SharedMap {
         entries.filter_map(|entry| Some((entry.key.clone(), entry.value.clone()?))).collect()
     }
 
-    /// Follows the entries. All present ones come first. A slow reader skips values that were overwritten meanwhile.
+    /// Returns a stream that yields all current entries, and then each change. A slow reader skips values that have
+    /// already been overwritten.
     pub fn watch(&self) -> Changes<EntryChange> {
         let mut watch = MapWatch::new(self.name.clone());
         self.store.follow(move |store| watch.next(store))

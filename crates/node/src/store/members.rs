@@ -9,13 +9,14 @@ use headcount_swim::{Member, Members};
 
 use crate::store::{Changes, Store, process};
 
-/// A member with the keys of that very process.
+/// A member, together with the keys that its current process has written.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MemberState {
     /// The member.
     pub member: Member,
-    /// Its keys, as far as they have arrived. A dead member has the last ones that did.
+    /// The member's keys that this node has received. For a member that has failed or left, these are its last known
+    /// keys.
     pub keys: Keys,
 }
 
@@ -23,16 +24,17 @@ pub struct MemberState {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ServingChange {
-    /// A process began to serve.
+    /// A member started serving.
     Added(MemberState),
-    /// Its keys, its tags or its address changed.
+    /// A serving member changed its keys, tags or address.
     Updated {
         /// The state that was reported last.
         previous: MemberState,
         /// The present state.
         current: MemberState,
     },
-    /// It stopped serving, died or restarted. This is the state that was reported last.
+    /// A member stopped serving, failed, left or restarted. Contains the state that the stream last reported for the
+    /// member.
     Removed(MemberState),
 }
 
@@ -43,17 +45,18 @@ impl Store {
         Some(MemberState::of(&self.inner.shared.member(name)?, &store))
     }
 
-    /// All of [`Node::members`](crate::Node::members), in any status, with the keys that this node holds at one moment.
+    /// A consistent snapshot of all members, in any status, each with the keys that this node has received from it.
     pub fn snapshot(&self) -> Vec<MemberState> {
         let store = self.lock();
         self.inner.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()
     }
 
-    /// Follows the members that [serve](Member::is_serving) and have all `required` keys. The present ones come first.
-    /// A slow reader skips states. Each look for changes takes time in proportion to the number of members.
+    /// Returns a stream of changes to the members that are [serving](Member::is_serving) and have all `required` keys.
+    /// The stream starts with the current members. A slow reader skips intermediate states. Each check for changes
+    /// takes time proportional to the number of members.
     ///
-    /// Keys arrive shortly after their member. Require one of [`Builder::initial_key`](crate::Builder::initial_key),
-    /// and a member has all of those when it is added.
+    /// A member's keys arrive shortly after it joins. To see a member only once all its [initial
+    /// keys](crate::Builder::initial_key) have arrived, list any one of them in `required`.
     pub fn watch_serving(&self, required: &[&str]) -> Changes<ServingChange> {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };

@@ -1,4 +1,4 @@
-//! Keys that travel with the members: each member writes its own, and all read them.
+//! An eventually consistent key-value store. Each member writes its own keys, and can read the keys of all members.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -11,12 +11,11 @@
 //! # }
 //! ```
 //!
-//! A write never waits. All live members have it soon, usually within a few protocol periods, and a member that was
-//! away gets it when it returns. After the node has stopped, writes reach nobody. Keys belong to a process: after a restart a member has none until it writes some.
-//! They are kept in memory only. What must be known together with the member itself, such as a role, belongs in its
-//! tags.
+//! A write returns at once, and usually reaches all live members within a few protocol periods. A disconnected member
+//! catches up when it returns. Writes fail after the node has stopped. Keys are kept in memory only, so a restarted
+//! member starts with no keys. Use tags for data that peers need as soon as they see the member, such as its role.
 //!
-//! Keys are not locks. Two members may both claim one thing, and each may read that no other does.
+//! Keys are not locks: two members can claim the same resource before either sees the other's claim.
 
 mod compare;
 mod flush;
@@ -60,7 +59,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a member is asked to confirm a revision.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The keys of all members. Cheap to clone; does not keep the node running.
+/// A handle to the key-value store, which holds the keys of all members. Cheap to clone; does not keep the node
+/// running.
 #[derive(Clone, Debug)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -119,20 +119,22 @@ impl Store {
         }
     }
 
-    /// Sets a key of this member. Returns the revision of its keys: see [`Store::spread`].
+    /// Sets a key of this member. Returns the revision of the write, which you can pass to [`Store::spread`] to wait
+    /// for delivery.
     ///
     /// # Errors
-    /// [`Error`] if the key, the value or all keys of this member are too long; nothing has changed then.
+    /// [`Error`] if the key, the value or the total size of this member's keys exceeds its limit, or if the node has
+    /// stopped. The store is then unchanged.
     pub fn set(&self, key: impl Into<Key>, value: impl Into<Bytes>) -> Result<u64, Error> {
         let mut batch = Batch::default();
         batch.set(key, value);
         self.write(batch)
     }
 
-    /// Sets a key of this member for some time. It is deleted then, unless it is set again.
+    /// Sets a key of this member that expires after `ttl`, unless it is set again before then.
     ///
     /// # Errors
-    /// As [`Store::set`].
+    /// The same as for [`Store::set`].
     pub fn set_for(
         &self,
         key: impl Into<Key>,
@@ -147,27 +149,28 @@ impl Store {
     /// Deletes a key of this member.
     ///
     /// # Errors
-    /// [`Error`] if the key is too long.
+    /// [`Error`] if the key is invalid or the node has stopped.
     pub fn delete(&self, key: impl Into<Key>) -> Result<u64, Error> {
         let mut batch = Batch::default();
         batch.delete(key);
         self.write(batch)
     }
 
-    /// Makes several changes. No member ever sees a part of them.
+    /// Applies a batch of changes atomically: every member sees either all of them or none.
     ///
     /// # Errors
-    /// As [`Store::set`].
+    /// The same as for [`Store::set`].
     pub fn write(&self, batch: Batch) -> Result<u64, Error> {
         let now = self.inner.clock.now();
         self.write_keys(batch, |store, batch| store.write(now, batch))
     }
 
-    /// Makes several changes if a key of this member still has the `expected` revision, from
-    /// [`Store::get_with_revision`]. `None` expects that there is no such key. Returns its revision after the write.
+    /// Compare-and-set: applies `batch` only if this member's `key` still has the `expected` revision, from
+    /// [`Store::get_with_revision`]. Pass `None` to require that the key does not exist. Returns the key's revision
+    /// after the write.
     ///
     /// # Errors
-    /// [`Error::Changed`] if it has another revision. Else as [`Store::set`].
+    /// [`Error::Changed`] if the key has a different revision, and the errors of [`Store::set`].
     pub fn write_if(
         &self,
         key: &str,
@@ -219,8 +222,8 @@ impl Store {
         all.map(|(member, key, value)| (member.clone(), key.clone(), value.clone())).collect()
     }
 
-    /// Follows the keys that begin with `prefix`. All present ones come first. A slow reader skips values that were
-    /// overwritten meanwhile, and never slows others.
+    /// Returns a stream that yields all current keys that begin with `prefix`, and then each change to such keys. A
+    /// slow reader skips overwritten values, and never delays other readers.
     pub fn watch(&self, prefix: &str) -> Changes {
         let mut watch = Watch::new(prefix);
         self.follow(move |store| watch.next(store))
@@ -234,9 +237,9 @@ impl Store {
         Changes { store: self.clone(), next: Box::new(next), changed }
     }
 
-    /// Waits until this node has received all keys and shared maps of its peers. After a join that usually takes a few
-    /// round trips, and it takes as long as the transfer does. If all members are new, it takes ten seconds from the
-    /// join. Cancel safe.
+    /// Waits until this node has received all keys and shared maps of its peers. This usually takes a few round trips
+    /// after the join, and longer if there is much data. If all members are new, it takes ten seconds from the join.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
@@ -250,8 +253,8 @@ impl Store {
         Err(NodeError::Stopped)
     }
 
-    /// Waits until all live members hold this revision of this member's keys, or until the deadline. Returns the names
-    /// of those that have not confirmed it. Asks each member, so it is for writes that must survive this process.
+    /// Waits until all live members have confirmed `revision` of this member's keys, or until the deadline. Returns the
+    /// names of the members that have not confirmed it. This contacts every member, so reserve it for important writes.
     /// Cancel safe.
     pub async fn spread(&self, revision: u64, deadline: Duration) -> Vec<Name> {
         let _ = timeout(deadline, self.until_confirmed(revision, ASK_INTERVAL)).await;
@@ -376,8 +379,8 @@ fn process(member: &Member) -> Owner {
 /// Finds the next change that a reader has not seen.
 type NextChange<T> = Box<dyn FnMut(&headcount_store::Store) -> Option<T> + Send + Sync>;
 
-/// Changes, from [`Store::watch`], [`Store::watch_serving`], [`SharedMap::watch`] or [`Store::subscribe`].
-/// Ends when the node stops.
+/// A stream of changes, returned by [`Store::watch`], [`Store::watch_serving`], [`SharedMap::watch`] or
+/// [`Store::subscribe`]. Ends when the node stops.
 pub struct Changes<T = Change> {
     store: Store,
     next: NextChange<T>,

@@ -15,10 +15,11 @@ use crate::store::{ASK_INTERVAL, Store};
 const REQUESTS_MAX: usize = 32;
 
 impl Store {
-    /// A read barrier: fetches the keys of each live member from that member. Later reads show every write that it
-    /// finished before this call. Returns the names of those that have not answered by the deadline, or have died.
+    /// A read barrier: fetches each live member's keys directly from that member. Later reads include every write that
+    /// those members completed before this call. Returns the names of the members that died or did not answer by the
+    /// deadline.
     ///
-    /// It opens a connection to each member, and does not cover shared maps. It is no lock: a member that this node
+    /// It opens a connection to each member, and does not cover shared maps. It is not a lock: a member that this node
     /// believes dead is not asked, and may be writing. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
         let mut missing: BTreeSet<Name> =

@@ -1,7 +1,7 @@
 //! Clusters in memory, to test what your program does when members fail.
 //!
-//! The nodes are real, the network between them is not: it loses, delays and cuts as the test says. On
-//! tokio's paused clock a minute of the cluster takes some milliseconds.
+//! Real nodes run on a simulated network, into which a test can inject loss, delays and partitions. With tokio's paused
+//! clock, a minute of cluster time takes milliseconds.
 //!
 //! ```
 //! use headcount::testing::Cluster;
@@ -76,7 +76,7 @@ struct Host {
     frozen: Option<Frozen>,
 }
 
-/// A node that stands still, as after `SIGSTOP`. Dropping this lets it go on.
+/// A guard that keeps a node paused, as `SIGSTOP` would. Dropping the guard resumes the node.
 #[derive(Debug)]
 #[must_use = "the node goes on when this is dropped"]
 pub struct Frozen {
@@ -85,7 +85,7 @@ pub struct Frozen {
     _requests: watch::Receiver<()>,
 }
 
-/// Stops a node until the result is dropped. Works on every transport.
+/// Pauses a node until the returned guard is dropped. Works on every transport.
 pub async fn freeze(node: &Node) -> Frozen {
     let (frozen, thawed) = oneshot::channel();
     // Fails only if the node has stopped.
@@ -94,7 +94,7 @@ pub async fn freeze(node: &Node) -> Frozen {
 }
 
 impl Cluster {
-    /// A cluster without nodes. `seed` determines everything that happens by chance.
+    /// Creates an empty cluster. `seed` seeds all random choices, so that a test is repeatable.
     pub fn new(seed: u64) -> Cluster {
         Cluster {
             network: Network::new(seed),
@@ -116,8 +116,8 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node, which joins through some of the others. A name that was used before is a restart, at the
-    /// same address. `configure` sets tags and whatever else your program sets.
+    /// Starts a node and lets it join the cluster. Reusing the name of a stopped node restarts that node at the same
+    /// address. `configure` can set tags and other builder options.
     ///
     /// # Panics
     /// If a node of this name runs, or a setting is invalid.
@@ -147,20 +147,20 @@ impl Cluster {
         node
     }
 
-    /// The latest node of this name.
+    /// The node with this name. After a restart, this is the new node.
     ///
     /// # Panics
-    /// If there was none.
+    /// If no node with this name was ever added.
     pub fn node(&self, name: &str) -> &Node {
         &self.host(name).node
     }
 
-    /// The running nodes, sorted by name. Frozen ones count.
+    /// The running nodes, including frozen nodes, sorted by name.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.hosts.values().filter(|host| host.runs()).map(|host| &host.node)
     }
 
-    /// Ends a node without a goodbye, as if its process had been killed.
+    /// Ends a node without a graceful leave, as if its process had been killed.
     pub async fn kill(&mut self, name: &str) {
         self.thaw(name);
         self.node(name).shutdown().await;
@@ -201,7 +201,7 @@ impl Cluster {
         self.network.change(&other, &one, |link| link.cut = true);
     }
 
-    /// Cuts the network from each of `from` to each of `to`, and not back.
+    /// Blocks traffic from the nodes in `from` to the nodes in `to`. The opposite direction is not affected.
     pub fn cut_one_way<N: AsRef<str>, M: AsRef<str>>(
         &self,
         from: impl IntoIterator<Item = N>,
@@ -210,7 +210,7 @@ impl Cluster {
         self.change(from, to, |link| link.cut = true);
     }
 
-    /// Loses this share of the datagrams, 0 to 1, from each of `from` to each of `to`.
+    /// Drops the given fraction (0 to 1) of the datagrams that the nodes in `from` send to the nodes in `to`.
     pub fn lose<N: AsRef<str>, M: AsRef<str>>(
         &self,
         share: f64,
@@ -220,7 +220,7 @@ impl Cluster {
         self.change(from, to, |link| link.loss = share);
     }
 
-    /// Delays everything from each of `from` to each of `to` by this time.
+    /// Delays all traffic from the nodes in `from` to the nodes in `to`.
     pub fn delay<N: AsRef<str>, M: AsRef<str>>(
         &self,
         delay: Duration,

@@ -26,10 +26,10 @@ const INBOX_MAX: usize = 4_096;
 /// At most this many streams wait for a node.
 const STREAMS_MAX: usize = 1_024;
 
-/// A network in memory. Clones are the same network.
+/// An in-memory network. Clones refer to the same network.
 ///
-/// [`Cluster`](crate::testing::Cluster) has one, with faults. Alone it serves to start nodes of your own
-/// with [`Builder::start_on`](crate::Builder::start_on).
+/// Use it to start nodes yourself with [`Builder::start_on`](crate::Builder::start_on). To inject faults, use
+/// [`Cluster`](crate::testing::Cluster) instead.
 #[derive(Clone, Debug)]
 pub struct Network(Arc<Mutex<State>>);
 
@@ -83,7 +83,7 @@ impl Network {
         })))
     }
 
-    /// Opens the port of a node.
+    /// Returns a transport that listens at the given address on this network.
     pub fn bind(&self, address: SocketAddr) -> Memory {
         let (datagram_arrived, streams) =
             (Arc::new(Notify::new()), Arc::new(Inbox::new(STREAMS_MAX)));

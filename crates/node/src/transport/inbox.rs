@@ -4,8 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// What arrived and was not taken yet: a bounded queue for transports whose datagrams or streams come
-/// from tasks of their own.
+/// A bounded queue of incoming datagrams or streams, for custom transports that receive them in background tasks.
 #[derive(Debug)]
 pub struct Inbox<T> {
     queue: Mutex<VecDeque<T>>,

@@ -53,11 +53,11 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
-    /// Waits until a datagram may be there.
+    /// Waits until a datagram may be ready for [`Transport::receive`]. Spurious wake-ups are allowed.
     fn readable(&self) -> impl Future<Output = ()> + Send;
 
-    /// Takes the next datagram, its length and its sender, without waiting. A datagram that is sent to
-    /// this address must reach the sender.
+    /// Copies the next datagram into `buffer` without waiting, and returns its length and the sender's address. The
+    /// address must be usable for replies.
     ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if there is none. Any other error is counted and logged.
@@ -87,11 +87,13 @@ pub trait Transport: Send + Sync + 'static {
         to: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send + 'static;
 
-    /// Whether the host at this address refuses datagrams, because nothing listens there. The future need not end otherwise.
-    /// Only a refusal of the flow that [`Transport::send`] uses counts, because a firewall may reject new flows.
+    /// Resolves to true if the peer's host rejects datagrams because nothing listens on the port. Otherwise the future
+    /// may stay pending. Probe from the socket that [`Transport::send`] uses, because a firewall may reject packets
+    /// from a new socket.
     ///
-    /// A [will](crate::Builder::will) proves a death only if this is true and [`Transport::connect`] is refused next. So a
-    /// transport that sends datagrams over its connections answers true. By default no death is proven.
+    /// [Fast crash detection](crate::Builder::will) declares a member dead only if this returns true and
+    /// [`Transport::connect`] is then refused. A transport that sends datagrams over its connections should always
+    /// return true. The default returns false, which disables fast crash detection.
     fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
         std::future::ready(false)
     }

@@ -52,10 +52,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection for datagrams is closed after this time without one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// TCP alone. All members of a cluster must use it, or none.
+/// A transport that uses only TCP. If one member of a cluster uses it, all members must.
 ///
-/// The sender of a datagram on an accepted connection is an address that stands for that connection. It is good for
-/// replies while the connection lasts, and for nothing else.
+/// For a datagram received on an inbound connection, the reported sender address identifies that connection. The
+/// address is valid only for replies, and only while the connection is open.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,

@@ -14,12 +14,12 @@ use crate::stats::Condition;
 pub struct HealthView {
     /// Name of the node.
     pub node: String,
-    /// Whether the node is part of its cluster. If not, the rest says nothing about the cluster.
+    /// Whether the node is part of its cluster. If not, the other fields say nothing about the cluster.
     #[serde(default)]
     pub joined: bool,
     /// `HEALTHY`, `DEGRADED`, `CRITICAL` or `FAILED`.
     pub level: String,
-    /// Share of the members that are present, 0 to 1.
+    /// Fraction of the members that are present, 0 to 1.
     pub share: f64,
     /// Number of members that are alive or suspect, including the node itself.
     pub present: usize,
@@ -30,20 +30,20 @@ pub struct HealthView {
     /// Why members are missing: `members_failed`, `cut_off` (network partition) or `isolated` (this
     /// node hears no other member). Null while no member is missing.
     pub cause: Option<String>,
-    /// Number of peers heard recently that hold the same view.
+    /// Number of recently contacted peers that hold the same view.
     pub agree: usize,
-    /// Number of peers heard recently.
+    /// Number of recently contacted peers.
     pub of: usize,
     /// Lifeguard's local health of the node: 0 is healthy, higher is worse.
     pub local_health: u8,
-    /// Early warning about the node itself, in percent.
+    /// The node's own early-warning score, from 0 (healthy) to 100.
     pub warning: u8,
     /// Names of the members with an early warning of 50 % or more.
     pub degrading: Vec<String>,
     /// What is wrong, as far as the node can tell, and what to do.
     #[serde(default)]
     pub problems: Vec<Problem>,
-    /// Members that the node heard directly and recently, sorted by name.
+    /// Members that the node has recently been in direct contact with, sorted by name.
     pub contacts: Vec<ContactView>,
 }
 
@@ -53,11 +53,11 @@ pub struct HealthView {
 pub struct ContactView {
     /// Name of the member.
     pub name: String,
-    /// Time since the member was last heard, in seconds.
+    /// Time since the member was last heard from, in seconds.
     pub heard_s: f64,
     /// Load that the member reports, in percent. Null if it reports none.
     pub load: Option<u8>,
-    /// Early warning about the member, in percent.
+    /// The member's early-warning score, from 0 (healthy) to 100.
     pub warning: u8,
     /// Link quality. Null if the node has not pinged the member recently.
     pub link: Option<LinkView>,
@@ -71,7 +71,7 @@ pub struct LinkView {
     pub latency_ms: Option<f64>,
     /// Jitter of the round-trip time, in milliseconds.
     pub jitter_ms: f64,
-    /// Share of recent pings without an ack in time, 0 to 1.
+    /// Fraction of recent pings without an ack in time, 0 to 1.
     pub loss: f32,
     /// Number of pings that `loss` is measured over.
     pub samples: u32,
@@ -127,7 +127,7 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 impl ContactView {
-    /// The live members that `node` heard recently.
+    /// Contact data for each live member that `node` has recently heard from.
     pub fn all(node: &Node, members: &Members) -> Vec<ContactView> {
         let (now, contacts) = (node.now(), node.contacts());
         let of = |member: &Member| {

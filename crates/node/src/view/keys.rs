@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// At most this many names are listed per key.
 const NAMES_MAX: usize = 8;
 
-/// Which live members have which keys, and which key encrypts what they send.
+/// The state of key rotation: which encryption keys the live members hold, and which they send with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeysView {
@@ -15,7 +15,7 @@ pub struct KeysView {
     pub keys: Vec<KeyView>,
 }
 
-/// One key.
+/// How widely one encryption key is installed and used.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyView {
@@ -23,16 +23,16 @@ pub struct KeyView {
     pub id: String,
     /// Number of live members that have the key.
     pub members: usize,
-    /// Number of live members that send with it.
+    /// Number of live members that encrypt their outgoing traffic with this key.
     pub used_by: usize,
-    /// Names of some live members that lack it.
+    /// Names of some live members that do not have this key.
     pub missing_on: Vec<String>,
-    /// Whether no live member sends with this key, and all still have a common one once it is gone.
+    /// Whether the key is safe to remove: no live member sends with it, and all live members share another key.
     pub removable: bool,
 }
 
 impl KeysView {
-    /// The keys of these members.
+    /// Summarizes the encryption keys of the given members.
     pub fn of(members: &Members) -> KeysView {
         let live: Vec<_> = members.live().collect();
         let mut ids: Vec<KeyId> =

@@ -1,5 +1,5 @@
-//! What a node knows, as documents for `serde`. The program `headcount` prints and serves the same: names end in
-//! their unit, and only new fields are ever added.
+//! Serializable snapshots of a node's state. The `headcount` binary uses the same documents for its JSON output and
+//! HTTP API. Field names end in their unit, such as `_ms`. Later releases may add fields, but never remove any.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -35,7 +35,7 @@ pub use quorum::QuorumView;
 pub use remote::RemoteDocument;
 pub use report::{ClusterReport, EventView, Figures, MemberReport, OutageView, ReportView};
 
-/// The view of one node.
+/// The cluster's membership as one node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct View {
@@ -49,26 +49,26 @@ pub struct View {
     pub joined: bool,
     /// Hash of the live members, 16 hexadecimal digits. Equal views have equal ids.
     pub view_id: String,
-    /// Number of peers heard recently that hold the same view.
+    /// Number of recently contacted peers that hold the same view.
     pub agree: usize,
-    /// Number of peers heard recently.
+    /// Number of recently contacted peers.
     pub of: usize,
-    /// Length of "recently", in seconds.
+    /// Length of the time window that `agree` and `of` cover, in seconds.
     pub window_s: f64,
     /// Number of members that are alive or suspect.
     pub live: usize,
-    /// Number of members that failed and have not returned. They may be alive behind a network
-    /// partition, with another view.
+    /// Number of members that failed and have not returned. They may be alive behind a network partition, with a
+    /// different view.
     pub failed_lately: usize,
-    /// While all peers heard agree: upper bound on the share of members with another view, with 95
-    /// % confidence. Null otherwise.
+    /// An upper bound, with 95 % confidence, on the fraction of members whose view differs from this node's. Null
+    /// unless all recently contacted peers agree.
     pub differing_at_most: Option<f64>,
     /// The result of a census, if one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub census: Option<CensusView>,
     /// All members, sorted by name. A failed member is listed for as long as it is missing.
     pub members: Vec<MemberView>,
-    /// Members that this node heard directly and recently, sorted by name.
+    /// Members that this node has recently been in direct contact with, sorted by name.
     #[serde(default)]
     pub contacts: Vec<ContactView>,
     /// What is wrong, as far as the node can tell, and what to do.
@@ -82,13 +82,13 @@ pub struct View {
 pub struct CensusView {
     /// Number of members that hold the same view, including the node that asked.
     pub agree: usize,
-    /// Number of members that hold another view.
+    /// Number of members that hold a different view.
     pub differ: usize,
     /// Number of distinct other views.
     pub other_views: usize,
     /// Number of members that did not answer.
     pub silent: usize,
-    /// Names of some members that hold another view.
+    /// Names of some members that hold a different view.
     pub differing: Vec<String>,
     /// Names of some members that did not answer.
     pub unheard: Vec<String>,
@@ -116,25 +116,25 @@ impl CensusView {
 pub struct MemberView {
     /// Name of the member.
     pub name: String,
-    /// Its address, for datagrams and streams.
+    /// The member's address, for datagrams and streams.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub address: SocketAddr,
     /// `alive`, `suspect`, `failed` or `left`.
     pub status: String,
-    /// How long it has had this status, in seconds.
+    /// How long the member has had this status, in seconds.
     #[serde(default)]
     pub since_s: f64,
     /// `starting`, `serving`, `draining` or `not_serving`.
     pub serving: String,
-    /// Empty if the member has no zone.
+    /// The member's failure zone. Empty if it has none.
     pub zone: String,
-    /// Rises with each restart, and with each return after a failure.
+    /// The member's generation, which increases when the member restarts or rejoins after a failure.
     pub generation: u64,
     /// Number of suspicions that the member refuted in this generation.
     pub incarnation: u32,
-    /// Its tags.
+    /// The member's tags.
     pub tags: BTreeMap<String, String>,
-    /// Why the member is suspect or failed. Null for others.
+    /// Why the member was suspected or declared failed. Null for any other status.
     #[serde(default)]
     pub accusation: Option<AccusationView>,
     /// The member has returned after a failure and gets no work yet.
@@ -143,13 +143,13 @@ pub struct MemberView {
     /// The member has not been declared failed, but this node cannot reach it.
     #[serde(default)]
     pub unreachable: bool,
-    /// No datagram passes between this node and the member, and only streams do.
+    /// Whether UDP fails between this node and the member, so that they communicate only over TCP.
     #[serde(default)]
     pub datagrams_lost: bool,
     /// Names of the members that report the member as unreachable.
     #[serde(default)]
     pub unreachable_from: Vec<String>,
-    /// Host of another process that has the member's name, and waits for it.
+    /// In a name conflict, the IP address of the second process that wants this member's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub namesake: Option<IpAddr>,
@@ -162,15 +162,15 @@ pub struct MemberView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClaimView {
-    /// Age of the claim, in seconds.
+    /// Time since this status change, in seconds.
     pub ago_s: f64,
-    /// `suspect` or `failed`. `alive`: the member refuted the suspicion or returned.
+    /// The new status: `suspect`, `failed`, or `alive` if the member refuted the suspicion or returned.
     pub status: String,
-    /// Generation of the claim.
+    /// The member's generation at the time of this status change.
     pub generation: u64,
-    /// Incarnation of the claim.
+    /// The member's incarnation at the time of this status change.
     pub incarnation: u32,
-    /// Why the member was suspect or failed. Null for others.
+    /// Why the member was suspected or declared failed. Null for any other status.
     pub accusation: Option<AccusationView>,
 }
 
@@ -180,7 +180,8 @@ pub struct ClaimView {
 pub struct AccusationView {
     /// The accuser: its name, or its id if the name is unknown here. Null if unknown.
     pub by: Option<String>,
-    /// `silent`, `refused` or `link` (a bad link). Null if unknown.
+    /// The reason for the accusation: `silent` (no answer), `refused` (port closed) or `link` (packet loss). Null if
+    /// unknown.
     pub reason: Option<String>,
     /// Time from the member's last ack to the accusation, in seconds. Null if unknown.
     pub last_ack_s: Option<f64>,
@@ -206,7 +207,8 @@ impl View {
         }
     }
 
-    /// The view of the node called `node`, at `now` on that node's clock. It lists only `members`.
+    /// Builds a view from the snapshot `members` alone. `node` is the name of the node that took the snapshot, and
+    /// `now` is the time on its clock.
     pub fn new(node: &str, members: &Members, now: Time) -> View {
         View::with_members(
             node,
@@ -255,7 +257,7 @@ impl MemberView {
         Some(MemberView::new(member, &Names::of(listing.iter()), node.now()))
     }
 
-    /// The members of these events, as `node` knew them then. One for each event that has a member.
+    /// Returns a view of the member that each event concerns, as of that event. Events without a member are skipped.
     pub fn of_events(node: &Node, events: &[Event]) -> Vec<MemberView> {
         let (listing, now) = (node.listing(), node.now());
         let names = Names::of(listing.iter());
@@ -263,7 +265,7 @@ impl MemberView {
         about.map(|member| MemberView::new(member, &names, now)).collect()
     }
 
-    /// Conditions in addition to the status, as this node sees them.
+    /// Labels for the conditions that apply to the member in addition to its status, such as being unreachable.
     pub fn conditions(&self) -> Vec<&'static str> {
         [
             (self.recovering, "recovering"),

@@ -12,9 +12,9 @@ pub struct QuorumView {
     pub verdict: String,
     /// Whether the node has quorum. Never true with the basis `learned`.
     pub majority: bool,
-    /// What the majority is of: `voters`, `expected_size` or `learned` (the known members).
+    /// How the voters are defined: `voters`, `expected_size` or `learned` (the known members).
     pub basis: String,
-    /// Number of voters heard within the detection time.
+    /// Number of voters that answered within the detection time.
     pub heard: usize,
     /// Number of voters.
     pub of: usize,
@@ -25,7 +25,7 @@ pub struct QuorumView {
     /// Remaining lease in seconds: how long the majority lasts without further answers. Null
     /// without a majority.
     pub lease_s: Option<f64>,
-    /// Names of the voters that were not heard.
+    /// Names of the voters that did not answer.
     pub silent: Vec<String>,
 }
 

@@ -6,24 +6,24 @@ use super::{ContactView, LinkView, MemberView, Names, show_id};
 use crate::node::Node;
 use crate::shared::remote_view::{RemoteLink, RemoteView};
 
-/// What another member sees, as it told this node.
+/// Another member's view of the cluster, in serializable form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RemoteDocument {
     /// Name of the other member.
     pub node: String,
-    /// Whether it is part of its cluster.
+    /// Whether the remote member has joined its cluster.
     pub joined: bool,
-    /// Hash of the live members in its view.
+    /// Hash of the live members in the remote member's view.
     pub view_id: String,
-    /// All members in its view, sorted by name.
+    /// All members in the remote member's view, sorted by name.
     pub members: Vec<MemberView>,
-    /// Members that it heard lately. Without `load`, `warning` and `phi`, which it does not tell.
+    /// The peers that the remote member has recently heard from. Their `load`, `warning` and `phi` are not reported.
     pub contacts: Vec<ContactView>,
 }
 
 impl RemoteDocument {
-    /// Converts an answer that `node` got.
+    /// Converts a remote view that `node` has fetched into its serializable form.
     pub fn new(view: &RemoteView, node: &Node) -> RemoteDocument {
         RemoteDocument::at(view, node.now())
     }

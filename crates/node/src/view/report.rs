@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 pub struct ReportView {
     /// Name of the node whose history this is.
     pub node: String,
-    /// When it was, in Unix milliseconds.
+    /// When the report was made, in Unix milliseconds.
     pub at_ms: u64,
-    /// Since when, in Unix milliseconds.
+    /// When the node began to record history, in Unix milliseconds. Null if it has not begun.
     pub since_ms: Option<u64>,
-    /// How long the node has watched.
+    /// Total time for which the node has observed the cluster, in seconds.
     pub watched_s: f64,
-    /// Number of gaps in that time.
+    /// Number of times that observation was interrupted because the node was stopped or isolated.
     pub gaps: u64,
-    /// All members together.
+    /// Reliability totals for the whole cluster.
     pub cluster: ClusterReport,
-    /// Each member.
+    /// The report for each member.
     pub members: Vec<MemberReport>,
 }
 
@@ -37,21 +37,21 @@ pub struct ClusterReport {
     pub down: usize,
     /// Number of members that left.
     pub left: usize,
-    /// Number of members not seen since the node itself was down.
+    /// Number of members that the node has not seen since its own restart.
     pub unseen: usize,
     /// Number of current outages.
     pub outages_now: usize,
     /// Mean of the members' availabilities, 0 to 1.
     pub availability_mean: Option<f64>,
-    /// The least availability.
+    /// The lowest availability of any member, 0 to 1.
     pub availability_min: Option<f64>,
-    /// The member that has it.
+    /// Name of the member with the lowest availability.
     pub availability_min_member: Option<String>,
     /// Members dropped because the history was full.
     pub members_dropped: u64,
     /// Events not recorded because the history was full.
     pub events_refused: u64,
-    /// Counts and estimates.
+    /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
     #[serde(flatten)]
     pub figures: Figures,
 }
@@ -64,11 +64,11 @@ pub struct MemberReport {
     pub name: String,
     /// `up`, `down`, `left` or `unseen`.
     pub presence: String,
-    /// Since when, in Unix milliseconds.
+    /// When the member was first seen, in Unix milliseconds.
     pub since_ms: u64,
     /// The current outage.
     pub outage: Option<OutageView>,
-    /// Counts and estimates.
+    /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
     #[serde(flatten)]
     pub figures: Figures,
     /// The last events of the member, if requested.
@@ -80,11 +80,11 @@ pub struct MemberReport {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OutageView {
-    /// Since when, in Unix milliseconds.
+    /// When the outage began, in Unix milliseconds.
     pub since_ms: u64,
-    /// How much of it the node observed.
+    /// How long the node has observed the outage, in seconds.
     pub seen_s: f64,
-    /// Whether the node observed all of it.
+    /// Whether the node saw the outage begin.
     pub witnessed: bool,
 }
 
@@ -92,64 +92,64 @@ pub struct OutageView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EventView {
-    /// When it was, in Unix milliseconds.
+    /// When the event happened, in Unix milliseconds.
     pub at_ms: u64,
-    /// What happened, as `failed`.
+    /// The kind of event, such as `joined` or `failed`.
     pub event: String,
-    /// The process, 16 hexadecimal digits, if known.
+    /// The instance id of the member's process, as 16 hexadecimal digits. Null if unknown.
     pub instance: Option<String>,
 }
 
-/// Counts, and the estimates derived from them.
+/// Failure counts, uptime and downtime, and the reliability estimates derived from them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Figures {
-    /// Uptime and downtime together.
+    /// Observed uptime plus downtime, in seconds.
     pub observed_s: f64,
-    /// Observed uptime.
+    /// Observed uptime, in seconds.
     pub up_s: f64,
-    /// Observed downtime.
+    /// Observed downtime, in seconds.
     pub down_s: f64,
-    /// How often it was declared dead.
+    /// Number of times that a member was declared failed.
     pub failures: u64,
-    /// How often it returned from a failure.
+    /// Number of times that a member returned after a failure.
     pub recoveries: u64,
-    /// How often another process took the name.
+    /// Number of times that a member restarted as a new process.
     pub restarts: u64,
-    /// How often it was suspected.
+    /// Number of times that a member was suspected.
     pub suspicions: u64,
     /// Failures within ten minutes of the last recovery.
     pub flaps: u64,
     /// Uptime / (uptime + downtime).
     pub availability: Option<f64>,
-    /// Mean time between failures.
+    /// Mean time between failures, in seconds.
     pub mtbf_s: Option<f64>,
-    /// Number of failures behind it.
+    /// Number of failures on which `mtbf_s` is based.
     pub mtbf_samples: u64,
-    /// `none`, `low`, `medium` or `high`.
+    /// Confidence in `mtbf_s`: `none`, `low`, `medium` or `high`.
     pub mtbf_confidence: String,
-    /// Lower end of its 95 % interval.
+    /// Lower bound of the 95 % confidence interval of `mtbf_s`.
     pub mtbf_at_least_s: Option<f64>,
-    /// Upper end of its 95 % interval.
+    /// Upper bound of the 95 % confidence interval of `mtbf_s`.
     pub mtbf_at_most_s: Option<f64>,
-    /// Mean time to recovery.
+    /// Mean time to recovery, in seconds.
     pub mttr_s: Option<f64>,
-    /// Number of outages behind it.
+    /// Number of outages on which `mttr_s` is based.
     pub mttr_samples: u64,
-    /// `none`, `low`, `medium` or `high`.
+    /// Confidence in `mttr_s`: `none`, `low`, `medium` or `high`.
     pub mttr_confidence: String,
-    /// The longest outage.
+    /// The longest outage, in seconds.
     pub longest_outage_s: Option<f64>,
     /// Failures per day of observation.
     pub failures_per_day: Option<f64>,
-    /// Lower end of its 95 % interval.
+    /// Lower bound of the 95 % confidence interval of `failures_per_day`.
     pub failures_per_day_at_least: Option<f64>,
-    /// Upper end of its 95 % interval.
+    /// Upper bound of the 95 % confidence interval of `failures_per_day`.
     pub failures_per_day_at_most: Option<f64>,
 }
 
 impl ReportView {
-    /// Converts the report of `node`.
+    /// Converts the reliability report of `node` into its serializable form.
     pub fn new(node: &str, report: &HistoryReport) -> ReportView {
         ReportView {
             node: node.to_owned(),
@@ -172,7 +172,7 @@ impl ReportView {
         self
     }
 
-    /// Keeps only one member. `None` if the report does not contain it.
+    /// Narrows the report to the named member. Returns `None` if the report does not contain that member.
     pub fn of_member(mut self, name: &str) -> Option<ReportView> {
         self.members.retain(|member| member.name == name);
         (!self.members.is_empty()).then_some(self)
@@ -227,7 +227,7 @@ impl EventView {
 }
 
 impl Figures {
-    /// The figures of these totals.
+    /// Computes the counts and estimates from the given totals.
     pub fn new(totals: &Totals) -> Figures {
         let Totals { failures, recoveries, restarts, suspicions, flaps, .. } = *totals;
         let (mtbf, mttr, frequency) = (totals.mtbf(), totals.mttr(), totals.frequency());

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::limits::{Limits, is_reserved};
 use crate::store::Store;
 
-/// Several changes that all members see at once.
+/// A set of changes that is applied atomically: every member sees either all of them or none.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     changes: BTreeMap<Key, (Option<Bytes>, Option<Duration>)>,
@@ -24,7 +24,7 @@ impl Batch {
         self
     }
 
-    /// Sets the value of a key. The key is deleted after this time, unless it is set again.
+    /// Sets the value of a key. The key is deleted after `ttl`, unless it is set again.
     pub fn set_for(
         &mut self,
         key: impl Into<Key>,
@@ -48,10 +48,10 @@ impl Batch {
     }
 }
 
-/// The write that gave a key its value. Another value has another one, also after a restart.
+/// Identifies the write that gave a key its current value. Revisions are never reused, even after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRevision {
-    /// The process that wrote it.
+    /// The instance id of the process that wrote the value.
     pub instance: Instance,
     /// The revision of the write.
     pub revision: u64,

@@ -8,23 +8,25 @@ use crate::config::{ConfigError, within};
 /// At most this many voters. Also the largest expected size.
 pub const VOTERS_MAX: usize = 101;
 
-/// The members of which a majority is counted. It must be the same at every node of a cluster. See
+/// Defines which members count towards a quorum. The setting must be the same at every node of a cluster. See
 /// `docs/quorum.md`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Electorate {
-    /// All known members: the live ones, and those that failed within the last 24 h and have
-    /// neither returned nor left. Advisory: a majority of them is shown, but never asserted.
+    /// All known members count: live members, and members that failed within the last 24 h and have not left. The
+    /// resulting verdict is only advisory, and `is_majority` is always false.
     #[default]
     Learned,
-    /// These members, 1 to 101, by name. They count even if they have failed or left. Two processes
-    /// with the same one of these names must never run at the same time.
+    /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or left. Never run two
+    /// processes with the same voter name at once.
     Voters(Vec<Name>),
-    /// Members with any names. At most this many, 1 to 101, may ever run at the same time.
+    /// A quorum is a majority of this cluster size, 1 to 101, whatever the members' names. Never run more members than
+    /// this at once.
     ExpectedSize(usize),
 }
 
 impl Electorate {
-    /// The kind of this electorate.
+    /// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known
+    /// members.
     pub fn basis(&self) -> Basis {
         match self {
             Electorate::Learned => Basis::Learned,

@@ -29,9 +29,9 @@ pub enum Detector {
     /// is fixed. There is no local health, no nack and no buddy system. After a lost ping, it also
     /// pings over a stream.
     Swim,
-    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local
-    /// health waits longer, confirmations shorten a suspicion, relays send nacks, and each datagram
-    /// to a suspect has the claim that it is suspected (buddy system).
+    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local health waits longer,
+    /// confirmations shorten a suspicion, relays send nacks, and each datagram to a suspect tells it about the
+    /// suspicion (buddy system).
     Lifeguard,
     /// Eight other members observe each member. An observer that gets no ack asks the others. A
     /// member has failed if none of them has an ack within [`Config::detection_time`].
@@ -61,18 +61,19 @@ impl Detector {
     }
 }
 
-/// How two nodes make their member tables equal.
+/// The anti-entropy method with which two nodes synchronize their member tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Exchange {
-    /// The whole table in a datagram, if it fits. Otherwise set reconciliation by sketches, and
-    /// whole tables over a stream if there are too many differences or sketches get lost.
+    /// Sends the whole table if it fits into one datagram. Otherwise finds the differences by set reconciliation, and
+    /// falls back to sending whole tables over a stream if that fails.
     #[default]
     Auto,
-    /// The whole table: in a datagram if it fits, otherwise over a stream.
+    /// Always sends the whole table: in a datagram if it fits, otherwise over a stream.
     Full,
-    /// Always sketches. A stream only if they do not reveal the differences.
+    /// Always finds the differences by set reconciliation, using compact summaries (sketches). Falls back to a stream
+    /// if that fails.
     Sketch,
-    /// Always whole tables over a stream.
+    /// Always sends whole tables over a stream.
     Stream,
 }
 
@@ -97,28 +98,29 @@ impl Exchange {
     }
 }
 
-/// The configuration of an engine. All members of a cluster should use the same values, and must
-/// use the same `cluster`.
+/// The configuration of the membership protocol. All members of a cluster should use the same values, and must use the
+/// same `cluster`.
 ///
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The cluster of this node. Frames of other clusters are dropped and counted.
     pub cluster: ClusterId,
-    /// The name of the cluster, for nodes of another one that call this node. May be empty.
+    /// The cluster's name, which is reported to nodes of other clusters that contact this node by mistake. May be
+    /// empty.
     pub cluster_name: String,
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
-    /// `observers` only: a member has failed if no observer had an ack for this time. A pause that
-    /// is shorter by a period is never a failure. 4 to 30 periods, default 5 periods.
+    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member survives
+    /// any pause up to this time minus one period. 4 to 30 periods, default 5 periods.
     pub detection_time: Duration,
     /// The protocol period T. `swim` and `lifeguard` probe one member per period. 10 ms to 60 s,
     /// default 1 s.
     pub period: Duration,
-    /// `swim` and `lifeguard` only: the longest period, on links with little loss and jitter. On
-    /// other links the period shrinks to [`Config::period`]. The probe timeout then follows the
-    /// RTT, and a ping is sent twice if links lose datagrams. 1 to 10 periods. Default 1: the
-    /// period is fixed, and so is [`Config::probe_timeout`].
+    /// The upper limit of an adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
+    /// [`Config::period`]. The default equals [`Config::period`], which turns adaptation off. With a larger value, the
+    /// period grows towards this limit on good links, [`Config::probe_timeout`] adapts to the round-trip time, and
+    /// pings are sent twice on lossy links.
     pub period_max: Duration,
     /// How long a direct ping may take before relays are asked. 1 ms to three quarters of the
     /// period, so that relays have time to answer. Default half a period.
@@ -139,44 +141,43 @@ pub struct Config {
     pub gossip_interval: Duration,
     /// The fanout: each gossip round goes to this many random peers. 1 to 64, default 3.
     pub gossip_fanout: usize,
-    /// How long a failed member counts as missing if it does not return. It is then taken for replaced. One
-    /// detection time to a year, default 24 h.
+    /// How long a failed member counts as missing, which lowers the cluster's health. Range: the detection time to one
+    /// year. Default 24 h.
     pub missing_ttl: Duration,
-    /// A node gossips each claim to this many peers, whatever the size of the cluster. Table hashes
-    /// then reveal the few members that no copy has reached: a share of e^-copies. While many members
-    /// keep changing, these wait for a table exchange. 1 to 64, default 4.
+    /// The number of peers to which a node gossips each membership update, whatever the size of the cluster. Gossip
+    /// misses a fraction of about e^-copies of the members, which get the update by anti-entropy instead. 1 to 64,
+    /// default 4.
     pub copies: u32,
-    /// How two nodes make their member tables equal. Default [`Exchange::Auto`].
+    /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub exchange: Exchange,
     /// Time between comparisons of table hashes with a random peer. They find differences even if
     /// there is no other traffic. One period to a day, default 4 periods.
     pub exchange_interval: Duration,
-    /// Time between attempts to reach a failed member and a seed. They never end. One period to a
-    /// day, default 3 periods.
+    /// Time between attempts to reach a failed member and a seed. The node never stops trying. One period to a day,
+    /// default 3 periods.
     pub reconnect_interval: Duration,
-    /// A claim that a member has failed is verified with that member if it is older than this. 0 to
-    /// a day, default 5 periods.
+    /// If a report of a member's failure is older than this, the node probes the member before it accepts the report. 0
+    /// to a day, default 5 periods.
     pub check_age: Duration,
-    /// Whether old or contradicted claims of a death are verified with the member before they are
-    /// accepted. Default true. Without it, the two sides of a healed partition declare each other
-    /// dead.
+    /// Whether the node probes a member before it accepts an old or contradicted report of the member's failure.
+    /// Default true. Without it, the two sides of a healed partition declare each other dead.
     pub checks: bool,
-    /// Spreads claims and tables as memberlist does, to repeat the figures of the Lifeguard paper.
-    /// Default `None`.
+    /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier. Intended for
+    /// reproducing the results of the Lifeguard paper. Default `None`.
     ///
     /// - Gossip rounds follow a regular clock.
     /// - Members that failed within the last 30 periods get gossip, too.
-    /// - Each claim goes to this many peers times log10 of the cluster's size.
+    /// - Each update goes to a number of peers equal to the multiplier times log10 of the cluster's size.
     /// - Whole tables are exchanged with a random member at each exchange interval, which should be
     ///   30 periods. Hashes are not compared.
-    /// - Outdated claims get no answer.
+    /// - Outdated updates get no answer.
     #[cfg(feature = "calibration")]
     pub memberlist_retransmit: Option<u32>,
     /// At most this many bytes per datagram, without IP and UDP headers. 512 to 65,507, default
     /// 1,400.
     pub datagram_budget: usize,
-    /// The members of which a majority is counted. Default [`Electorate::Learned`], with which no
-    /// majority is asserted.
+    /// Which members count towards a quorum. With the default, [`Electorate::Learned`], the node never reports a
+    /// majority.
     pub electorate: Electorate,
     /// The bounds of the member table.
     pub limits: Limits,
@@ -188,9 +189,9 @@ pub struct Config {
 pub struct ConfigError {
     /// The name of the setting.
     pub field: &'static str,
-    /// Its value.
+    /// The rejected value.
     pub value: String,
-    /// The values that it may have.
+    /// A description of the allowed values.
     pub range: String,
 }
 
@@ -268,7 +269,7 @@ impl Config {
     /// Checks that every setting is in its range.
     ///
     /// # Errors
-    /// Returns the first setting that is not.
+    /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
         let ms = Duration::from_millis;
         let minute = Duration::from_secs(60);

@@ -37,15 +37,14 @@ pub struct Identity {
     pub keys: KeyIds,
 }
 
-/// A setting or attribute that the engine cannot use. It is the caller's mistake, and nothing has
-/// changed.
+/// An invalid protocol setting or member attribute. The operation had no effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A setting is out of range.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node's own attributes break a bound.
+    /// This node's attributes, such as its tags or zone, exceed a limit.
     #[error(transparent)]
     Attributes(#[from] AttributesError),
     /// The node's own record would not fit a datagram.

@@ -2,18 +2,18 @@
 
 use headcount_state::MemberId;
 
-/// The answers of the live members, this node included.
+/// The result of a census, which asks every live member whether it sees the same members as this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
     /// Number of members with this node's view, including this node if it is a member.
     pub agree: usize,
-    /// Number of members with another view.
+    /// Number of members with a different view.
     pub differ: usize,
-    /// Number of different other views.
+    /// Number of distinct views among the members that disagree with this node.
     pub other_views: usize,
     /// Number of members that did not answer, or joined too late to be asked.
     pub silent: usize,
-    /// Some members with another view, at most 16, in id order.
+    /// Some members with a different view, at most 16, in id order.
     pub differing: Vec<MemberId>,
     /// Some members that did not answer, at most 16, in id order.
     pub unheard: Vec<MemberId>,

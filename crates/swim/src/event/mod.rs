@@ -20,11 +20,9 @@ use crate::member::{Member, Members};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// The members when a stream of events begins: always its first event. Streams report it, the engine
-    /// does not.
+    /// The current members. This is always the first event of a stream.
     Snapshot(Members),
-    /// The reader of a stream of events was too slow and missed some. Continue from these members. Streams
-    /// report it, the engine does not.
+    /// The reader was too slow and has missed events. Rebuild your state from the members in this event.
     Gap {
         /// Number of events missed.
         missed: u64,
@@ -45,19 +43,18 @@ pub enum Event {
     Recovered(Member),
     /// A member was replaced by a new process with the same name.
     Restarted(Member),
-    /// Name conflict: another process took the name of a member that was alive and knew of it. Both may
-    /// still run.
+    /// Name conflict: a new process has taken over the name of a live member. Both processes may still be running.
     NameTaken {
-        /// The member, as the process that has the name now.
+        /// The member record of the process that now has the name.
         member: Member,
-        /// The address of the process that had it.
+        /// The address of the process that previously had the name.
         from: SocketAddr,
     },
-    /// The recovery of a member has ended, so it may get work again. See
+    /// A member that returned after a failure has finished its waiting time, and may get work again. See
     /// [`Member::recovering_until`].
     RecoveryEnded(Member),
-    /// This node cannot reach the member, though others can, or it cannot reach any member. The
-    /// member stays alive, but gets no work from this node.
+    /// This node cannot reach a live member, either because the link between the two is broken or because this node is
+    /// isolated. The member stays alive, but gets no work from this node.
     Unreachable(Member),
     /// This node reaches the member again.
     Reachable(Member),
@@ -72,12 +69,12 @@ pub enum Event {
     Isolated,
     /// This node hears other members again after an isolation.
     Reconnected,
-    /// Several members were lost together, and none of their ports refused connections. That
-    /// suggests a network partition. Each of them also has its own `Failed`.
+    /// Several members were lost together, and none of their ports refused connections. That suggests a network
+    /// partition. A `Failed` event is also reported for each member.
     CutOff {
         /// Number of members lost.
         lost: usize,
-        /// Number of members before, including this node.
+        /// Number of members before the loss, including this node.
         of: usize,
     },
     /// A network partition has healed: lost members are back as the same processes. After an
@@ -95,91 +92,91 @@ pub enum Event {
         /// The current health.
         health: ClusterHealth,
     },
-    /// Early warning: a member, or this node, is strained and may fail soon. Membership does not
-    /// change. Reported by each node that receives the warning, once until the member is steady
-    /// again.
+    /// Early warning: a member, or this node, is strained and may fail soon. Membership does not change. The event is
+    /// not repeated for the member until after [`Event::Steady`].
     Degrading {
         /// The member.
         member: Member,
-        /// How strained the member is, in percent: at least 50.
+        /// The member's early-warning score, 50 to 100. Higher is worse.
         warning: u8,
     },
-    /// A degrading member has not been strained for ten periods.
+    /// The early warning of [`Event::Degrading`] has ended: the member has been healthy for ten protocol periods.
     Steady(Member),
-    /// No datagram passes between this node and a member, and streams do: a firewall blocks UDP, or the two
-    /// use different families of addresses. The member stays alive by its streams. Both sides report this.
+    /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the two may use different
+    /// IP versions. The member stays alive over TCP. Both nodes report this event.
     DatagramsLost {
         /// The member.
         member: Member,
-        /// Whether only the datagrams of this node get lost. False: at least those of the member do.
+        /// True if only the datagrams from this node to the member are lost. False if the loss affects the opposite
+        /// direction, or both.
         outgoing: bool,
     },
     /// Large datagrams of this node get lost, and small ones arrive. The network has a smaller MTU than
     /// [`Config::datagram_budget`](crate::Config::datagram_budget) needs. Tables then go by stream.
     LargeDatagramsLost {
-        /// The largest size of a datagram.
+        /// The configured maximum size of a datagram, in bytes.
         bytes: usize,
     },
     /// Datagrams pass between this node and a member again.
     DatagramsPass(Member),
-    /// All peers heard lately have the same view as this node.
+    /// All recently contacted peers have the same view as this node.
     Agreed {
-        /// Number of these peers.
+        /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// Some peers heard lately have another view than this node.
+    /// Some recently contacted peers have a different view than this node.
     Diverged {
         /// Number of peers with the same view.
         agree: usize,
-        /// Number of peers heard lately.
+        /// Number of recently contacted peers.
         heard: usize,
     },
-    /// Name conflict: this live member is another process with this node's name. This node is no member until
-    /// that process is dead.
+    /// Name conflict: another process, given in this event, holds this node's name. This node stays out of the cluster
+    /// until that process has ended.
     Displaced(Member),
-    /// Name conflict: another live process has the name of this member. It is no member until this one is
-    /// dead. Each node reports this when that process first calls it.
+    /// Name conflict: a second process wants the name of a live member, and cannot join until that member has ended.
+    /// Each node reports this when the second process first contacts it.
     NameWanted {
         /// The member.
         member: Member,
-        /// The host of the other process.
+        /// The IP address of the process that wants the name.
         by: IpAddr,
     },
     /// This node is a member again after it was displaced or evicted.
     Returned,
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
-    /// This node hears a member that failed. The process waits to rejoin, or nobody reaches it at its
-    /// advertised address. Reported once for each process.
+    /// This node still receives packets from a member that was declared failed. The member is either waiting to rejoin,
+    /// or unreachable at its advertised address. Reported once for each process.
     StillHeard {
         /// The member.
         member: Member,
-        /// The host from which its datagrams come.
+        /// The source IP address of the member's datagrams.
         from: IpAddr,
     },
-    /// The clock of this node differs by more than a minute from those of most peers with which it exchanged
-    /// tables. One of them is wrong.
+    /// This node's wall clock differs by more than a minute from the clocks of most peers that it has synchronized
+    /// with.
     ClockDiffers {
-        /// By how much.
+        /// The difference between this node's clock and the peers' clocks.
         by: Duration,
         /// Whether this node's clock is behind.
         behind: bool,
     },
-    /// This node runs, but was declared dead with its own will. It goes on under another instance, which others see as a
-    /// restart, and gives no more wills.
+    /// Fast crash detection has wrongly declared this node dead. The node continues with a new instance id, which peers
+    /// see as a restart, and turns fast crash detection off for itself.
     WillUsed,
-    /// No member reaches this node at its advertised address, though this node hears them. If they declare it
-    /// failed, it rejoins once a ping arrives, or tries again after ten minutes.
+    /// This node receives packets from other members, but none of them can reach its advertised address. If they
+    /// declare this node failed, it rejoins once a ping arrives, or tries again after ten minutes.
     NotReached {
-        /// The address.
+        /// This node's advertised address.
         address: SocketAddr,
     },
     /// Rejoin back-off: this node was declared failed, and its link is lossy or no member reaches it.
     /// It rejoins once its links have been good for `wait`.
     BackingOff {
-        /// Why it was declared failed.
+        /// Why this node was declared failed.
         reason: Reason,
-        /// How long its links must be good.
+        /// How long this node's links must stay healthy before it rejoins.
         wait: Duration,
     },
     /// The cluster has new parameters, or this node has joined and adopted those of the cluster.
@@ -190,16 +187,16 @@ pub enum Event {
         detection_time: Duration,
         /// The protocol period.
         period: Duration,
-        /// The member that changed them. `None`: unchanged since the cluster started, or the member is
-        /// unknown here.
+        /// The member that changed the parameters. `None` if they were never changed, or if this node does not know
+        /// that member.
         by: Option<Name>,
     },
-    /// This node is now on another side of a majority than before, or the number of members has
-    /// risen above the expected size or fallen back to it.
+    /// This node's quorum verdict has changed, for example from majority to minority. Also reported when the number of
+    /// members exceeds the expected size, or returns to it.
     QuorumChanged {
         /// The current verdict.
         verdict: QuorumVerdict,
-        /// The votes behind it.
+        /// The vote counts on which the verdict is based.
         quorum: QuorumCount,
     },
     /// The result of an attempt to join through a seed.
@@ -217,9 +214,10 @@ pub enum Event {
         /// Number of peers that acknowledged.
         acknowledged: usize,
     },
-    /// A bounded part of the engine is 70 % full. Reported once until it is less than half full.
+    /// An internal queue or table has reached 70 % of its capacity. The event is not repeated until usage has fallen
+    /// below 50 %.
     NearlyFull {
-        /// Name of the part.
+        /// The name of the queue or table.
         what: &'static str,
         /// Number of entries.
         len: usize,
@@ -330,16 +328,16 @@ pub enum SeedError {
     /// The address is this node's own.
     #[error("this is the address of the node itself; use another member as a seed")]
     Myself,
-    /// The process at the address has no key of this node.
+    /// The seed shares no encryption key with this node.
     #[error("no common key: {0}")]
     NoCommonKey(String),
     /// There was no answer in time, or the connection broke.
     #[error("no answer: {0}")]
     Unreachable(String),
-    /// The seed refused.
+    /// The seed answered, but rejected the join.
     #[error("the seed refused: {detail}")]
     Rejected {
-        /// The kind of reason.
+        /// The reason for the rejection, as a code.
         code: RefuseCode,
         /// The reason as text.
         detail: String,

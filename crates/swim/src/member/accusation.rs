@@ -2,21 +2,20 @@
 
 use headcount_state::{Evidence, MemberId, Status, Time};
 
-/// A claim that a member is suspect or failed, or the member's answer to one.
+/// A status change in a member's failure history: a suspicion, a failure, or the member's refutation of either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    /// When the claim was made, on the time line of this node.
+    /// When the status changed, on this node's clock.
     pub at: Time,
-    /// Suspect or failed. Alive if the member refuted the accusation or returned, and left if it
-    /// left.
+    /// The new status: `Suspect` or `Failed` for an accusation, `Alive` for a refutation or return, and `Left` for a
+    /// graceful leave.
     pub status: Status,
-    /// The generation that the claim is about.
+    /// The member's generation at the time of this status change.
     pub generation: u64,
-    /// The incarnation that the claim is about.
+    /// The member's incarnation at the time of this status change.
     pub incarnation: u32,
-    /// The accuser. `None` if it is unknown, or if this is the member's answer.
+    /// The accuser. `None` if it is unknown, or if this entry is a refutation.
     pub accuser: Option<MemberId>,
-    /// The evidence for the accusation. `None` if the accuser gave none, or if this is the member's
-    /// answer.
+    /// The evidence for the accusation. `None` if the accuser gave none, or if this entry is a refutation.
     pub evidence: Option<Evidence>,
 }

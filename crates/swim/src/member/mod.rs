@@ -75,7 +75,8 @@ impl Member {
         }
     }
 
-    /// The member as another node reports it. `None` if the report lacks its attributes.
+    /// Builds a member from a membership update that another node has sent. Returns `None` if the update does not
+    /// include the member's attributes.
     pub fn reported(update: &Update, now: Time) -> Option<Member> {
         let attributes = update.attributes.as_ref()?;
         let claim = &update.claim;
@@ -89,7 +90,7 @@ impl Member {
         Some(Member::new(record, Observed::default()))
     }
 
-    /// The member as this node sees it, to report it to another one.
+    /// Converts this member into a membership update that can be sent to another node.
     pub fn update(&self, now: Time) -> Update {
         Update {
             claim: Claim {
@@ -124,8 +125,8 @@ impl Member {
         self.status.is_live()
     }
 
-    /// Whether the member has failed, and its will proved that to this node: the process has ended, and its host runs
-    /// on. Such a failure is known within milliseconds, so even the quickest restart begins with one.
+    /// Whether fast crash detection has proved that the member's process ended while its host stayed up. Detection
+    /// takes milliseconds, so even a crashed process that restarts at once is briefly in this state.
     pub fn is_proven_dead(&self) -> bool {
         self.observed.proven_dead
     }
@@ -150,11 +151,12 @@ impl Member {
         self.recovering_until().is_some()
     }
 
-    /// Until when the member recovers and gets no work, on the time line of this node.
+    /// The end of the waiting time in which a returned member gets no work, on this node's clock. `None` if the member
+    /// is not waiting.
     ///
-    /// A member recovers for the detection time after a failure, and for at least 30 s after its
-    /// second restart within ten minutes, unless it left before. At most a tenth of the members
-    /// recover at once, but always one. So most members get work directly after a partition heals.
+    /// After a failure, the wait equals the detection time. After a second crash and restart within ten minutes, it is
+    /// at least 30 s. At most a tenth of the members wait at once (one member in a small cluster), so most members get
+    /// work as soon as a partition heals.
     pub fn recovering_until(&self) -> Option<Time> {
         self.observed.recovering_until
     }
@@ -175,7 +177,7 @@ impl Member {
         self.is_live() && self.observed.unreachable
     }
 
-    /// Whether no datagram passes between this node and the member, and only streams do. See
+    /// Whether UDP fails between this node and the member, so that they communicate only over TCP. See
     /// [`Event::DatagramsLost`](crate::Event::DatagramsLost).
     pub fn has_lost_datagrams(&self) -> bool {
         self.is_live() && self.observed.datagrams_lost
@@ -183,31 +185,31 @@ impl Member {
 
     /// The members that report that they cannot reach this member, though others can. Sorted by id.
     ///
-    /// A report begins after 15 periods, and names at most eight members. All nodes show the same
-    /// reports, as long as at most 1,024 members send any.
+    /// A node reports a peer after 15 protocol periods without contact, and reports up to eight peers. All nodes show
+    /// the same result unless more than 1,024 members send reports.
     pub fn unreachable_from(&self) -> &[MemberId] {
         &self.observed.reporters
     }
 
-    /// The host of another process that has the member's name, and waits until this one is dead. See
+    /// In a name conflict, the IP address of the second process that wants this member's name. See
     /// [`Event::NameWanted`](crate::Event::NameWanted).
     pub fn namesake(&self) -> Option<IpAddr> {
         self.observed.namesake
     }
 
-    /// The host from which this node hears a member that failed. The process waits to rejoin, or nobody
-    /// reaches it at its advertised address.
+    /// If the member was declared failed but its packets still arrive, their source IP address. Such a member is either
+    /// waiting to rejoin, or unreachable at its advertised address.
     pub fn heard_from(&self) -> Option<IpAddr> {
         self.observed.heard_from
     }
 
-    /// The latest accusations of the member and its answers to them, oldest first. At most eight,
-    /// and only for the 1,024 members accused last.
+    /// The member's last eight suspicions, failures and refutations, oldest first. A node keeps this history for the
+    /// 1,024 most recently accused members.
     pub fn accusations(&self) -> &[Accusation] {
         self.observed.accusations.as_deref().unwrap_or_default()
     }
 
-    /// The member's life: generation and instance.
+    /// The member's generation and instance id, which together identify its current period of membership.
     pub fn life(&self) -> Life {
         self.life
     }
@@ -217,18 +219,18 @@ impl Member {
         self.incarnation
     }
 
-    /// When the member got its status, on the time line of this node.
+    /// When the member entered its current status, on this node's clock.
     pub fn since(&self) -> Time {
         self.since
     }
 
-    /// The accuser, while the member is suspect or failed.
+    /// The id of the peer that suspected this member or declared it failed. `None` in any other status.
     pub fn accuser(&self) -> Option<MemberId> {
         self.accuser
     }
 
-    /// The accuser's evidence, while the member is suspect or failed. All nodes show the same.
-    /// `None` if the accuser gave none; the detectors `swim` and `lifeguard` never do.
+    /// The evidence on which the member was suspected or declared failed, which is the same at all nodes. `None` in any
+    /// other status, and with the detectors `swim` and `lifeguard`, which record no evidence.
     pub fn evidence(&self) -> Option<&Evidence> {
         self.evidence.as_ref()
     }
@@ -253,7 +255,7 @@ impl Member {
         &self.attributes.tags
     }
 
-    /// The ids of the keys with which the member opens frames, its preferred one first.
+    /// The ids of the encryption keys that the member can decrypt with, its preferred key first.
     pub fn keys(&self) -> KeyIds {
         self.attributes.keys
     }

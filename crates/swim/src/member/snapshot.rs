@@ -9,9 +9,9 @@ use crate::member::Member;
 
 /// A snapshot of all members that this node sees, itself included, sorted by name.
 ///
-/// Immutable and cheap to clone. Reading it never waits for the protocol. A snapshot lags behind the
-/// protocol by at most 20 microseconds per member: 2 ms at 100 members, 200 ms at 10,000. So a burst of
-/// changes costs one copy of the view.
+/// Immutable and cheap to clone. Reading it never waits for the protocol. A snapshot lags behind the protocol by at
+/// most 20 microseconds per member: 2 ms at 100 members, 200 ms at 10,000. The delay lets one new snapshot cover a
+/// burst of changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
     list: Arc<[Member]>,
@@ -43,7 +43,7 @@ impl Members {
         Members { agreement, ..self.clone() }
     }
 
-    /// All members shown: alive and suspect ones, and for a while those that failed or left.
+    /// Iterates over all members: live members, and members that have recently failed or left.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Member> {
         self.list.iter()
     }
@@ -58,7 +58,7 @@ impl Members {
         self.live().filter(|member| !self.is_own(member))
     }
 
-    /// Whether the member is the process that took this snapshot.
+    /// Whether the given member is this node itself.
     pub fn is_own(&self, member: &Member) -> bool {
         member.life().instance == self.own
     }
@@ -80,12 +80,12 @@ impl Members {
         self.list.get(at)
     }
 
-    /// Number of members shown.
+    /// Number of members in the snapshot, in any status.
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether no member is shown.
+    /// Whether the snapshot has no members.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -95,14 +95,14 @@ impl Members {
         self.live
     }
 
-    /// A hash of the live members' names, lives and addresses. Nodes with equal ids see the same
+    /// A hash of the live members' names, generations, instance ids and addresses. Nodes with equal ids see the same
     /// cluster. A suspicion does not change it.
     pub fn view_id(&self) -> u64 {
         self.view_id
     }
 
-    /// Agreement among the peers heard lately, and what it implies for the others. Refreshed every
-    /// half period. A census asks all members.
+    /// How many recently contacted peers see the same members as this node. Refreshed twice per protocol period. For an
+    /// answer from every member, run a census.
     pub fn agreement(&self) -> Agreement {
         self.agreement
     }

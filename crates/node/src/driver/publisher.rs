@@ -158,6 +158,10 @@ impl Publisher {
             return;
         }
         self.publish_agreement(engine, time);
+        // A reader of `Isolated` or `Reconnected` must find the same in the node's condition.
+        if self.shared.report.load().isolated != engine.is_isolated() {
+            self.publish_health(engine, time, **self.shared.report.load());
+        }
         for event in std::mem::take(&mut self.pending_events) {
             // Fails only when there are no readers.
             let _ = self.events.send(Arc::new(event));

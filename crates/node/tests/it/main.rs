@@ -17,6 +17,7 @@ mod own_writes;
 mod ownership;
 mod problems;
 mod restarts;
+mod steady_writes;
 mod survival;
 mod transports;
 mod whole_node;

@@ -99,7 +99,7 @@ impl Store {
         let reminder = (!exchange.told.is_empty()).then_some(exchange.next_reminder);
         let question = self.catch_up.next_question().filter(|_| !exchange.peers.is_empty());
         let expiries = [self.expiries.next_due(), self.shared.next_expiry()];
-        expiries.into_iter().chain([news, reminder, question]).flatten().min()
+        expiries.into_iter().chain([news, reminder, question, exchange.pulls.due()]).flatten().min()
     }
 
     /// Deletes the keys that have expired, and tells news. Call it after each write and at [`Store::poll_timeout`].
@@ -122,6 +122,7 @@ impl Store {
             self.exchange.tell_some(&reminder.message);
         }
         self.ask_if_complete(now);
+        self.resume_pulls(now);
     }
 
     /// The changes since the last call, or as many of them as fit into a datagram.

@@ -38,11 +38,26 @@ pub(super) const SYMBOLS_MAX: usize = 1_024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pulls {
     waiting: BTreeMap<MemberId, Pull>,
+    /// The earliest time of the next request for single items.
     next: Time,
-    /// Items that peers had newer when no request could begin. The next request also asks for them.
-    postponed: BTreeSet<Item>,
+    /// The earliest time of the next request for everything. It is separate, so that steady news cannot starve a newcomer.
+    next_full: Time,
+    /// The items that peers have announced, by id. Each stays until it changes here, or its announcer has been asked.
+    wanted: BTreeMap<u64, Wanted>,
+    /// Whether an announcement or a reply has arrived since the last attempt to ask for `wanted` failed.
+    may_resume: bool,
     /// Whether this member has asked for everything once.
     has_begun: bool,
+}
+
+/// An item of which a peer has a newer revision.
+#[derive(Clone, Copy, Debug)]
+struct Wanted {
+    /// What this member held at the announcement.
+    held: Held,
+    announcer: MemberId,
+    since: Time,
+    is_news: bool,
 }
 
 /// What was asked for.
@@ -58,8 +73,13 @@ enum Pull {
 }
 
 impl Pulls {
-    fn may_begin(&self, now: Time, peer: MemberId) -> bool {
-        now >= self.next && self.waiting.len() < PULLS_MAX && !self.waiting.contains_key(&peer)
+    /// When to call [`Store::resume_pulls`].
+    pub(super) fn due(&self) -> Option<Time> {
+        (self.may_resume && !self.wanted.is_empty()).then_some(self.next)
+    }
+
+    fn has_room_for(&self, peer: MemberId) -> bool {
+        self.waiting.len() < PULLS_MAX && !self.waiting.contains_key(&peer)
     }
 
     fn includes(&self, id: u64) -> bool {
@@ -76,40 +96,55 @@ impl Pulls {
 }
 
 impl Store {
-    /// Asks a peer for items of which this member holds this.
-    pub(super) fn pull_items(
-        &mut self,
-        now: Time,
-        peer: MemberId,
-        mut held: Vec<Held>,
-        is_news: bool,
-    ) {
+    /// Asks a peer for newer revisions than `held`, now or as soon as the rate limit allows.
+    pub(super) fn pull_items(&mut self, now: Time, peer: MemberId, held: Vec<Held>, is_news: bool) {
         let pulls = &mut self.exchange.pulls;
-        held.retain(|held| !pulls.includes(held.item.id()));
-        if !pulls.may_begin(now, peer) {
-            let room = LONGEST_LIST.saturating_sub(pulls.postponed.len());
-            pulls.postponed.extend(held.iter().map(|held| held.item).take(room));
-        } else if !held.is_empty() {
-            pulls.next = now + PULL_INTERVAL;
-            let mut postponed = std::mem::take(&mut pulls.postponed);
-            postponed.retain(|item| !pulls.includes(item.id()));
-            for held in &held {
-                postponed.remove(&held.item);
+        for held in held {
+            let known = pulls.wanted.get(&held.item.id());
+            if known.is_some() || pulls.wanted.len() < LONGEST_LIST {
+                let same = known.filter(|known| known.held == held);
+                let since = same.map_or(now, |same| same.since);
+                let is_news = is_news || same.is_some_and(|same| same.is_news);
+                pulls
+                    .wanted
+                    .insert(held.item.id(), Wanted { held, announcer: peer, since, is_news });
             }
-            held.extend(postponed.into_iter().filter_map(|item| self.own_side(item)));
-            let ids = held.iter().map(|held| held.item.id()).collect();
-            let message = Message { held, ..Message::default() };
-            self.ask(peer, Pull::Items { ids, is_news }, message);
         }
+        pulls.may_resume = true;
+        self.resume_pulls(now);
+    }
+
+    /// Asks the announcer of the oldest wanted item for all wanted items, because it may have the others too.
+    pub(super) fn resume_pulls(&mut self, now: Time) {
+        if self.exchange.pulls.due().is_none_or(|due| now < due) {
+            return;
+        }
+        let mut wanted = std::mem::take(&mut self.exchange.pulls.wanted);
+        wanted.retain(|_, it| self.own_side(it.held.item) == Some(it.held));
+        let pulls = &mut self.exchange.pulls;
+        let unasked: Vec<Wanted> =
+            wanted.values().filter(|it| !pulls.includes(it.held.item.id())).copied().collect();
+        pulls.wanted = wanted;
+        let possible = unasked.iter().filter(|it| pulls.has_room_for(it.announcer));
+        let Some(peer) = possible.min_by_key(|it| it.since).map(|it| it.announcer) else {
+            pulls.may_resume = false;
+            return;
+        };
+        pulls.next = now + PULL_INTERVAL;
+        let ids: BTreeSet<u64> = unasked.iter().map(|it| it.held.item.id()).collect();
+        pulls.wanted.retain(|id, it| it.announcer != peer || !ids.contains(id));
+        let is_news = unasked.iter().any(|it| it.is_news && it.announcer == peer);
+        let held = unasked.iter().map(|it| it.held).collect();
+        self.ask(peer, Pull::Items { ids, is_news }, Message { held, ..Message::default() });
     }
 
     /// Asks for everything that this member lacks. A newcomer asks many members for a part each, because all have
     /// what it lacks.
     pub(super) fn pull_all(&mut self, now: Time, peer: MemberId) {
-        if !self.exchange.pulls.may_begin(now, peer) {
+        if now < self.exchange.pulls.next_full || !self.exchange.pulls.has_room_for(peer) {
             return;
         }
-        self.exchange.pulls.next = now + PULL_INTERVAL;
+        self.exchange.pulls.next_full = now + PULL_INTERVAL;
         if !std::mem::replace(&mut self.exchange.pulls.has_begun, true) {
             let (exchange, mut sources) = (&mut self.exchange, Vec::new());
             exchange.peers.sample(&mut exchange.random, NEWCOMER_PULLS, &[], &mut sources);
@@ -203,10 +238,14 @@ impl Store {
     /// Takes in the reply of a peer. `None`: there is none.
     pub fn answered(&mut self, now: Time, peer: MemberId, reply: Option<&Message>) {
         let Some(pull) = self.exchange.pulls.waiting.remove(&peer) else { return };
+        self.exchange.pulls.may_resume = true;
         let Some(reply) = reply else { return };
         let is_news = matches!(pull, Pull::Items { is_news: true, .. });
         let (mut applied, mut has_all) = (false, true);
         for update in &reply.updates {
+            // News must be passed on, whichever request has fetched it.
+            let wanted = self.exchange.pulls.wanted.get(&update.id());
+            let is_news = is_news || wanted.is_some_and(|wanted| wanted.is_news);
             let received = self.take_in(now, update, is_news);
             applied |= received == Received::Applied;
             has_all &= matches!(received, Received::Applied | Received::Old);

@@ -114,7 +114,8 @@ impl Store {
         self.resume_pulls(now);
     }
 
-    /// Asks the announcer of the oldest wanted item for all wanted items, because it may have the others too.
+    /// Asks the announcer of the newest wanted item for all wanted items, because it probably has the older items too.
+    /// If announcements never pause, [`Store::pull_all`] fetches the items that no later announcer has.
     pub(super) fn resume_pulls(&mut self, now: Time) {
         if self.exchange.pulls.due().is_none_or(|due| now < due) {
             return;
@@ -126,7 +127,7 @@ impl Store {
             wanted.values().filter(|it| !pulls.includes(it.held.item.id())).copied().collect();
         pulls.wanted = wanted;
         let possible = unasked.iter().filter(|it| pulls.has_room_for(it.announcer));
-        let Some(peer) = possible.min_by_key(|it| it.since).map(|it| it.announcer) else {
+        let Some(peer) = possible.max_by_key(|it| it.since).map(|it| it.announcer) else {
             pulls.may_resume = false;
             return;
         };

@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, interval, sleep, timeout_at};
 
 use crate::node::{COMPLETE, Library, changed_value};
 use crate::usage;
@@ -22,6 +22,12 @@ const IDLE: Duration = Duration::from_secs(20);
 const CHANGES_MAX: u16 = 20;
 /// No multiple of the gossip interval, so that changes come at any time within it.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(530);
+
+/// Under steady load, each node rewrites this many keys in each round.
+const BUSY_KEYS: u16 = 20;
+const BUSY_ROUND: Duration = Duration::from_secs(5);
+/// The first and the last round are not timed.
+const BUSY_ROUNDS: u16 = 5;
 
 const JOINS: u16 = 5;
 const JOIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -45,6 +51,11 @@ pub struct Measurement {
     pub join_worst_seconds: f64,
     /// Traffic of the whole cluster in this time, without that of the idle cluster.
     pub join_median_bytes: f64,
+    /// From a write until all nodes have it or a later one, while all nodes write.
+    pub busy_median_seconds: f64,
+    pub busy_worst_seconds: f64,
+    pub busy_bytes_per_node_second: f64,
+    pub busy_cpu_us_per_node_second: f64,
 }
 
 pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurement> {
@@ -70,7 +81,7 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
     let mut written = Vec::new();
     for change in 0..nodes.min(CHANGES_MAX) {
         written.push(usage::now());
-        cluster.write(change, &changed_value(change)).await?;
+        cluster.write(change, 1, &changed_value(change)).await?;
         sleep(CHANGE_INTERVAL).await;
     }
     let mut change_seconds = Vec::new();
@@ -78,6 +89,11 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
         let seen = cluster.wait_for(&changed_value(change), nodes.into()).await?;
         change_seconds.push(seen.saturating_sub(written).as_secs_f64());
     }
+
+    progress("writing steadily");
+    let busy = write_steadily(&mut cluster).await?;
+    progress(&format!("the median write took {:.2} s", median(busy.seconds.clone())));
+    sleep(SETTLE).await;
 
     progress("adding nodes");
     let (mut join_seconds, mut join_bytes) = (Vec::new(), Vec::new());
@@ -91,6 +107,13 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
         join_seconds.push(seconds);
         join_bytes.push((bytes - idle_bytes_per_second * seconds).max(0.0));
     }
+    // The next cluster needs the same ports.
+    for child in &mut cluster.children {
+        child.start_kill()?;
+    }
+    for child in &mut cluster.children {
+        child.wait().await?;
+    }
     Ok(Measurement {
         library,
         idle_bytes_per_node_second: idle_bytes_per_second / f64::from(nodes),
@@ -101,6 +124,53 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
         join_worst_seconds: join_seconds.iter().copied().fold(0.0, f64::max),
         join_median_seconds: median(join_seconds),
         join_median_bytes: median(join_bytes),
+        busy_worst_seconds: busy.seconds.iter().copied().fold(0.0, f64::max),
+        busy_median_seconds: median(busy.seconds),
+        busy_bytes_per_node_second: busy.bytes_per_node_second,
+        busy_cpu_us_per_node_second: busy.cpu_us_per_node_second,
+    })
+}
+
+struct Busy {
+    seconds: Vec<f64>,
+    bytes_per_node_second: f64,
+    cpu_us_per_node_second: f64,
+}
+
+async fn write_steadily(cluster: &mut Cluster) -> Result<Busy> {
+    let nodes = cluster.nodes;
+    let value = |round: u16, node: u16| changed_value(CHANGES_MAX + round * nodes + node);
+    let (start, bytes, processor) =
+        (Instant::now(), usage::network_bytes()?, cluster.processor_time()?);
+    let (mut turns, mut timed) = (interval(BUSY_ROUND / u32::from(nodes)), Vec::new());
+    for round in 0..BUSY_ROUNDS {
+        for node in 0..nodes {
+            turns.tick().await;
+            if (1..BUSY_ROUNDS - 1).contains(&round) {
+                timed.push((round, node, usage::now()));
+            }
+            cluster.write(node, BUSY_KEYS.min(cluster.keys), &value(round, node)).await?;
+        }
+    }
+    let node_seconds = start.elapsed().as_secs_f64() * f64::from(nodes);
+    let bytes = usage::network_bytes()? - bytes;
+    let processor = cluster.processor_time()?.saturating_sub(processor);
+    for node in 0..nodes {
+        cluster.wait_for(&value(BUSY_ROUNDS - 1, node), nodes.into()).await?;
+    }
+    let seconds = timed.into_iter().map(|(round, node, written)| {
+        // A reader that lags by a whole round skips a value.
+        let seen_by = |reader| {
+            (round..BUSY_ROUNDS)
+                .find_map(|round| cluster.reports.get(&value(round, node))?.get(&reader))
+        };
+        let last = (0..usize::from(nodes)).filter_map(seen_by).max().context("a write was lost")?;
+        Ok(last.saturating_sub(written).as_secs_f64())
+    });
+    Ok(Busy {
+        seconds: seconds.collect::<Result<_>>()?,
+        bytes_per_node_second: bytes as f64 / node_seconds,
+        cpu_us_per_node_second: processor.as_secs_f64() * 1e6 / node_seconds,
     })
 }
 
@@ -170,11 +240,11 @@ impl Cluster {
         }
     }
 
-    /// Tells a node to change its first key.
-    async fn write(&mut self, node: u16, value: &str) -> Result<()> {
+    /// Tells a node to rewrite `keys` keys, the first with `value`.
+    async fn write(&mut self, node: u16, keys: u16, value: &str) -> Result<()> {
         let input = self.children.get_mut(usize::from(node)).and_then(|child| child.stdin.as_mut());
         let input = input.context("there is no such node")?;
-        Ok(input.write_all(format!("{value}\n").as_bytes()).await?)
+        Ok(input.write_all(format!("{keys} {value}\n").as_bytes()).await?)
     }
 
     fn processes(&self) -> impl Iterator<Item = u32> {

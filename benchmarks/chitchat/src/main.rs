@@ -101,7 +101,7 @@ fn isolate() -> Result<()> {
 
 fn print_table(args: &Args, libraries: &[Measurement]) {
     type Row = (&'static str, fn(&Measurement) -> f64);
-    let rows: [Row; 8] = [
+    let rows: [Row; 12] = [
         ("idle: bytes sent per node and second", |m| m.idle_bytes_per_node_second),
         ("idle: processor time per node and second, us", |m| m.idle_cpu_us_per_node_second),
         ("resident memory of a node, MB", |m| m.resident_bytes as f64 / 1e6),
@@ -110,6 +110,10 @@ fn print_table(args: &Args, libraries: &[Measurement]) {
         ("new node has all keys, median, s", |m| m.join_median_seconds),
         ("new node has all keys, worst, s", |m| m.join_worst_seconds),
         ("traffic for a new node, median, kB", |m| m.join_median_bytes / 1e3),
+        ("busy: write is on all nodes, median, s", |m| m.busy_median_seconds),
+        ("busy: write is on all nodes, worst, s", |m| m.busy_worst_seconds),
+        ("busy: bytes sent per node and second", |m| m.busy_bytes_per_node_second),
+        ("busy: processor time per node and second, us", |m| m.busy_cpu_us_per_node_second),
     ];
     print!("{:46}", format!("{} nodes with {} keys each", args.nodes, args.keys));
     libraries.iter().for_each(|measurement| print!("{:>14}", measurement.library.name()));

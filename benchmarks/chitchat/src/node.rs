@@ -1,13 +1,14 @@
 //! One node of a cluster, in a process of its own.
 //!
-//! It prints `complete TIME` once it has the keys of all nodes. It writes each line of its input as the new value of
-//! its first key. Once it sees such a value of any node, it prints `VALUE TIME`. It ends with its input.
+//! It prints `complete TIME` once it has the keys of all nodes. For each input line `COUNT VALUE` it rewrites its first
+//! COUNT keys, and the very first key gets VALUE. Once it sees such a value of any node, it prints `VALUE TIME`. It ends
+//! with its input.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use chitchat::transport::UdpTransport;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion,
@@ -85,8 +86,13 @@ pub async fn run(settings: Settings) -> Result<()> {
         report(COMPLETE);
     });
     let mut lines = BufReader::new(stdin()).lines();
-    while let Some(value) = lines.next_line().await? {
-        writer.set(&key(0), value).await?;
+    while let Some(line) = lines.next_line().await? {
+        let (count, marker) = line.split_once(' ').context("the line has no count")?;
+        for number in 1..count.parse::<u16>()? {
+            writer.set(&key(number), value(number)).await?;
+        }
+        // Last, because both libraries deliver a node's writes in order.
+        writer.set(&key(0), marker.to_owned()).await?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_store::Limits;
-use headcount_swim::Detector;
+use headcount_swim::{Detector, VOTERS_MAX};
 
 use crate::checkers::completeness::MEMBERS_MAX;
 use crate::network::PACKET_HEADER_BYTES;
@@ -80,9 +80,17 @@ impl Scenario {
             let problem = "excludes `voters`; a majority is of the one or the other; leave one out";
             return Err(Wrong { path: engine("expected_size"), problem: problem.to_owned() });
         }
+        let mut voters = 0_usize;
         for label in &self.engine.voters {
             let problem = |problem| Wrong { path: engine("voters"), problem };
             self.validate_label(label).map_err(problem)?;
+            // Counted here, because `config` builds every name of a range.
+            if let Some(Label::Range(first, last)) = labels::parse(label) {
+                voters = voters.saturating_add(last - first + 1);
+            }
+            if voters > VOTERS_MAX {
+                return Err(problem(format!("has more than {VOTERS_MAX} voters; name fewer")));
+            }
         }
         if let Err(error) = self.engine.config().check() {
             let field = error.field.trim_start_matches("limits.");
@@ -194,11 +202,14 @@ impl Scenario {
     }
 
     pub(super) fn validate_label(&self, label: &str) -> Result<(), String> {
-        let last = self.most_nodes() - 1;
+        // Reads all faults, so it is called only for nodes that join later.
+        let last = || self.most_nodes() - 1;
         match labels::parse(label) {
             None => Err(format!("`{label}` is not a node; write n3, n3-n7 or n3#2")),
-            Some(Label::Range(_, node) | Label::Copy(node, _)) if node > last => {
-                Err(format!("there is no {label}; the nodes are n0 to n{last}"))
+            Some(Label::Range(_, node) | Label::Copy(node, _))
+                if node >= self.nodes && node > last() =>
+            {
+                Err(format!("there is no {label}; the nodes are n0 to n{}", last()))
             }
             Some(_) => Ok(()),
         }

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 use crate::scenario::check::{PathStep, show_path};
 use crate::scenario::{Scenario, ScenarioError, fault};
@@ -13,12 +15,16 @@ use crate::scenario::{Scenario, ScenarioError, fault};
 /// Largest scenario file. Parsing can take a hundred times as much memory.
 const FILE_MIB_MAX: u64 = 4;
 
+/// The most tokens that can open a table or an array. Two bytes of text can make a table, which takes 1 KiB of memory.
+const OPENERS_MAX: usize = 350_000;
+
 impl Scenario {
     /// Reads a scenario from TOML.
     ///
     /// # Errors
     /// [`ScenarioError`] names the line, the field and what to change.
     pub fn from_toml(text: &str) -> Result<Scenario, ScenarioError> {
+        check_openers(text)?;
         let scenario: Scenario = toml::from_str(text)
             .map_err(|error| invalid_fault(text).unwrap_or_else(|| unreadable(text, &error)))?;
         scenario.validate().map_err(|wrong| ScenarioError {
@@ -64,15 +70,37 @@ fn read_bounded(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
 
+/// Refuses a text whose tables would exhaust the memory, before any is built.
+fn check_openers(text: &str) -> Result<(), ScenarioError> {
+    use TokenKind::{Dot, LeftCurlyBracket, LeftSquareBracket};
+    let tokens = Source::new(text).lex();
+    let mut openers =
+        tokens.filter(|token| matches!(token.kind(), Dot | LeftCurlyBracket | LeftSquareBracket));
+    let Some(excess) = openers.nth(OPENERS_MAX) else { return Ok(()) };
+    Err(ScenarioError {
+        file: None,
+        line: Some(line_at(text, excess.span().start())),
+        field: String::new(),
+        problem: format!(
+            "has too many tables and arrays: the limit is {OPENERS_MAX} opening brackets and dots \
+             outside of strings and comments; split the scenario"
+        ),
+    })
+}
+
 /// The error of the first fault that cannot be read, if there is one.
 fn invalid_fault(text: &str) -> Option<ScenarioError> {
     let root: toml::Table = text.parse().ok()?;
     let mut faults = root.get("faults")?.as_array()?.iter().enumerate();
     let (index, (key, problem)) =
         faults.find_map(|(index, it)| Some((index, fault::read::problem(it.as_table()?)?)))?;
+    // Two trees of a large file would take too much memory.
+    let key = key.map(str::to_owned);
+    drop(root);
     let spanned = DeTable::parse(text).ok()?;
     let table = spanned.get_ref().get("faults")?.get_ref().as_array()?.get(index)?;
-    let value = key.and_then(|key| table.get_ref().as_table()?.get(key)).unwrap_or(table);
+    let value =
+        key.as_deref().and_then(|key| table.get_ref().as_table()?.get(key)).unwrap_or(table);
     Some(ScenarioError {
         file: None,
         line: Some(line_at(text, value.span().start)),
@@ -352,6 +380,18 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
         let changed = with("kind = \"kill\"\nrandom = 1").unwrap();
         let changed = changed.with_settings(&["faults[2].kind=power-off".to_owned()]).unwrap();
         assert!(matches!(changed.faults[2], Fault::Crash { silent: true, .. }));
+    }
+
+    #[test]
+    fn the_limit_on_tables_admits_the_largest_file_of_faults_and_any_comment() {
+        let fault = "[[faults]]\nkind = \"crash\"\nat = \"1s\"\nnodes = [\"n1\"]\n";
+        assert_eq!(
+            check_openers(&fault.repeat((FILE_MIB_MAX << 20) as usize / fault.len())),
+            Ok(())
+        );
+        let dots = ".".repeat(OPENERS_MAX + 1);
+        assert!(check_openers(&dots).is_err());
+        assert_eq!(check_openers(&format!("a = '{dots}' # {dots}")), Ok(()));
     }
 
     #[test]

@@ -153,3 +153,25 @@ fn a_scenario_that_is_too_large_is_refused() {
         assert!(error.contains("GiB of memory") && error.contains("1.4 GiB"), "{args:?}: {error}");
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_file_that_would_exhaust_the_memory_while_it_is_read_is_refused() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("large.toml");
+    for (line, hint) in [
+        (format!("faults = [{}]", "{a.a.a.a=1},".repeat(333_000)), "too many tables"),
+        (format!("engine.voters = [{}]", "'n0-n999999',".repeat(100)), "voters; name fewer"),
+    ] {
+        fs::write(&file, format!("name = 'a'\nnodes = 1000000\nduration = '1s'\n{line}"))
+            .expect("written");
+        let limited = [
+            "-c",
+            "ulimit -v 1000000 && exec \"$0\" sim run \"$1\"",
+            env!("CARGO_BIN_EXE_headcount"),
+        ];
+        let ended = Command::new("sh").args(limited).arg(&file).output().expect("sh runs");
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.code() == Some(2) && error.contains(hint), "{error}");
+    }
+}

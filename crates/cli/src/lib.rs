@@ -80,6 +80,9 @@ enum Command {
     Events(events::Args),
     /// Runs a command or rewrites a file whenever the selected members change
     Watch(watch::Args),
+    /// Renders a template for a `headcount watch`, which starts it
+    #[command(hide = true)]
+    WatchRender,
     /// Reads and writes the replicated key-value store
     #[command(subcommand)]
     State(state::Command),
@@ -196,6 +199,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Report(args) => block_on(report::run(args)),
         Command::Events(args) => block_on(events::run(args)),
         Command::Watch(args) => block_on(watch::run(args)),
+        Command::WatchRender => watch::serve_rendering(),
         Command::Diff(args) => block_on(diff::run(args)),
         Command::Ui(args) => block_on(ui::run(args)),
         Command::Wait(args) => block_on(wait::run(args)),

@@ -105,3 +105,26 @@ fn a_printed_template_works_as_a_file() {
     let _watcher = folder.watch("--address-tag http --template own.j2 --write api.servers", "");
     folder.wait_for("api.servers", "\nserver 127.0.0.1:80 weight=2;\n");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_template_that_exceeds_a_limit_fails_and_the_file_stays() {
+    let folder = Folder::new();
+    let _a = folder.agent(&[]);
+    let doubling = "{% set it = namespace(text='x') %}\
+        {% for _ in range(30) %}{% set it.text = it.text ~ it.text %}{% endfor %}{{ it.text | length }}";
+    let deep = format!("{{{{ members{} }}}}", "|e".repeat(300_000));
+    for (source, code, hint) in [
+        (doubling, 1, "512 MiB"),
+        ("{{ 'x' | indent(2000000000) }}", 1, "512 MiB"),
+        ("{{ 'x' * 70000000 }}", 1, "64 MiB"),
+        (&deep, 2, "nested too deeply"),
+    ] {
+        folder.write("own.j2", source);
+        folder.write("list", "old");
+        folder.write("watch.log", "");
+        assert_eq!(folder.watch("--once --template own.j2 --write list", "").wait(), Some(code));
+        folder.wait_for("watch.log", hint);
+        assert_eq!(folder.read("list"), "old");
+    }
+}

@@ -78,3 +78,17 @@ impl IndexedSet {
         self.members.capacity() * size_of::<MemberId>() + self.index.heap_bytes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::member;
+
+    #[test]
+    fn a_full_list_grows_by_an_eighth() {
+        let mut set = IndexedSet::default();
+        set.reserve(80);
+        (0..=80).for_each(|number| assert!(set.push(member(number))));
+        assert_eq!(set.heap_bytes() - set.index.heap_bytes(), 90 * size_of::<MemberId>());
+    }
+}

@@ -372,4 +372,23 @@ mod tests {
         // Exact uniformity sometimes takes a second number.
         assert!((3_000..3_010).contains(&rng.draws), "{}", rng.draws);
     }
+
+    #[test]
+    fn reserved_room_takes_all_peers_without_growth() {
+        let (mut peers, mut rng) = (Peers::new(member(0)), seeded(1));
+        peers.reserve(100);
+        let reserved = peers.heap_bytes();
+        (1..=100).for_each(|number| assert!(peers.insert(member(number), &mut rng)));
+        assert!(!peers.is_empty() && reserved >= 100 * size_of::<MemberId>());
+        assert_eq!(peers.heap_bytes(), reserved);
+    }
+
+    #[test]
+    fn copied_peers_start_with_a_full_pass() {
+        let (mut other, mut rng) = (peers(1..=20), seeded(1));
+        (0..10).for_each(|_| _ = other.next_probe(&mut rng));
+        let mut copy = Peers::copied_for(&other, member(1), &mut rng);
+        let pass: BTreeSet<_> = (0..copy.len()).filter_map(|_| copy.next_probe(&mut rng)).collect();
+        assert!(pass.into_iter().eq(copy.iter()));
+    }
 }

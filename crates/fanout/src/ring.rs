@@ -198,4 +198,13 @@ mod tests {
         assert_eq!(ring.subjects(table.own_id()).count(), 0);
         assert_eq!(subject_of_period(&[], 3), None);
     }
+
+    #[test]
+    fn only_the_members_just_before_a_member_are_near() {
+        let table = table(6, &[]);
+        let mut ids = live(&table);
+        ids.sort_unstable();
+        let is_near = |place: usize| Ring::new(&table, 1).is_near(ids[3], 2, ids[place]);
+        assert_eq!([0, 1, 2, 3, 4].map(is_near), [false, true, true, false, false]);
+    }
 }

@@ -1,5 +1,8 @@
 //! The laws of the merge, its limits, and a model of three nodes with state files.
 
+mod older_releases;
+mod one_node;
+
 use std::sync::Arc;
 use std::time::Duration;
 

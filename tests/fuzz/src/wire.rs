@@ -1,0 +1,141 @@
+//! Inputs are payloads without a header, because a fuzzer cannot guess the header's checksum.
+
+#[path = "../../../crates/wire/tests/it/wire/samples.rs"]
+#[expect(dead_code, reason = "the tests of the wire format use more samples")]
+mod samples;
+
+use std::time::Duration;
+
+use headcount_state::{Instance, Life, MemberId, Name, Update};
+use headcount_store::{self as store, Delta, Entry, Held, Item, MapName, Owner, SharedEntry};
+use headcount_wire::{self as wire, ClusterId, DatagramBuilder};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub const CLUSTER: ClusterId = samples::CLUSTER;
+
+const HEADER_BYTES: usize = 14;
+const LENGTH_BYTES: usize = 4;
+
+/// Puts a valid header before `payload`.
+pub fn framed(payload: &[u8]) -> Vec<u8> {
+    let checksum = xxh3_64_with_seed(payload, CLUSTER.as_u64()) as u32;
+    [&[wire::MAGIC, 1][..], &CLUSTER.as_u64().to_le_bytes(), &checksum.to_le_bytes(), payload]
+        .concat()
+}
+
+/// The same message behind the unknown field 1000. The fast decoder gives up there, and prost skips the field.
+pub fn framed_for_prost(payload: &[u8]) -> Vec<u8> {
+    framed(&[&[0xc0, 0x3e, 0], payload].concat())
+}
+
+fn payload(frame: &[u8]) -> Vec<u8> {
+    let payload = &frame[HEADER_BYTES..];
+    assert_eq!(framed(payload), frame, "the header has changed");
+    payload.to_vec()
+}
+
+/// The members that the sample messages mention. Member 7 sends them.
+pub fn members() -> Vec<Update> {
+    (0..10).map(samples::record).collect()
+}
+
+/// The life of member 2 that the sample messages are addressed to.
+pub fn addressed_life() -> Life {
+    samples::life(7)
+}
+
+/// Datagrams of every kind.
+pub fn datagrams() -> Vec<Vec<u8>> {
+    let updates =
+        [samples::record(2), samples::suspicion(), samples::failure(), samples::full_record()];
+    let store = wire::Body::Store(wire::encode_store_message(&store_message()).into());
+    let bodies = samples::bodies().map(|(_, body)| body).into_iter().chain([store]);
+    let mut heartbeat = samples::clocked(samples::heartbeat());
+    let build = |(body, update)| {
+        heartbeat.seq += 1;
+        let mut builder = DatagramBuilder::new(CLUSTER, wire::DEFAULT_BUDGET, &heartbeat, &body);
+        builder.push(update);
+        payload(&builder.finish())
+    };
+    bodies.zip(updates.iter().cycle()).map(build).collect()
+}
+
+/// Stream frames of every kind.
+pub fn frames() -> Vec<Vec<u8>> {
+    let frames = samples::frames().map(|(_, frame)| frame);
+    let [hello, .., ack] = &frames;
+    let extended = [
+        wire::encode_frame_with_facts(CLUSTER, hello, &facts()),
+        wire::encode_frame_with_datagrams(CLUSTER, ack, &[samples::rich_datagram().into()]),
+    ];
+    let plain = frames.iter().map(|frame| wire::encode_frame(CLUSTER, frame));
+    plain.chain(extended).map(|frame| payload(&frame[LENGTH_BYTES..])).collect()
+}
+
+/// Requests and replies of every kind.
+pub fn requests() -> Vec<Vec<u8>> {
+    let name = Name::new("a").unwrap();
+    let call = wire::Request::Call { service: "service".to_owned(), body: "body".into() };
+    let requests = [wire::Request::View, wire::Request::Store(store_message()), call]
+        .map(|request| wire::encode_request(CLUSTER, &request).split_off(wire::REQUEST_HEAD_BYTES));
+    let time = Duration::from_millis(3);
+    let link = wire::LinkReport {
+        member: name.id(),
+        heard: time,
+        pings: 9,
+        lost: 1,
+        latency: Some(time),
+        jitter: time,
+    };
+    let view = wire::ViewReply {
+        name: name.clone(),
+        view_id: 1,
+        joined: true,
+        links: vec![link],
+        updates: members(),
+    };
+    let replies = [
+        wire::encode_view_reply(&view),
+        wire::encode_store_message(&store_message()),
+        wire::encode_call_failure(&wire::CallFailure::Failed("why".to_owned())),
+        wire::encode_refusal(&wire::Refusal::OtherMember(name)),
+    ];
+    requests.into_iter().chain(replies).collect()
+}
+
+fn facts() -> wire::FactsMessage {
+    let ban = wire::Ban { name: Name::new("a").unwrap(), until_ms: 9, reason: "slow".to_owned() };
+    let parameters = wire::Parameters {
+        epoch: 2,
+        detector: 3,
+        detection_time: Duration::from_secs(5),
+        period: Duration::from_secs(1),
+        changed_by: Some(ban.name.id()),
+    };
+    let facts = wire::Facts {
+        bans: vec![wire::BanFact { stamp_ms: 1, epoch: 1, ban: ban.clone(), keep_until_ms: 9 }],
+        set: Some((2, parameters)),
+        older_bans: vec![ban],
+        members: vec![samples::failure()],
+        ..Default::default()
+    };
+    wire::FactsMessage { facts, ..Default::default() }
+}
+
+fn store_message() -> store::Message {
+    let owner = Owner { member: MemberId::of("a"), instance: Instance::from_u64(7).unwrap() };
+    let entries = vec![Entry { key: "key".into(), revision: 4, value: Some("value".into()) }];
+    let delta = Delta { owner, from: 2, to: 4, floor: 1, sum: 99, entries };
+    let map = MapName { name: "map".into(), lifetime_s: 60 };
+    let entry = SharedEntry { map, key: "key".into(), written_ms: 7, value: None };
+    store::Message {
+        updates: vec![store::Update::Keys(delta), store::Update::Entry(entry)],
+        held: vec![Held { item: Item::Keys(owner), revision: 4, sum: 5 }],
+        symbols: samples::symbols(2),
+        range: Some(5..=9),
+        more: true,
+        is_news: true,
+        confirm: true,
+        is_complete: true,
+    }
+}

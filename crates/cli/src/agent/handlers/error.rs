@@ -96,7 +96,10 @@ impl From<NodeError> for Refusal {
 
 impl From<store::Error> for Refusal {
     fn from(error: store::Error) -> Refusal {
-        Refusal::invalid(error)
+        match error {
+            store::Error::Stopped => NodeError::Stopped.into(),
+            error => Refusal::invalid(error),
+        }
     }
 }
 

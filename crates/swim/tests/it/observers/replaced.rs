@@ -81,7 +81,7 @@ fn a_member_that_has_moved_does_not_fail_if_another_process_answers_at_its_old_a
 }
 
 /// Node 0 receives a datagram from node 1.
-fn receive_from_1(net: &mut Net, body: &Body, updates: &[Update]) {
+pub(super) fn receive_from_1(net: &mut Net, body: &Body, updates: &[Update]) {
     let bytes = net::datagram(net.engine(1), config().cluster, body, updates);
     let now = net.now;
     net.engine(0).receive(now, address(1), &bytes);

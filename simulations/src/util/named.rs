@@ -86,7 +86,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Variant<V> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<V::Value, E> {
-        self.visitor.visit_enum(self.names.visit_str::<E>(text)?.into_deserializer())
+        let name = self.names.visit_str::<E>(text)?;
+        // The name is valid, so only its value can be missing.
+        self.visitor
+            .visit_enum(name.into_deserializer())
+            .map_err(|_: E| E::custom(format!("`{text}` needs a value; write {{ {text} = ... }}")))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<V::Value, A::Error> {

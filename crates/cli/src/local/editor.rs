@@ -38,6 +38,8 @@ impl Editor {
             .max_history_size(HISTORY_LINES)?
             .auto_add_history(true)
             .completion_type(CompletionType::List)
+            // A wait for a second Tab would hold back the events.
+            .completion_show_all_if_ambiguous(true)
             // Each pasted line is a command of its own.
             .bracketed_paste(false);
         let mut editor = rustyline::Editor::with_config(config.build())?;

@@ -4,7 +4,9 @@
 use std::time::Duration;
 use std::{io, thread};
 
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
+use rustix::termios::{
+    OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcsetattr,
+};
 use rustyline::error::ReadlineError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
@@ -18,6 +20,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// At most this many texts wait for a terminal that takes no output.
 const TEXTS_MAX: usize = 256;
+
+/// A byte that UTF-8 never uses.
+const NO_KEY: u8 = 0xff;
 
 /// The line editor. It runs on a thread of its own.
 pub(crate) struct Keyboard {
@@ -61,7 +66,13 @@ impl Keyboard {
                 }
             }
         })?;
-        Ok(Keyboard { requests, texts, settings: tcgetattr(io::stdin())? })
+        // Turns Ctrl-Z off. The editor's thread would enter raw mode again before the process has stopped, so that
+        // `fg` would return to a broken prompt.
+        let settings = tcgetattr(io::stdin())?;
+        let mut without_suspend = settings.clone();
+        without_suspend.special_codes[SpecialCodeIndex::VSUSP] = NO_KEY;
+        tcsetattr(io::stdin(), OptionalActions::Now, &without_suspend)?;
+        Ok(Keyboard { requests, texts, settings })
     }
 
     /// Shows the prompt, and reads one line. `None` after Ctrl-C or SIGINT, which the editor handles while it reads.

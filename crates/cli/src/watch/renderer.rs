@@ -17,6 +17,9 @@ use crate::output;
 const MEMORY_MIB_MAX: u64 = 512;
 const CPU_SECONDS_MAX: u64 = 10;
 
+/// The exit code of a dynamic loader that cannot find its program.
+const NOT_FOUND_CODE: i32 = 127;
+
 /// Like [`Rendering::run`], within the limits. The limit of CPU time also bounds the wait.
 pub(super) fn run_limited(rendering: &Rendering) -> Result<String, String> {
     let request = serde_json::to_vec(rendering).map_err(|error| error.to_string())?;
@@ -24,8 +27,10 @@ pub(super) fn run_limited(rendering: &Rendering) -> Result<String, String> {
         // Where no process can be started, such as without /proc, the file must still be written.
         let Ok(mut child) = spawn() else { return rendering.run() };
         let reply = exchange(&mut child, &request);
-        // The reply alone tells the result.
-        let _ = child.wait();
+        // If the dynamic loader was run as a command, /proc/self/exe is the loader.
+        if child.wait().is_ok_and(|status| status.code() == Some(NOT_FOUND_CODE)) {
+            return rendering.run();
+        }
         reply.unwrap_or_else(|| {
             Err(format!(
                 "it is nested too deeply, or exceeds the limit of {MEMORY_MIB_MAX} MiB of memory or \

@@ -420,6 +420,18 @@ fn the_prompt_erases_and_completes_and_keeps_a_line_while_events_arrive() {
 
 #[cfg(feature = "system-tests")]
 #[test]
+fn events_arrive_after_ctrl_z_and_after_an_ambiguous_completion() {
+    let job = format!("{PROGRAM} local --nodes 3 --steps converge --fast --keep");
+    let Some(mut session) = Session::start(&format!("set -m; {job}; stty -a")) else {
+        return headcount_skip::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "local> ");
+    session.expect("\x1apower-off n2\nkill n\t", ": n2 failed");
+    session.expect("\x15quit\n", "susp = ^Z");
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
 fn the_prompt_tags_and_drains_nodes() {
     at_the_prompt("", |session| {
         session.expect("drain n2-n3\nundrain n3\n", "set n3 to serving");

@@ -34,7 +34,9 @@ fn the_words_of_tables_and_of_the_prompt_are_aliases() {
         (SHOWN, "'partially reachable'", "'partial'"),
         (SERVING, "'not serving'", "'not_serving'"),
         (EVENT, "'down'", "'failed'"),
-        (KIND, "'add', count = 1", "'join', count = 1"),
+        (KIND, "'add'", "'join', count = 1"),
+        (KIND, "'add', count = 2", "'join', count = 2"),
+        (KIND, "'undrain', random = 1", "'update', random = 1, serving = 'serving'"),
         (KIND, "'drain', random = 1", "'update', random = 1, serving = 'draining'"),
     ] {
         assert_eq!(read(line, alias).expect(alias), read(line, name).expect(name));
@@ -59,4 +61,10 @@ fn an_error_about_a_value_lists_the_valid_ones() {
             assert!(error.contains(valid), "{line}: {error}");
         }
     }
+}
+
+#[test]
+fn a_distribution_without_its_values_shows_how_to_write_them() {
+    let error = read("network.latency = $", "'uniform'").expect_err("no bounds");
+    assert!(error.contains("{ uniform = ... }"), "{error}");
 }

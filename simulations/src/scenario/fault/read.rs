@@ -34,11 +34,15 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
             }
             Some("crash")
         }
-        Some("add") => Some("join"),
+        Some("add") => {
+            fields.entry("count").or_insert(1.into());
+            Some("join")
+        }
         Some("tag") => Some("update"),
-        Some("drain") => {
-            if *fields.entry("serving").or_insert("draining".into()) != "draining".into() {
-                return Err("a drain always sets `draining`; use the kind `update`".to_owned());
+        Some(kind @ ("drain" | "undrain")) => {
+            let state = if kind == "drain" { "draining" } else { "serving" };
+            if *fields.entry("serving").or_insert(state.into()) != state.into() {
+                return Err(format!("this kind always sets `{state}`; use the kind `update`"));
             }
             Some("update")
         }
@@ -51,7 +55,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     fields.try_into().map_err(|error: toml::de::Error| {
         error.message().replacen(
             "one of `crash`,",
-            "one of `add`, `tag`, `drain`, `kill`, `power-off`, `pause`, `crash`,",
+            "one of `add`, `tag`, `drain`, `undrain`, `kill`, `power-off`, `pause`, `crash`,",
             1,
         )
     })

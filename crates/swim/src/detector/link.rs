@@ -126,11 +126,12 @@ impl LinkRecord {
 
     /// The upper limit of both. A ping through a tunnel gets this long, because its connection must open first.
     ///
-    /// Repeated stalls of the peer raise the mean as a slow link does, so the limit is never above the time for which an
-    /// ack counts. A lower limit would start investigations of an overloaded peer, whose pings add to its load.
+    /// Repeated stalls of the peer raise the mean and the deviation, so a long timeout stays close to the mean. That is
+    /// enough for a steadily slow link. A lower limit would start investigations of an overloaded peer, whose pings add
+    /// to its load.
     pub(crate) fn longest_timeout(&self, timing: &Timing) -> Duration {
-        let mean = self.meter.round_trip().mean();
-        mean.map_or(timing.ceiling(), |mean| timing.ceiling().max(timing.patience().min(mean * 3)))
+        let mean = self.meter.round_trip().mean().unwrap_or_default();
+        timing.patience().clamp(mean * 3 / 2, mean * 3).max(timing.ceiling())
     }
 
     fn timeout_from(&self, floor: Duration, timing: &Timing) -> Duration {

@@ -27,12 +27,17 @@ const RETURNS_MAX: usize = 4_096;
 /// At most one in this many members recovers at once, but always one.
 const RECOVERING_SHARE: usize = 10;
 
+/// After this many returns, a member that publishes `Starting` is taken to be damped.
+const DAMPING_RETURNS: u8 = 2;
+
 /// The members that recover, and the last return of each member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
     /// Until when each member recovers.
     recovering: BTreeMap<MemberId, Time>,
     returns: BTreeMap<MemberId, Return>,
+    /// The member that returned last as the same process.
+    latest: Option<MemberId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,20 +64,20 @@ impl Recovery {
 
     /// Until when a member that publishes `Starting` is damped, if it has flapped.
     pub(crate) fn damped_until(&self, id: MemberId) -> Option<Time> {
-        self.settles_at(id, 1)
+        self.settles_at(id, DAMPING_RETURNS.into())
     }
 
     /// Until when a member counts as flapping, whether or not it is damped.
     pub(crate) fn flaps_until(&self, id: MemberId) -> Time {
-        self.settles_at(id, OUTAGES_ALLOWED).unwrap_or_default()
+        self.settles_at(id, OUTAGES_ALLOWED + 1).unwrap_or_default()
     }
 
-    /// When a member that has returned more than `returns` times has been up for long enough.
+    /// When a member that has returned at least `returns` times has been up for long enough.
     fn settles_at(&self, id: MemberId, returns: usize) -> Option<Time> {
         let Return { at, kind: ReturnKind::Recovered(count) } = *self.returns.get(&id)? else {
             return None;
         };
-        (usize::from(count) > returns).then_some(at + DAMPED_FOR)
+        (usize::from(count) >= returns).then_some(at + DAMPED_FOR)
     }
 
     /// Ends the recoveries that are over, and returns their members.
@@ -89,6 +94,21 @@ impl Recovery {
 
     fn stop(&mut self, id: MemberId) {
         self.recovering.remove(&id);
+    }
+
+    /// Members that return together were probably behind a partition, which is no sign that they flap.
+    fn excuse_joint_returns(&mut self, now: Time, id: MemberId, detection_time: Duration) {
+        let Some(other) = self.latest.replace(id).filter(|other| *other != id) else { return };
+        if self.returns.get(&other).is_none_or(|last| now.since(last.at) > detection_time) {
+            return;
+        }
+        for id in [id, other] {
+            if let Some(Return { kind: ReturnKind::Recovered(count), .. }) =
+                self.returns.get_mut(&id)
+            {
+                *count = DAMPING_RETURNS.min(*count);
+            }
+        }
     }
 
     /// The member is back, as the same process or as another one. `live` is the number of live
@@ -118,6 +138,9 @@ impl Recovery {
         };
         make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
         self.returns.insert(id, Return { at: now, kind });
+        if same_process {
+            self.excuse_joint_returns(now, id, detection_time);
+        }
         let Some(wait) = wait else { return };
         let max = (live / RECOVERING_SHARE).clamp(1, RECOVERING_MAX);
         if self.recovering.contains_key(&id) || self.recovering.len() < max {
@@ -192,5 +215,17 @@ mod tests {
         let mut small = Recovery::default();
         small.returned(at(0), id("x"), true, 2, DETECTION_TIME);
         assert!(small.until(id("x")).is_some());
+    }
+
+    #[test]
+    fn members_that_return_together_do_not_count_as_flapping() {
+        for (apart_s, flaps) in [(1, false), (30, true)] {
+            let (mut recovery, ids) = (Recovery::default(), ["a", "b"].map(MemberId::of));
+            for minute in 0..5 {
+                recovery.returned(at(minute * 60), ids[0], true, 5, DETECTION_TIME);
+                recovery.returned(at(minute * 60 + apart_s), ids[1], true, 5, DETECTION_TIME);
+            }
+            assert_eq!(ids.map(|id| recovery.flaps_until(id) > at(300)), [flaps; 2]);
+        }
     }
 }

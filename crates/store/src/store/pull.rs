@@ -24,6 +24,9 @@ const NEWCOMER_PULLS: usize = 16;
 /// Shortest time between two requests that news or a comparison caused.
 const PULL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// An item that has been wanted for this long comes before newer announcements.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+
 /// Up to this many items, a list of all is shorter than a sketch.
 const SHORT_LIST: usize = 400;
 
@@ -115,7 +118,7 @@ impl Store {
     }
 
     /// Asks the announcer of the newest wanted item for all wanted items, because it probably has the older items too.
-    /// If announcements never pause, [`Store::pull_all`] fetches the items that no later announcer has.
+    /// Two members could then ask only each other for good, so the announcer of an overdue item comes first.
     pub(super) fn resume_pulls(&mut self, now: Time) {
         if self.exchange.pulls.due().is_none_or(|due| now < due) {
             return;
@@ -127,7 +130,8 @@ impl Store {
             wanted.values().filter(|it| !pulls.includes(it.held.item.id())).copied().collect();
         pulls.wanted = wanted;
         let possible = unasked.iter().filter(|it| pulls.has_room_for(it.announcer));
-        let Some(peer) = possible.max_by_key(|it| it.since).map(|it| it.announcer) else {
+        let urgency = |it: &&Wanted| (now.since(it.since).saturating_sub(OVERDUE_AFTER), it.since);
+        let Some(peer) = possible.max_by_key(urgency).map(|it| it.announcer) else {
             pulls.may_resume = false;
             return;
         };

@@ -33,7 +33,7 @@ impl Doubt {
             (Doubt::NotJoined, !view.joined),
             (Doubt::Stalled, has("stalled")),
             // The last member that is up has nobody to hear.
-            (Doubt::Isolated, has("isolated") && view.live > 1 + own_sessions(view)),
+            (Doubt::Isolated, has("isolated") && view.live > 1),
             (Doubt::NotReached, has("not_reached")),
         ];
         doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt))
@@ -62,16 +62,6 @@ impl Doubt {
 /// Whether a node can speak for its cluster.
 pub(crate) fn is_sure(view: &View) -> bool {
     Doubt::of(view).is_none()
-}
-
-/// The number of the node's own sessions that answer it. With no other peer, the node has judged all members, as the last
-/// member of a cluster has.
-fn own_sessions(view: &View) -> usize {
-    let sessions = view
-        .members
-        .iter()
-        .filter(|it| it.name != view.node && it.tags.get("session") == Some(&view.node));
-    sessions.filter(|it| State::of(it).is_live() && !it.unreachable).count()
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
@@ -210,18 +200,6 @@ mod tests {
 
     fn troubled(kind: &str) -> View {
         View { problems: vec![problem(kind, None, ["it is wrong", "mend it"])], ..well() }
-    }
-
-    #[test]
-    fn an_isolated_agent_whose_only_peer_is_its_session_speaks_for_the_cluster() {
-        for (agent, doubt) in [("n1", None), ("other", Some(Doubt::Isolated))] {
-            let mut view =
-                View { problems: troubled("isolated").problems, ..with(&[("s", "alive")]) };
-            for member in view.members.iter_mut().filter(|member| member.name == "s") {
-                member.tags.insert("session".into(), agent.into());
-            }
-            assert_eq!(Doubt::of(&view), doubt);
-        }
     }
 
     #[test]

@@ -193,9 +193,9 @@ impl Engine {
     }
 
     /// Whether this node hears no other member, although some are live or missing, or although a seed has stopped
-    /// answering. An agent that has lost all peers but its own sessions is isolated too.
+    /// answering.
     pub fn is_isolated(&self) -> bool {
-        self.ground.isolated || self.isolation.has_only_sessions
+        self.ground.isolated
     }
 
     /// By how many milliseconds the clocks of most peers with which this node exchanged tables lately are ahead of its own.

@@ -1,23 +1,20 @@
 //! Whether this node is isolated: it expects other members, and is in contact with none.
 //!
 //! ```text
-//!   no heartbeat for 3 periods ─────────────┬─> Isolated ─┬─ a heartbeat of another host ──> Reconnected
-//!   only sessions of this host are live ────┘             └─ no member or seed is missing ─> alone, but not isolated
+//!   no heartbeat for 3 periods ──> Isolated ─┬─ a heartbeat ──────────────────> Reconnected
+//!                                            └─ no member or seed is missing ─> alone, but not isolated
 //! ```
-//! For the failure detector, only silence counts. An agent must keep judging its sessions.
+//! An agent that hears its own sessions is not isolated, because it still judges members and its view stays valid.
 
 use headcount_state::Time;
 
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
 use crate::event::Event;
-use crate::ground::hosts::other_hosts;
 use crate::view::partition::IsolationEnd;
 
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// This node misses other hosts, and all its peers are sessions, or its own agent.
-    pub(super) has_only_sessions: bool,
     /// [`Event::Isolated`] has not been followed by [`Event::Reconnected`] yet.
     is_reported: bool,
     /// Until then the current silence is no isolation, because this node stood still itself.
@@ -36,14 +33,12 @@ impl Engine {
     /// Once per period. `is_silent`: this node has heard nobody for too long.
     pub(super) fn check_isolation(&mut self, now: Time, is_silent: bool) {
         let is_silent = is_silent && self.isolation.grace < Some(now);
-        let (has_peers, is_member) = (!self.ground.peers.is_empty(), self.ground.table.is_member());
-        let has_lost_all = self.ground.table.occupancy().roster > 0
-            && other_hosts(&self.ground.table).next().is_none()
-            && (self.ground.independent_members().1 > 0
-                || self.reconnect.misses_seed(&self.ground.at(now)));
-        self.ground.isolated = is_member && is_silent && (has_peers || has_lost_all);
-        self.isolation.has_only_sessions = is_member && has_peers && has_lost_all;
-        if self.is_isolated() && !std::mem::replace(&mut self.isolation.is_reported, true) {
+        let expects_others = !self.ground.peers.is_empty()
+            || (self.ground.table.occupancy().roster > 0
+                && (self.ground.independent_members().1 > 0
+                    || self.reconnect.misses_seed(&self.ground.at(now))));
+        self.ground.isolated = self.ground.table.is_member() && is_silent && expects_others;
+        if self.ground.isolated && !std::mem::replace(&mut self.isolation.is_reported, true) {
             self.events.push_back(Event::Isolated);
         }
         if !self.ground.isolated {
@@ -57,7 +52,7 @@ impl Engine {
         self.detect(now, FailureDetector::silence_ends);
         self.ground.last_heard = now;
         self.isolation.grace = None;
-        if !self.isolation.has_only_sessions && std::mem::take(&mut self.isolation.is_reported) {
+        if std::mem::take(&mut self.isolation.is_reported) {
             self.events.push_back(Event::Reconnected);
         }
         if std::mem::take(&mut self.ground.isolated) {

@@ -31,14 +31,9 @@ fn cut_off_agent() -> Net {
 }
 
 #[test]
-fn an_agent_that_has_lost_all_peers_but_its_sessions_is_isolated() {
+fn an_agent_with_only_its_sessions_left_misses_its_peers_and_is_not_isolated() {
     let mut net = cut_off_agent();
-    assert!(net.engine(0).is_isolated() && !net.engine(4).is_isolated());
-    net.passes = Box::new(|_, _| true);
-    net.run(SETTLE);
-    assert!(!net.engine(0).is_isolated());
-    let events = net.events_at(0).filter(|it| matches!(it, Event::Isolated | Event::Reconnected));
-    assert_eq!(events.map(Event::name).collect::<Vec<_>>(), ["isolated", "reconnected"]);
+    assert_eq!((net.engine(0).cluster_health().missing, net.engine(0).is_isolated()), (2, false));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! | group | its members | contacted |
 //! |---|---|---|
 //! | recent | the latest few silent losses and refused losses | in every other round, if there are many losses |
-//! | active | the recent losses, and the latest 105 silent losses | each at the guaranteed rate |
+//! | active | the latest 105 silent losses; as room allows, missing members that refused lately | each at the guaranteed rate |
 //! | fading | the next few refused losses | each at the guaranteed rate |
 //! | faded | all others | together as often as a few active members |
 //!
@@ -36,11 +36,14 @@ pub(super) struct Groups {
 impl Groups {
     pub(super) fn of(cx: &Context<'_>) -> Groups {
         let is_recent = |(_, at): &(MemberId, Time)| cx.now.since(*at) < RECENT_TIME;
-        let refused = cx.table.refused_losses().take(FEW).filter(is_recent).map(|(id, _)| id);
+        let silent = latest_silent(cx);
+        let refused = cx.table.refused_losses().take(FEW.max(CANDIDATES_MAX - silent.len()));
+        let refused = refused.take_while(is_recent).map(|(id, _)| id);
         let mut recent: Vec<_> = refused.filter(|id| cx.lost.lost_at(*id).is_some()).collect();
         let fading = cx.table.refused_losses().map(|(id, _)| id).filter(|id| !recent.contains(id));
         let fading: Vec<_> = fading.take(FEW).collect();
-        let active = [latest_silent(cx), recent.clone()].concat();
+        let active = [silent, recent.clone()].concat();
+        recent.truncate(FEW);
         recent.extend(cx.table.silent_losses().take(FEW).filter(is_recent).map(|(id, _)| id));
         let faded = cx.table.occupancy().roster - active.len() - fading.len();
         Groups { recent, active, fading, faded }

@@ -114,6 +114,23 @@ fn a_partition_without_seeds_heals_long_after_its_members_stopped_being_missing(
 }
 
 #[test]
+fn a_member_that_restarts_without_seeds_is_found_after_many_later_crashes() {
+    const NODES: usize = 30;
+    let mut net = Net::warmed_up(NODES);
+    for node in 2..NODES {
+        net.kill(node);
+        net.run(SECOND * 4);
+    }
+    net.run(SECOND * 30);
+    for node in 2..6 {
+        let own = identity(&net::name(node), address(node), 2_000_000, node as u64);
+        net.engines[node] = Some(Engine::new(net::config(), own, 7, net.now).expect("an engine"));
+        let is_found = |net: &Net| net.status(0, node) == Some(Status::Alive);
+        assert!(net.run_until(net.now + SECOND * 60, is_found), "n{node}");
+    }
+}
+
+#[test]
 fn a_member_that_is_no_longer_missing_can_be_forgotten_everywhere() {
     let mut net = without_seeds(3);
     net.kill(2);

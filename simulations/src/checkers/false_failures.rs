@@ -9,7 +9,7 @@
 //! - It was the only other member that the observer knew, and a fault of the observer went beyond the guarantees.
 //! - The observer lost most of its pings, and takes the report back within a few seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headcount_state::{MemberId, Reason, Time};
@@ -41,6 +41,9 @@ pub(crate) struct FalseFailures {
     required: bool,
     /// The false reports of lossy nodes that still stand, by the reporting process and the member.
     uncorrected: BTreeMap<(usize, Option<MemberId>), ObservedEvent>,
+    /// The processes that are displaced, as of their last event. `by_member` is already true for the events that
+    /// precede a return within one step.
+    displaced: BTreeSet<usize>,
     violations: Violations,
     false_proofs: Violations,
     /// Those at healthy observers: FP- of the Lifeguard paper, section V.
@@ -62,6 +65,7 @@ impl FalseFailures {
             correction_time: config.detection_time * CORRECTED_AFTER,
             required: scenario.expect.no_false_failures,
             uncorrected,
+            displaced: BTreeSet::new(),
             violations,
             false_proofs,
             at_healthy: 0,
@@ -73,10 +77,16 @@ impl FalseFailures {
     pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
         let ObservedEvent { at, observer, kind, .. } = *event;
         self.suspected += u64::from(kind == EventKind::Suspected);
-        if matches!(kind, EventKind::Recovered | EventKind::Restarted | EventKind::Joined) {
-            self.uncorrected.remove(&(event.process, event.subject));
+        match kind {
+            EventKind::Recovered | EventKind::Restarted | EventKind::Joined => {
+                self.uncorrected.remove(&(event.process, event.subject));
+            }
+            EventKind::Displaced => _ = self.displaced.insert(event.process),
+            EventKind::Returned => _ = self.displaced.remove(&event.process),
+            _ => {}
         }
-        if kind != EventKind::Failed || !event.by_member {
+        if kind != EventKind::Failed || !event.by_member || self.displaced.contains(&event.process)
+        {
             return;
         }
         self.failed += 1;

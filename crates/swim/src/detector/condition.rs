@@ -65,6 +65,9 @@ impl Condition {
     }
 }
 
+/// A node that gets no acks opens no more cases than this.
+const UNANSWERED_CASES_MAX: usize = 3;
+
 /// This node's own recent history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnHistory {
@@ -156,6 +159,13 @@ impl FailureDetector {
         cx.table.is_member()
             && cx.now >= self.own.resumes
             && self.condition(cx) != Condition::Isolated
+    }
+
+    /// Whether this node has several cases open, and no member answers its pings. It may be unable to send, and would
+    /// then investigate every member in vain.
+    pub(super) fn is_unanswered(&self, cx: &Context<'_>) -> bool {
+        self.own.last_ack.is_some_and(|at| cx.now.since(at) > self.timing.patience())
+            && self.records.inquiries().nth(UNANSWERED_CASES_MAX - 1).is_some()
     }
 
     /// How late the next timer of this node is, if that shows that the process stood still.

@@ -56,7 +56,8 @@ impl FailureDetector {
         if cx.table.live_life(id) != Some(life) || !cx.table.is_member() {
             return;
         }
-        let lossy = self.own.loss_to_others(id) > LOSS_DOUBTFUL;
+        let is_unanswered = self.is_unanswered(cx);
+        let lossy = !is_unanswered && self.own.loss_to_others(id) > LOSS_DOUBTFUL;
         let silent_since = match ping.purpose {
             Purpose::Again(first) => first,
             // This node loses pings to others, too: one lost ping says little.
@@ -67,7 +68,7 @@ impl FailureDetector {
         };
         // Even if this node may not accuse: if all others are gone, only their ports can tell.
         self.try_port(cx, id, Purpose::Evidence);
-        if self.may_accuse(cx) {
+        if self.may_accuse(cx) && !is_unanswered {
             self.investigate(cx, id, life, silent_since);
         }
     }

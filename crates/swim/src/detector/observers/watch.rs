@@ -134,7 +134,7 @@ impl FailureDetector {
         let patience = match purpose {
             // A link test measures loss, and a ping that waits for a stalled member is not lost.
             Purpose::LinkTest => self.timing.detection_time,
-            _ => self.timing.patience(),
+            _ => self.records.link(id).patience(&self.timing),
         };
         let sent = cx.ping(id, purpose, timeout, patience);
         cx.stats.probes += u64::from(sent);
@@ -145,7 +145,8 @@ impl FailureDetector {
         if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) {
             return;
         }
-        let (timeout, patience) = (self.answer_time(cx, id), self.timing.patience());
+        let (timeout, patience) =
+            (self.answer_time(cx, id), self.records.link(id).patience(&self.timing));
         let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else { return };
         let Some(nonce) = cx.register_ping(Ping { by_stream: true, ..ping }) else { return };
         cx.stats.probes += 1;
@@ -226,10 +227,13 @@ impl FailureDetector {
         if !is_due && self.watch.alarm_until < cx.now {
             return;
         }
+        let (is_unanswered, lately) = (self.is_unanswered(cx), cx.now - self.timing.patience());
         let is_new = |id: &MemberId| {
             let record = self.records.get(*id);
-            // An isolated node opens no investigation for a missed ping.
-            let is_dealt_with = record.has_inquiry() || (is_isolated && record.is_missed());
+            // Such a node opens no investigation for a missed ping. A member that it hears may yet answer.
+            let is_futile = is_isolated
+                || (is_unanswered && cx.heartbeats.get(*id).is_none_or(|it| it.at < lately));
+            let is_dealt_with = record.has_inquiry() || (is_futile && record.is_missed());
             !is_dealt_with && !self.suspicions.contains(*id)
         };
         let mut members = self.records.select(|record| is_wide && record.link.acked.is_some());

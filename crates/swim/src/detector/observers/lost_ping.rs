@@ -29,6 +29,10 @@ use crate::ground::pings::{Ping, Purpose, Via};
 /// lost, these and the ping of the first round all fail once in 4,000 times.
 const PINGS_AFTER_REFUSAL: usize = 4;
 
+/// Up to this size, a refusal starts the search at once, because this node may be the only survivor. In a larger
+/// cluster that would multiply the probes while firewalls reload.
+const QUICK_SEARCH_MEMBERS_MAX: usize = 16;
+
 impl FailureDetector {
     /// Step 1. A ping has had its time. Only a scheduled one leads further: the others serve a case that is open.
     pub(crate) fn observation_late(&mut self, cx: &mut Context<'_>, ping: &Ping) {
@@ -98,7 +102,8 @@ impl FailureDetector {
         // Other processes may be gone too, which their ports tell soon.
         let was_searching = cx.now <= self.watch.alarm_until;
         self.watch.alarm_until = cx.now + self.timing.alarm();
-        if !was_searching && cx.table.is_member() {
+        if !was_searching && cx.table.is_member() && cx.table.live_len() <= QUICK_SEARCH_MEMBERS_MAX
+        {
             self.search(cx);
         }
     }

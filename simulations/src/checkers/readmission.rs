@@ -115,7 +115,11 @@ impl Readmission {
                 it.process != member.process && outage.members.contains(&it.process)
             };
             for observer in survivors.iter().filter(is_observer) {
-                let shown = shown(observer, member.process);
+                // A process and its clone have one instance id, so their record names neither.
+                let id = truth.process(member.process).map(|it| it.member);
+                let is_cloned = |it: &&Listed| it.process.is_none() && Some(it.target.id) == id;
+                let shown = shown(observer, member.process)
+                    .or_else(|| observer.listed.iter().find(is_cloned));
                 let example = |state: &str| {
                     let (by, node) = (observer.node, member.node);
                     format!(
@@ -156,6 +160,9 @@ impl Readmission {
                 is_lossy |= udp == LinkState::Poor || udp != tcp;
             }
         }
+        // A member with most of its links cut, but not all, loses most of its datagrams.
+        let links = survivors.len().saturating_sub(1);
+        is_lossy |= (links / 2 + 1..links).contains(&faults.len());
         let running: BTreeSet<usize> = survivors.iter().map(|it| it.process).collect();
         if !faults.is_empty() {
             let is_over = |at: Time| now.since(at) >= self.detection_time * ALIVE_AFTER;

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use headcount_health::{ClusterHealth, HealthLevel};
 use headcount_state::{Serving, Time};
-use headcount_swim::Config;
+use headcount_swim::{Config, RESTART_GRACE};
 use headcount_wire::{ClusterId, Process, Target};
 
 use crate::checkers::link_history::LinkState;
@@ -187,6 +187,10 @@ impl Completeness {
         self.surviving = running.keys().map(since).collect();
         let crashes = truth.processes().iter().filter_map(|process| process.ended);
         let last_crash = crashes.filter(|(_, how)| *how == Ending::Crashed).map(|(at, _)| at).max();
+        // The health level waits this long for a crashed member to restart.
+        if last_crash.is_some_and(|crash| now.since(crash) <= RESTART_GRACE) {
+            self.level_lags.clear();
+        }
         for survivor in survivors {
             if survivor.impaired {
                 self.probes.pairs.retain(|(process, _), _| *process != survivor.process);

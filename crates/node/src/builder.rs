@@ -11,8 +11,7 @@ use crate::keys::{KeySettings, Secret};
 use crate::node::Node;
 use crate::store::{InitialKeys, Key, Limits};
 
-/// Configures and starts a [`Node`]. Every setting has a default. [`Builder::start`] checks all of
-/// them.
+/// Configures and starts a [`Node`]. Every setting has a default. [`Builder::start`] checks all settings.
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
@@ -42,7 +41,7 @@ pub struct Builder {
 }
 
 impl Node {
-    /// Returns a builder for a node of the cluster with this name.
+    /// Returns a builder for a node that belongs to the cluster named `cluster`.
     pub fn builder(cluster: impl Into<String>) -> Builder {
         Builder::new(cluster.into())
     }
@@ -80,15 +79,15 @@ impl Builder {
         }
     }
 
-    /// This member's name: 1 to 255 bytes, unique in the cluster. A restarted process takes its
-    /// name back. Default: the host name, so several nodes on one host need explicit names.
+    /// Sets this node's name: 1 to 255 bytes, unique in the cluster. A restarted process can reuse its previous name.
+    /// Default: the host name, so several nodes on one host need explicit names.
     pub fn name(mut self, name: impl Into<String>) -> Builder {
         self.name = Some(name.into());
         self
     }
 
-    /// The address to listen on, for UDP and TCP: `ip:port` or `host:port`. Port 0 takes a free
-    /// port. `0.0.0.0` and `[::]` listen on all addresses of both families. Default: `0.0.0.0:7946`.
+    /// The address to listen on, for UDP and TCP: `ip:port` or `host:port`. Port 0 takes a free port. `0.0.0.0` and
+    /// `[::]` listen on all IPv4 and IPv6 addresses. Default: `0.0.0.0:7946`.
     pub fn bind(mut self, address: impl ToString) -> Builder {
         self.bind = address.to_string();
         self
@@ -100,17 +99,19 @@ impl Builder {
         self
     }
 
-    /// Turns fast crash detection on or off. Default: on. Three peers keep a connection to this process, so that the
-    /// cluster learns of a crash within milliseconds, and this node watches other members in the same way. Turn it off
-    /// if a proxy carries all traffic between members, because a restart of the proxy looks like a crash.
+    /// Turns fast crash detection on or off. Default: on.
+    ///
+    /// Three peers each keep a connection to this process, so that the cluster learns of a crash within milliseconds.
+    /// This node watches other members in the same way. Turn the feature off if a proxy carries all traffic between
+    /// members, because a restart of the proxy looks like a crash.
     pub fn will(mut self, will: bool) -> Builder {
         self.will = will;
         self
     }
 
     /// Runs the membership protocol and its sockets on a dedicated thread, so that blocking code in the application
-    /// cannot get this member declared failed. The price is that a hung application still looks alive to its peers.
-    /// Default: off.
+    /// cannot cause peers to declare this node failed. The price is that a hung application still looks alive to its
+    /// peers. Default: off.
     ///
     /// Handlers, discovery sources and the gossip of the key-value store stay on the runtime that calls
     /// [`Builder::start`]. The thread ends when the node stops or that runtime shuts down.
@@ -128,8 +129,8 @@ impl Builder {
         self
     }
 
-    /// The address that this node advertises to other members: `ip`, `ip:port`, `host` or
-    /// `host:port`. Default port: the bound one.
+    /// The address that this node advertises to other members: `ip`, `ip:port`, `host` or `host:port`. Default port:
+    /// the port that the node listens on.
     ///
     /// Default address: the bound one. If the node is bound to all addresses, it takes the first of
     /// these that exists:
@@ -146,39 +147,39 @@ impl Builder {
         self
     }
 
-    /// Members through which to join the cluster, as `host:port`, or as `host` for port 7946. Default: none; the node
-    /// then starts a cluster of one, which others may join.
+    /// Sets the seeds: the members through which this node joins the cluster. Each seed is `host:port`, or `host` for
+    /// port 7946. By default there are no seeds, and the node starts a new cluster that other nodes can join.
     ///
     /// The node tries all seeds at once and retries forever. It resolves host names for each attempt, and once a minute
-    /// after it has joined. A member that disappears from DNS stays in the cluster. The node is ready once a seed has
-    /// accepted it or it knows another member.
+    /// after it has joined. A member that disappears from DNS stays in the cluster. The node is ready once it has
+    /// joined through a seed or has learned of another member.
     ///
-    /// Seeds that are this node's own address are skipped, so all nodes can share one list. A node
-    /// begins the cluster if all its seeds are its own address, written as IP addresses. A host
-    /// name that resolves to this node alone does not begin a cluster, because it may soon resolve
-    /// to other members. The node then waits for them and logs a warning.
+    /// The node skips its own address in the list, so all nodes can share one list. If the list contains only the
+    /// node's own IP address and port, the node starts a new cluster. If the list contains a host name that resolves
+    /// only to this node, the node instead logs a warning and waits, because DNS may soon list other members.
     pub fn seeds<S: ToString>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
         self
     }
 
-    /// Sets how long a failed member counts as missing, which lowers the cluster's health. Range: the detection time to
-    /// one year. Default: 24 h. Choose a shorter time if failed machines are replaced under new names.
+    /// Sets how long a failed member lowers the cluster's health (counts as *missing*) if it does not return. The value
+    /// must be between the detection time and one year. Default: 24 h. Choose a shorter time if failed machines are
+    /// replaced under new names.
     pub fn missing_ttl(mut self, ttl: Duration) -> Builder {
         self.config.missing_ttl = ttl;
         self
     }
 
     /// Adds a source of seeds that may change while the node runs, such as a [`SeedFile`](crate::discovery::SeedFile).
-    /// If the source lists no seeds, the node waits for some instead of starting a new cluster.
+    /// If the source lists no seeds, the node waits for seeds to appear instead of starting a new cluster.
     pub fn discover(mut self, discovery: impl Discovery) -> Builder {
         self.sources.push(Source::new(discovery));
         self
     }
 
-    /// The node becomes ready only when it sees this many members, itself included. Use it if all nodes of a new
-    /// cluster start at once and must not work before they have met. A node that finds the peers of its last run
-    /// in its [state file](Builder::state_file) does not wait.
+    /// Sets how many members this node must see, including itself, before it becomes ready. Use this if all nodes of a
+    /// new cluster start at once and must find each other before they begin work. A restarted node does not wait if its
+    /// [state file](Builder::state_file) lists peers.
     ///
     /// Default: 0, which means that the node is ready as soon as it has found any other member. With 1, the node also
     /// starts a new cluster if all its seeds are host names that resolve to the node itself.
@@ -190,8 +191,8 @@ impl Builder {
     /// Sets the ticket, a join token that contains encryption keys and seeds. The ticket's seeds are added to
     /// [`Builder::seeds`]. All nodes use the same ticket, including the first node. Keep it secret.
     ///
-    /// A node that other hosts can reach needs a ticket, a key, or [`Builder::plain`]. On loopback
-    /// addresses none is needed.
+    /// A node that other hosts can reach needs a ticket, a key, or [`Builder::plain`]. This does not apply to a node on
+    /// a loopback address.
     pub fn ticket(mut self, text: impl Into<String>) -> Builder {
         self.keys.ticket = Some(Secret(text.into()));
         self
@@ -219,7 +220,7 @@ impl Builder {
         self
     }
 
-    /// Adds a tag, visible to all members. All tags together take at most 256 bytes.
+    /// Adds a tag, visible to all members. All tags together are limited to 256 bytes.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Builder {
         self.tags.insert(key.into(), value.into());
         self
@@ -234,13 +235,14 @@ impl Builder {
         self
     }
 
-    /// The failure zone of this node, at most 32 bytes. Default: none.
+    /// Sets this node's failure zone, such as a rack or an availability zone: at most 32 bytes. Default: none.
     pub fn zone(mut self, zone: impl Into<String>) -> Builder {
         self.zone = zone.into();
         self
     }
 
-    /// The application's initial serving state. Default: [`Serving::Serving`].
+    /// Sets the initial serving state, which tells peers whether the application is ready for work. Default:
+    /// [`Serving::Serving`].
     pub fn serving(mut self, serving: Serving) -> Builder {
         self.serving = serving;
         self
@@ -262,8 +264,8 @@ impl Builder {
     /// s. Use the same value on all members.
     ///
     /// This also sets the protocol period to a fifth of the detection time, limited to between 200 ms and 5 s, and
-    /// rescales the intervals that depend on the period. A member survives any pause up to the detection time minus one
-    /// period.
+    /// rescales the intervals that depend on the period. A process can pause for the detection time minus one protocol
+    /// period without being declared failed.
     pub fn detection_time(mut self, detection_time: Duration) -> Builder {
         self.config = self.config.with_detection_time(detection_time);
         self
@@ -282,8 +284,8 @@ impl Builder {
         self
     }
 
-    /// Names the 1 to 101 members that count towards [`Node::quorum`]. Overrides [`Builder::expected_size`]. With
-    /// neither setting, the node never reports a majority.
+    /// Sets the names of the voters: the members (1 to 101) that count towards [`Node::quorum`]. Overrides
+    /// [`Builder::expected_size`]. With neither setting, the node never reports a majority.
     ///
     /// All nodes need the same list, whether they are voters or not. An odd number is best. A majority means more than
     /// half of the whole list, including voters that failed or left. Two processes with the same voter name must never
@@ -293,32 +295,33 @@ impl Builder {
         self
     }
 
-    /// Sets the cluster size, 1 to 101, of which [`Node::quorum`] requires a majority. Overrides [`Builder::voters`].
-    /// With neither setting, the node never reports a majority.
+    /// Sets the expected number of members, 1 to 101. [`Node::quorum`] requires a majority of this number. Overrides
+    /// [`Builder::voters`]. With neither setting, the node never reports a majority.
     ///
-    /// Use the same number on all nodes, and never run more processes than that. While the cluster has more members,
-    /// counting failed members, no node has a majority.
+    /// Use the same number on all nodes, and never run more nodes than that. While the member count, including failed
+    /// members, exceeds this number, no node has a majority.
     pub fn expected_size(mut self, members: usize) -> Builder {
         self.voters = None;
         self.config.electorate = Electorate::ExpectedSize(members);
         self
     }
 
-    /// Largest datagram in bytes, without IP and UDP headers: 512 to 65,507, with encryption at least
-    /// 530. Default: 1,400.
+    /// Sets the maximum datagram size in bytes, excluding IP and UDP headers: 512 to 65,507. With encryption, the
+    /// minimum is 530. Default: 1,400.
     pub fn datagram_budget(mut self, bytes: usize) -> Builder {
         self.config.datagram_budget = bytes;
         self
     }
 
-    /// How long the records of members that left or failed are kept and gossiped. Default: 5 minutes.
+    /// Sets how long the node keeps and gossips a tombstone: the record of a member that has left or failed. Default: 5
+    /// minutes.
     pub fn tombstone_ttl(mut self, ttl: Duration) -> Builder {
         self.config.limits.tombstone_ttl = ttl;
         self
     }
 
-    /// Changes any other protocol setting. Call it after [`Builder::period`], which also sets
-    /// intervals. The cluster id cannot be changed here.
+    /// Edits the protocol settings directly, including settings that have no builder method. Call this after
+    /// [`Builder::period`], which would otherwise overwrite your intervals. The cluster id cannot be changed here.
     pub fn config(mut self, change: impl FnOnce(&mut Config)) -> Builder {
         let cluster = self.config.cluster;
         change(&mut self.config);
@@ -326,8 +329,8 @@ impl Builder {
         self
     }
 
-    /// Number of events that a slow reader may lag behind before it misses some: 1 to 65,536,
-    /// default 1,024.
+    /// Sets how many events are buffered for a reader of [`Node::events`]: 1 to 65,536, default 1,024. A reader that
+    /// falls further behind misses events.
     pub fn event_buffer(mut self, events: usize) -> Builder {
         self.event_buffer = events;
         self
@@ -340,15 +343,16 @@ impl Builder {
         self
     }
 
-    /// Sets a key in the [store](crate::store) before this node joins. Peers receive all initial keys together, as one
-    /// atomic batch. See [`Store::watch_serving`](crate::store::Store::watch_serving).
+    /// Sets a key in the [store](crate::store) before this node joins. Peers receive all keys that are set this way in
+    /// one atomic batch. See [`Store::watch_serving`](crate::store::Store::watch_serving).
     pub fn initial_key(mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> Builder {
         self.initial_keys.batch.set(key, value);
         self
     }
 
-    /// Adds an [initial key](Builder::initial_key) whose value identifies this process: its start time in Unix
-    /// milliseconds, as a decimal number. Unlike the generation, the number never changes while the process runs.
+    /// Sets `key` in the key-value store [before this node joins](Builder::initial_key), to a number that identifies
+    /// this process: its start time in Unix milliseconds, in decimal. Unlike the member's generation, the number never
+    /// changes while the process runs.
     ///
     /// A restarted member gets a larger number. With a [state file](Builder::state_file), this holds even if the clock
     /// was set back, provided that the previous process ran for ten seconds or shut down cleanly.
@@ -367,11 +371,12 @@ impl Builder {
         self
     }
 
-    /// The file that keeps what this node needs to find its cluster again: the members, its generation, and
-    /// the bans and the parameters of the cluster. Default: none.
+    /// Sets the file in which this node persists its state across restarts: the known members, the node's generation,
+    /// and the cluster's bans and failure detector settings. Default: none.
     ///
-    /// A restarted node then needs no seeds. If none of the peers answers within five periods, it starts a new cluster,
-    /// which merges with those peers once they answer. Each node needs a file of its own, in a writable folder.
+    /// A restarted node then needs no seeds. If none of the saved peers answers within five protocol periods, the node
+    /// starts a new cluster, which merges with those peers once they answer. Each node needs a file of its own, in a
+    /// writable folder.
     pub fn state_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.state_file = Some(path.into());
         self

@@ -15,8 +15,8 @@ const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
 /// A peer's text never stands at the beginning.
 const NOT_DELIVERED: &str = "not delivered: ";
 
-/// Why a node cannot start or cannot carry out a call. Nothing has changed when an error is
-/// returned, except after a call that [may have run](NodeError::may_have_run). After a failed start no port is bound.
+/// An error from starting or using a node. The failed operation has had no effect, unless it was a remote call whose
+/// handler [may have run](NodeError::may_have_run). A failed start leaves no port bound.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -41,7 +41,8 @@ pub enum NodeError {
     /// A protocol setting, the tags or the zone are out of bounds. The caller must correct them.
     #[error(transparent)]
     Protocol(#[from] headcount_swim::Error),
-    /// An initial key exceeds the limits of the store. The caller must correct it.
+    /// A key or value passed to [`Builder::initial_key`](crate::Builder::initial_key) exceeds the limits of the
+    /// key-value store.
     #[error("initial_key: {0}")]
     InitialKey(#[source] headcount_store::Error),
     /// A member cannot be evicted.
@@ -121,8 +122,8 @@ pub enum CallError {
         /// The cause.
         failure: CallFailure,
     },
-    /// The member closed the connection without a reason. Older versions do so for an unknown service,
-    /// after a panic and when they are overloaded. The call may have had an effect.
+    /// The called member closed the connection without giving a reason. Older releases do this if the service is
+    /// unknown, the handler panics, or the member is overloaded. The handler may have run.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The member's name.
@@ -138,7 +139,7 @@ pub enum CallError {
         /// The name of the service.
         service: String,
     },
-    /// The member is unknown or silent, or this node has stopped.
+    /// The called member is unknown or did not answer, or this node has stopped.
     #[error(transparent)]
     Node(#[from] NodeError),
 }

@@ -35,12 +35,12 @@ pub struct SeedReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeedOutcome {
-    /// The seed let this node in.
+    /// This node joined the cluster through the seed.
     Joined {
         /// Number of live members that this node knows now.
         members: usize,
     },
-    /// The seed did not let this node in.
+    /// The attempt to join through the seed failed.
     Failed(SeedError),
     /// The seed's name does not resolve.
     Unresolved(String),
@@ -49,12 +49,12 @@ pub enum SeedOutcome {
 }
 
 impl JoinReport {
-    /// Whether any seed let this node in.
+    /// Whether this node joined the cluster through at least one seed.
     pub fn joined(&self) -> bool {
         self.members() > 0
     }
 
-    /// Number of live members known after joining; 0 if no seed let this node in.
+    /// Number of live members that this node knew after joining; 0 if the join did not succeed.
     pub fn members(&self) -> usize {
         let members = |report: &SeedReport| match report.outcome {
             SeedOutcome::Joined { members } => members,

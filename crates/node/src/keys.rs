@@ -1,7 +1,7 @@
 //! Encryption keys, and tickets (join tokens).
 //!
-//! Every member has the same key, 32 random bytes. Processes without it can neither read nor send
-//! anything. `docs/security.md` says how to change it in a running cluster.
+//! All members share one key of 32 random bytes. A process without the key can neither read nor send cluster traffic.
+//! `docs/security.md` describes key rotation in a running cluster.
 //!
 //! ```
 //! use headcount::keys::{self, KeyList, Ticket};

@@ -45,12 +45,12 @@
 //! | call several members | [`Node::call_all`] |
 //! | get a [`NodeError`] instead of the more detailed [`CallError`] | [`Node::call`], [`Node::call_repeatable`] |
 //!
-//! Code that blocks the runtime can get this member declared failed. Move it to [`tokio::task::spawn_blocking`], or
-//! set [`Builder::dedicated_thread`].
+//! Code that blocks the runtime can cause peers to declare this node failed. Move such code to
+//! [`tokio::task::spawn_blocking`], or set [`Builder::dedicated_thread`].
 //!
 //! # What to rely on
 //! - One task owns the protocol. Readers never wait for it, and it never waits for readers.
-//! - [`Node::members`] is a snapshot. [`Node::member`] reads a directory that never lags behind the
+//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member, and never lags behind the
 //!   events. [`Node::events`] begins with a snapshot and reports gaps to slow readers. [`Node::watch`]
 //!   has only the latest state.
 //! - [`Node::quorum`] guards work that must not run on both sides of a network partition.
@@ -121,7 +121,7 @@ pub use rpc::service::{Call, CallScope};
 pub use shared::events::Events;
 pub use shared::remote_view::{RemoteLink, RemoteView};
 
-/// The types of a [`Member`]'s attributes, and of this node's observations about a member.
+/// Types that describe a [`Member`], and what this node has observed about that member.
 pub mod member {
     pub use crate::shared::contact::Contact;
     pub use crate::shared::contacts::Contacts;

@@ -48,7 +48,7 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// Assigns keys to those of `members` that are live and in the state [`Serving::Serving`].
+    /// Assigns keys to `members`, using only the members that are live and in the state [`Serving::Serving`].
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Assignment {
         let mut members: Vec<Member> =
             members.into_iter().filter(|it| takes_keys(it)).cloned().collect();
@@ -58,7 +58,7 @@ impl Assignment {
     }
 
     /// A hash of the members' names and zones. Assignments with equal ids give every key the same replicas. The id is
-    /// the same on all platforms and in all versions, so nodes can compare theirs.
+    /// the same on all platforms and in all versions, so nodes can compare their ids.
     pub fn id(&self) -> u64 {
         self.members().fold(0, |hash, member| {
             xxh3_64_with_seed(
@@ -137,9 +137,9 @@ pub struct Change {
 }
 
 impl Change {
-    /// The members that need a copy of `key` after this change, given `count` replicas per key. These are the members
-    /// that have become replicas since `old`, including any replica that has restarted, or has dropped out and
-    /// returned.
+    /// The members that need a copy of `key` after this change, given `count` replicas per key. These are the replicas
+    /// that `old` did not have. A replica also counts as new if it has restarted, or was removed from the assignment
+    /// and added again.
     pub fn new_replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         // A replica among all members is also a replica among any part of them.
         let before = [&self.old, &self.all].map(|assignment| assignment.replicas(&key, count));
@@ -217,9 +217,9 @@ impl Node {
     /// Reports each change of [`Node::assignment`], so that the application can hand keys over.
     ///
     /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The first change
-    /// leads from an empty assignment to the current one. A slow reader gets one change that covers all that it has
-    /// missed, so `old` and `new` may have the same members. After a [gap](Event::Gap) in the events, every replica
-    /// counts as new. The stream does not keep the node running.
+    /// leads from an empty assignment to the current one. If the reader is slow, several changes are merged into one,
+    /// so `old` and `new` may have the same members. After a [gap](Event::Gap) in the events, every replica counts as
+    /// new. The stream does not keep the node running.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

@@ -32,11 +32,11 @@ impl QuorumSnapshot {
 /// partition. Read it with [`crate::Node::quorum`].
 ///
 /// At most one side of a network partition has a majority of the voters. Each node pings the voters periodically, and
-/// holds a lease while a strict majority of them answers. The lease expires one detection time after the answered pings
-/// were sent.
+/// holds a lease while a strict majority of them answers. The lease lasts for the detection time, counted from when the
+/// node sent those pings.
 ///
-/// So [`Quorum::is_majority`] is true on both sides for at most the detection time after a
-/// partition begins (5 s by default). On the side with the majority it stays true.
+/// After a partition begins, [`Quorum::is_majority`] therefore turns false on the minority side within the detection
+/// time (5 s by default). On the majority side it stays true.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -62,22 +62,22 @@ impl QuorumSnapshot {
 /// ```
 ///
 /// # Limits
-/// - It elects no leader. All nodes on the majority side have the same verdict, and all of them may
+/// - The quorum elects no leader. All nodes on the majority side have the same verdict, and all of them may
 ///   do the guarded work at once. Work for a single node needs consensus or a lock service.
-/// - It holds at the moment of the call. A process may pause between the check and the work
+/// - The result holds only at the moment of the call. A process may pause between the check and the work
 ///   (garbage collection, a suspended machine) and continue after the lease has ended. Keep the
-///   work short and check again before each step. Let the storage that you write to reject late
-///   writers, by a growing token that the storage itself issues: a lock's fencing token, or a
+///   work short and check again before each step. Have your storage system reject stale
+///   writers, using an increasing token that the storage itself issues: a lock's fencing token, or a
 ///   conditional write on a version. A member's generation is not such a token. Each node has its
-///   own, and a larger one does not mean the majority side.
-/// - It relies on this host's monotonic clock. A clock that runs slow by some percentage lengthens
-///   leases by that percentage. Suspensions count on Linux. On other systems, and while a virtual
+///   own generation, and a larger generation does not indicate the majority side.
+/// - The lease relies on this host's monotonic clock. A clock that runs slow by some percentage lengthens
+///   leases by that percentage. On Linux, the clock includes suspended time. Elsewhere, and while a virtual
 ///   machine is paused, the clock may stop, which lengthens leases by that time.
 /// - In a partial partition only some pairs of members lose contact, so there are no clear sides.
 ///   Two nodes that cannot reach each other may then both reach a majority. They have a voter in
 ///   common.
-/// - It relies on the operator's promise. Two processes with one voter name never run at the same
-///   time, or never more processes than the expected size. All nodes have the same voters or
+/// - The quorum relies on correct operation. Never run two processes with one voter name at the same
+///   time, or more processes than the expected size. All nodes must have the same voters or
 ///   expected size.
 ///
 /// `docs/quorum.md` explains all of this in detail, and how to change the voters.
@@ -134,8 +134,8 @@ impl Quorum {
         self.snapshot.counted.excess
     }
 
-    /// Remaining time of the lease if no more voters answer; `None` without a majority. Always
-    /// `None` with [`Basis::Learned`].
+    /// How long this node keeps its majority if no further answers arrive from the voters. `None` if the node has no
+    /// majority, and always `None` with [`Basis::Learned`].
     pub fn lease(&self) -> Option<std::time::Duration> {
         let now = self.clock.now();
         let QuorumCount { lease, basis, .. } = self.snapshot.counted;

@@ -6,7 +6,7 @@ use headcount_state::Standing;
 use headcount_swim::Detector;
 pub use headcount_swim::{Part, RoundTrips, Stats};
 
-/// Counters of one node. Refreshed at least once a period.
+/// Counters of one node. Refreshed at least once per protocol period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeStats {
@@ -16,8 +16,8 @@ pub struct NodeStats {
     pub sockets: SocketStats,
     /// Encryption counters.
     pub seal: SealStats,
-    /// Datagrams of the key-value store that were dropped because a queue between its task and the protocol task was
-    /// full. Anti-entropy repairs the loss.
+    /// Datagrams of the key-value store that were dropped because a queue between the store's task and the protocol
+    /// task was full. Anti-entropy repairs the loss.
     pub store_dropped: u64,
     /// Counters of calls that were delayed or refused.
     pub calls: CallStats,
@@ -33,7 +33,7 @@ pub struct CallStats {
     /// Outgoing calls that timed out or were cancelled while waiting for capacity.
     pub overloaded: u64,
     /// Incoming calls that this node refused because it was overloaded. The caller retries until its deadline, and each
-    /// refusal counts.
+    /// refused attempt is counted.
     pub refused: u64,
     /// Calls that this node refused because their caller is banned.
     pub banned: u64,
@@ -69,16 +69,16 @@ pub struct SocketStats {
     pub send_blocked: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,
-    /// Datagrams and streams that arrived, and were dropped because a queue of the transport was full.
+    /// Incoming datagrams and streams that were dropped because a queue of the transport was full.
     pub inbox_dropped: u64,
     /// Errors while accepting streams.
     pub accept_errors: u64,
-    /// Streams opened to peers, without failed attempts.
+    /// Streams successfully opened to peers.
     pub streams_opened: u64,
     /// Streams accepted from peers and served.
     pub streams_accepted: u64,
-    /// Streams not opened or served because too many were open. Streams refused by the protocol are
-    /// in [`Stats::streams_refused`].
+    /// Incoming and outgoing streams that were refused because too many streams were open. [`Stats::streams_refused`]
+    /// separately counts the streams that the membership protocol refused.
     pub streams_refused: u64,
     /// Streams that ended early: refused, broken, malformed or too slow.
     pub streams_failed: u64,
@@ -86,7 +86,7 @@ pub struct SocketStats {
     pub streams_foreign: u64,
 }
 
-/// The detector settings of the cluster, the same at all members. [`crate::Node::set_parameters`] changes them.
+/// The cluster-wide failure detector settings. [`crate::Node::set_parameters`] changes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Parameters {
@@ -105,7 +105,7 @@ impl Parameters {
     }
 }
 
-/// The condition of this node itself.
+/// This node's own health, as returned by [`crate::Node::condition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Condition {
@@ -114,22 +114,22 @@ pub struct Condition {
     /// Time since the protocol task last ran. A healthy task runs at least once per protocol period or every two
     /// seconds, whichever is shorter.
     pub last_tick: Duration,
-    /// Whether the protocol task exists but has not run for two periods, because its runtime is
-    /// blocked or starved.
+    /// Whether the protocol task exists but has not run for two protocol periods, because its runtime is blocked or
+    /// starved.
     pub stalled: bool,
-    /// See [`crate::Node::is_ready`].
+    /// Whether this node is part of its cluster. See [`crate::Node::is_ready`].
     pub ready: bool,
     /// Whether this node considers itself a member of the cluster, and if not, why.
     pub standing: Standing,
     /// Local health score (Lifeguard): 0 is healthy. With the detector `lifeguard`, a node with a higher score is slower
     /// to suspect others.
     pub local_health: u8,
-    /// Whether this node knows other members but hears none of them.
+    /// Whether this node knows of other members but receives nothing from any of them.
     pub isolated: bool,
     /// This node's early-warning score, from 0 (healthy) to 100. Poor links, late timers and high load raise the score.
     /// It does not affect membership.
     pub warning: u8,
-    /// True if this node receives packets from other members, but none of them can reach its advertised address.
+    /// Whether this node receives packets from other members, but no member can reach this node's advertised address.
     pub not_reached: bool,
     /// Whether this process's timers fire so late that the host is probably short of CPU.
     pub late: bool,
@@ -141,7 +141,7 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Whether the protocol runs and is not stalled. Suits a liveness probe.
+    /// Whether the protocol task is running and not stalled. Suitable for a liveness probe.
     pub fn is_healthy(&self) -> bool {
         self.running && !self.stalled
     }

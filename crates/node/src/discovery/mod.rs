@@ -49,8 +49,8 @@ pub trait Discovery: fmt::Debug + Send + Sync + 'static {
     fn find(&self) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 }
 
-/// A file of seeds, with line breaks, commas or blanks between them. `#` begins a comment. A seed without a port gets
-/// the default one, 7946. The file may change while the node runs.
+/// A file that lists seed addresses, separated by line breaks, commas or spaces. `#` begins a comment. The default port
+/// is 7946. The file may change while the node runs.
 #[derive(Clone, Debug)]
 pub struct SeedFile(pub PathBuf);
 

@@ -73,8 +73,8 @@ impl Node {
     /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
     /// Cancel safe.
     ///
-    /// While too many calls are in flight, the call waits for capacity, for up to ten periods. `docs/embedding.md` has
-    /// the limits.
+    /// While too many calls are in flight, the call waits for capacity, for up to ten protocol periods.
+    /// `docs/embedding.md` has the limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.

@@ -39,11 +39,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One member of a cluster, running in this process.
 ///
-/// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node
-/// down. Readers never wait for the protocol. All calls are safe inside a loop over [`Events`].
+/// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node down. Reading the
+/// node's state never waits for the protocol task. All methods are safe to call inside a loop over [`Events`].
 ///
-/// When a call returns, its effect is visible in [`Node::own`], [`Node::member`], [`Node::bans`],
-/// [`Node::parameters`] and [`Node::is_ready`]. [`Node::members`] may lag behind them.
+/// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`], [`Node::bans`],
+/// [`Node::parameters`] and [`Node::is_ready`]. [`Node::members`] may show the effect slightly later.
 #[derive(Clone, Debug)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -57,7 +57,7 @@ pub struct WeakNode {
 }
 
 impl WeakNode {
-    /// Returns a [`Node`] handle, or `None` if all such handles have been dropped. The returned node may already be
+    /// Returns a [`Node`] handle, or `None` if every `Node` handle has been dropped. The returned node may already be
     /// shut down.
     pub fn upgrade(&self) -> Option<Node> {
         self.inner.upgrade().map(|inner| Node { inner })
@@ -86,15 +86,16 @@ pub(crate) struct Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leave {
-    /// Number of peers that acknowledged. They gossip the departure to the rest of the cluster.
+    /// Number of peers that acknowledged the leave. These peers gossip it to the rest of the cluster.
     pub acknowledged: usize,
-    /// Whether the departure is known widely enough: 8 peers acknowledged, or all peers in a
-    /// smaller cluster. Also true, with 0 acknowledged, for a cluster's only member. False if the
-    /// deadline passed first or the node has stopped.
+    /// Whether enough peers acknowledged the leave: 8 peers, or all peers in a smaller cluster. Also true if this node
+    /// was the only member. False if the deadline passed first or the node has stopped.
     pub complete: bool,
-    /// Whether this node's last keys, [messages](Store::publish) and entries of [shared maps](Store::map) have reached
-    /// its peers. Also true if no peer is live. If false, some writes may be lost: a peer did not confirm them in time,
-    /// this node was no longer a member, or the application wrote during the leave.
+    /// Whether the peers have received all of this node's writes: keys, [messages](Store::publish) and entries of
+    /// [shared maps](Store::map). Also true if there are no live peers.
+    ///
+    /// If false, some writes may be lost: a peer did not confirm them in time, this node was no longer a member, or the
+    /// application wrote during the leave.
     pub writes_delivered: bool,
 }
 
@@ -113,7 +114,7 @@ impl Node {
         &self.inner.cluster
     }
 
-    /// This member's name.
+    /// This node's name.
     pub fn name(&self) -> &str {
         self.inner.name.as_str()
     }
@@ -124,7 +125,7 @@ impl Node {
         self.inner.shared.report.load().address
     }
 
-    /// The bound address. Its port is the real one, even if the node was bound to port 0.
+    /// The address that this node listens on. If port 0 was requested, the address has the port that was assigned.
     pub fn bound(&self) -> SocketAddr {
         self.inner.bound
     }
@@ -135,15 +136,15 @@ impl Node {
         self.inner.shared.members()
     }
 
-    /// The member of this name, in any status. Unlike [`Node::members`], this never lags behind the
-    /// events.
+    /// Looks up a member by name, whatever its status. Unlike [`Node::members`], the result is never older than the
+    /// latest event.
     pub fn member(&self, name: &str) -> Option<Member> {
         self.inner.shared.member(name)
     }
 
-    /// The members as a [`tokio::sync::watch`] channel, for code that needs only the present state. It
-    /// changes with every change of a member, and closes when the node stops. It does not keep the node
-    /// running, and its readers never slow the protocol.
+    /// The member list as a [`tokio::sync::watch`] channel, for code that needs only the latest state. The channel is
+    /// updated whenever a member changes, and closes when the node stops. Receivers do not keep the node running, and
+    /// never slow the protocol.
     pub fn watch(&self) -> watch::Receiver<Members> {
         let (sender, receiver) = watch::channel(self.members());
         let (shared, mut events) = (Arc::clone(&self.inner.shared), self.events());
@@ -167,7 +168,8 @@ impl Node {
         receiver
     }
 
-    /// Waits until this many members are live, this node included, and returns them. Cancel safe.
+    /// Waits until the number of live members, including this node, reaches `members`. Returns the member list. Cancel
+    /// safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
@@ -183,7 +185,8 @@ impl Node {
         }
     }
 
-    /// This node as others see it; `None` while another process has its name.
+    /// This node's own entry in the member list. `None` while another process holds this node's name after a name
+    /// conflict.
     pub fn own(&self) -> Option<Member> {
         self.inner.shared.own(self.name())
     }
@@ -204,8 +207,8 @@ impl Node {
         Contacts::new(Arc::clone(&self.inner.shared))
     }
 
-    /// Cluster health: a level, and how many members are up and missing. Refreshed at least
-    /// once a period. [`crate::Event::HealthChanged`] reports a change of the level.
+    /// The cluster's health level, with the numbers of live and failed members. Refreshed at least once per protocol
+    /// period. [`crate::Event::HealthChanged`] reports a change of the level.
     pub fn health(&self) -> ClusterHealth {
         self.inner.shared.report.load().health
     }
@@ -228,7 +231,7 @@ impl Node {
         self.inner.shared.listing()
     }
 
-    /// The time that has passed since a timestamp of this node's clock, as in `node.elapsed(member.since())`.
+    /// The time elapsed since a timestamp that was taken on this node's clock, as in `node.elapsed(member.since())`.
     pub fn elapsed(&self, since: Time) -> Duration {
         self.now().since(since)
     }
@@ -239,14 +242,15 @@ impl Node {
     }
 
     /// A copy of the other members' history: their recent events, and totals of their older events. With
-    /// [`crate::Builder::history_file`] it includes earlier runs of this node. It is recorded from [`Node::events`] and
-    /// lags slightly behind them.
+    /// [`crate::Builder::history_file`] it includes earlier runs of this node. The history lags slightly behind
+    /// [`Node::events`].
     pub fn history(&self) -> History {
         self.inner.history.history()
     }
 
-    /// Reliability statistics for each peer and for the whole cluster: failures, mean times between failures and to
-    /// recovery, availability. Computed from [`Node::history`], in time proportional to the number of members.
+    /// Reliability statistics for each peer and for the whole cluster: failure counts, availability, mean time between
+    /// failures and mean time to recovery. Computed from [`Node::history`], in time proportional to the number of
+    /// members.
     pub fn reliability(&self) -> HistoryReport {
         self.inner.history.report()
     }
@@ -261,8 +265,8 @@ impl Node {
         }
     }
 
-    /// How full each bounded part of the protocol is: queues, tables, pending work. Refreshed once a period.
-    /// [`Event::NearlyFull`](crate::Event::NearlyFull) reports a part that fills up.
+    /// How full each of the protocol's bounded queues and tables is. Refreshed once per protocol period.
+    /// [`Event::NearlyFull`](crate::Event::NearlyFull) reports a queue or table that is close to its limit.
     pub fn occupancy(&self) -> Vec<Part> {
         Vec::clone(&self.inner.shared.parts.load())
     }
@@ -272,7 +276,7 @@ impl Node {
         self.inner.shared.unread_events()
     }
 
-    /// The condition of this node itself, including its protocol task.
+    /// This node's own health, including whether its protocol task is running.
     pub fn condition(&self) -> Condition {
         self.inner.shared.condition()
     }
@@ -310,15 +314,17 @@ impl Node {
 
     /// Whether this node is on the majority side of a network partition. It guards work that must not run on both
     /// sides: `if node.quorum().is_majority() { .. }`. Configure [`crate::Builder::voters`] or
-    /// [`crate::Builder::expected_size`] first; otherwise the node never reports a majority. [`Quorum`] lists the
-    /// limits.
+    /// [`crate::Builder::expected_size`] first; otherwise the node never reports a majority. [`Quorum`] describes the
+    /// limitations.
     pub fn quorum(&self) -> Quorum {
         self.inner.shared.quorum()
     }
 
-    /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with
-    /// seeds is ready once a seed has let it in or another member has joined it. Not ready: a node
-    /// that is leaving, stopped, evicted, or displaced by another process of its name.
+    /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with seeds is ready once
+    /// it has joined through a seed, or another member has joined through this node.
+    ///
+    /// A node is not ready if it is leaving, has stopped, has been evicted, or has lost a name conflict to another
+    /// process.
     pub fn is_ready(&self) -> bool {
         self.inner.shared.is_ready()
     }
@@ -331,10 +337,11 @@ impl Node {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
     }
 
-    /// Describes what this node is still waiting for after its start. Returns `None` once the node has caught up: it
-    /// has joined, knows which members are missing, holds the shared maps, and is in contact with every live voter. A
-    /// rolling restart may then stop the next member. A node without peers counts as caught up, so call
-    /// [`Node::wait_for`] first.
+    /// Describes what this node is still waiting for after startup, or returns `None` once the node has caught up. A
+    /// rolling restart should wait for `None` before it stops the next member.
+    ///
+    /// A node has caught up when it has joined, knows which members have failed, has received the shared maps, and is
+    /// in contact with every live voter. A node without peers counts as caught up, so call [`Node::wait_for`] first.
     ///
     /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
     pub async fn catching_up(&self) -> Option<String> {
@@ -359,11 +366,11 @@ impl Node {
         self.inner.store.lacks_entries().await
     }
 
-    /// Tries once to join through `seeds` (`host` or `host:port`), all at the same time. Returns when one
-    /// seed lets this node in, when all have failed, or at the deadline. Dropping the future
-    /// cancels the join. On a node that is leaving, all seeds fail at once.
+    /// Makes one attempt to join the cluster, contacting all `seeds` (`host` or `host:port`) concurrently. Returns when
+    /// one seed accepts this node, when all seeds have failed, or at the deadline. Dropping the future cancels the
+    /// join. If this node is leaving, the join fails immediately.
     ///
-    /// Seeds passed to the builder need no call to this: the node tries them forever.
+    /// You do not need this method for seeds that were passed to the builder: the node retries those seeds forever.
     pub async fn join<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,
@@ -399,7 +406,7 @@ impl Node {
         sent.map_err(|_| NodeError::Stopped)
     }
 
-    /// Replaces this member's tags.
+    /// Replaces this node's tags.
     ///
     /// # Errors
     /// [`NodeError::Protocol`] if the tags take more than 256 bytes or a key is empty; the old tags
@@ -412,7 +419,7 @@ impl Node {
         self.set_own(OwnAttributes::Tags(tags)).await
     }
 
-    /// Sets one tag of this member and keeps the others.
+    /// Sets one of this node's tags. Other tags are kept.
     ///
     /// # Errors
     /// The same as for [`Node::set_tags`].
@@ -424,7 +431,7 @@ impl Node {
         self.change_tags([(key, Some(value))]).await
     }
 
-    /// Removes one tag of this member, if it has it.
+    /// Removes one of this node's tags. Does nothing if the tag is not set.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -432,7 +439,7 @@ impl Node {
         self.change_tags([(key, None::<String>)]).await
     }
 
-    /// Changes several tags of this member at once: `Some(value)` sets a tag, and `None` removes it. Other tags are
+    /// Changes several of this node's tags at once: `Some(value)` sets a tag, and `None` removes it. Other tags are
     /// kept.
     ///
     /// # Errors
@@ -463,7 +470,7 @@ impl Node {
         self.command(Command::SetLoad(percent)).await
     }
 
-    /// The detector settings of the cluster.
+    /// The cluster-wide failure detector settings.
     pub fn parameters(&self) -> Parameters {
         self.inner.shared.report.load().parameters
     }
@@ -473,9 +480,9 @@ impl Node {
     /// The detection time is how long a member may be silent before it is declared failed: 1 s to 60 s. The protocol
     /// period becomes a fifth of that time, limited to between 200 ms and 5 s.
     ///
-    /// The change applies here at once and elsewhere within a few periods. Members that join later
-    /// adopt it. Running suspicions start over. A cluster that is restarted as a whole begins with
-    /// its configuration again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
+    /// The change applies to this node at once, and to other members within a few protocol periods. Members that join
+    /// later adopt it too. Suspicion timers restart. After a restart of the whole cluster, the configured settings
+    /// apply again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
     ///
     /// # Errors
     /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
@@ -490,17 +497,17 @@ impl Node {
             .await??)
     }
 
-    /// Removes a member from the cluster, and bans its name for `duration`. The ban also holds across restarts of the
-    /// member and network partitions. All members know the ban within a few periods, and members that join later learn
-    /// it. It is lost only if all processes of the cluster stop, and none has a state file.
+    /// Removes a member from the cluster, and bans its name for `duration`. The ban survives network partitions and
+    /// restarts of the member. It reaches all members within a few protocol periods, and also members that join later.
+    /// The ban is lost only if all nodes stop and no node has a state file.
     ///
     /// The evicted process keeps running, and reports [`Standing::Evicted`](crate::health::Standing::Evicted). It
-    /// rejoins when the ban expires, or after [`Node::unban`]. Evicting a failed member also stops it from counting as
-    /// missing.
+    /// rejoins when the ban expires, or after [`Node::unban`]. Once evicted, a failed member no longer lowers the
+    /// cluster's health.
     ///
     /// # Errors
-    /// [`NodeError::Name`] or [`NodeError::Ban`]: nothing has changed. [`NodeError::Stopped`] if the node has
-    /// stopped.
+    /// [`NodeError::Name`] if the name is invalid, [`NodeError::Ban`] if the member cannot be evicted, or
+    /// [`NodeError::Stopped`] if the node has stopped. Nothing has changed in these cases.
     pub async fn evict(
         &self,
         name: &str,
@@ -511,7 +518,7 @@ impl Node {
         Ok(self.execute(|reply| Command::Evict { name, duration, reason, reply }).await??)
     }
 
-    /// Lets an evicted member return. Returns false if there is no ban of this name.
+    /// Lifts the ban on an evicted member, so that the member can rejoin. Returns false if `name` is not banned.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -520,11 +527,11 @@ impl Node {
         self.execute(|reply| Command::Unban(name, reply)).await
     }
 
-    /// Stops counting dead members as missing, in the whole cluster, and returns the names that are forgotten. Live
-    /// members are left alone.
+    /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
+    /// Returns the names that were forgotten. Names of live members are ignored.
     ///
-    /// While members of release 0.1.3 or older are live, each name is also banned for a minute. Names beyond the limit
-    /// of 64 bans are then not forgotten: pass them again later.
+    /// If any live member runs release 0.1.3 or older, each name is also banned for a minute. The cluster holds at most
+    /// 64 bans, and names that do not fit are skipped: pass those names again later.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -539,8 +546,8 @@ impl Node {
     }
 
     /// Asks every live member whether it sees the same members as this node. [`Members::agreement`] is a cheaper
-    /// estimate. Takes one or two periods, and six with 10,000 members or more. Simultaneous callers share one census.
-    /// Cancel safe.
+    /// estimate. Takes one or two protocol periods, or six in a cluster of 10,000 members or more. Simultaneous callers
+    /// share one census. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -549,7 +556,7 @@ impl Node {
     }
 
     /// Fetches another member's member list and link measurements, for example to compare them with this node's. Takes
-    /// a round trip or two; up to 15 periods if the member is silent. Cancel safe.
+    /// a round trip or two, or up to 15 protocol periods if the member does not answer. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has
@@ -568,8 +575,8 @@ impl Node {
         Ok(RemoteView::new(reply, details.as_deref(), self.now()))
     }
 
-    /// Leaves the cluster, so that peers see this member as left, not failed. Returns at the latest at the deadline. The
-    /// node keeps answering until it is shut down.
+    /// Leaves the cluster gracefully, so that peers mark this node as `left` instead of `failed`. Returns by the
+    /// deadline. The node keeps answering until it is shut down. The method takes four steps:
     ///
     /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
     /// 2. It delivers the keys, [messages](Store::publish) and entries of [shared maps](Store::map) that peers lack, for
@@ -577,8 +584,8 @@ impl Node {
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
     /// 4. If the node has ever received a call, it waits until no handler runs and no call has come for 250 ms.
     ///
-    /// Steps 1 and 4 each end after the time limit of a handler at the latest. Step 2 waits for keys for one protocol
-    /// period at most, and not for suspect or unreachable peers.
+    /// Steps 1 and 4 each take no longer than a handler's time limit. Step 2 spends at most one protocol period on
+    /// keys, and does not wait for suspect or unreachable peers.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         let (Inner { shared, store, requester, .. }, start) =
             (&*self.inner, tokio::time::Instant::now());
@@ -612,8 +619,8 @@ impl Node {
         self.inner.shared.stopped().await;
     }
 
-    /// Stops the node, frees its port and writes its files, within 5 seconds in any case. Without
-    /// a [`Node::leave`] before it, peers see this member fail.
+    /// Stops the node, frees its port, and writes its state and history files. Takes at most 5 seconds. Call
+    /// [`Node::leave`] first, or peers will declare this node failed.
     pub async fn shutdown(&self) {
         let stopped = async {
             // Fails only if the driver has already ended.

@@ -66,7 +66,7 @@ impl From<ProblemDocument> for Problem {
 }
 
 impl Problem {
-    /// All kinds that a node or an agent reports.
+    /// All values of `kind` that a node or `headcount agent` can report.
     pub const KINDS: &[&str] = &[
         "seed_refused",
         "seed_silent",
@@ -257,7 +257,7 @@ impl ReportedProblems {
 }
 
 /// Reports one problem at a time: in the log, in [`Node::problems`](crate::Node::problems) and in the metrics. Dropping
-/// it ends the problem.
+/// the reporter clears the problem.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -276,7 +276,8 @@ impl ReportedProblems {
 pub struct ProblemReporter(Arc<Mutex<Option<Report>>>);
 
 impl ProblemReporter {
-    /// Sets the current problem, or clears it with `None`. The start and the end of each kind of problem are logged.
+    /// Sets the current problem, or clears it with `None`. The node logs when a problem of a new kind appears, and when
+    /// that problem is cleared.
     pub fn set(&self, problem: Option<Problem>) {
         match (self.replace(problem.clone(), None), problem) {
             (Some(old), Some(new)) if old.kind == new.kind => {}
@@ -286,7 +287,7 @@ impl ProblemReporter {
         }
     }
 
-    /// Like [`ProblemReporter::set`], for a problem that is logged elsewhere.
+    /// Like [`ProblemReporter::set`], but does not log the problem.
     pub fn set_without_log(&self, problem: Option<Problem>) {
         self.replace(problem, None);
     }

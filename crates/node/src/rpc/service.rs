@@ -39,17 +39,17 @@ pub struct Call {
 }
 
 impl Call {
-    /// The scope of this call's handler, for calls that another task makes on its behalf.
+    /// Returns the handler's [`CallScope`]. Pass the scope to any other task that makes calls on behalf of the handler.
     pub fn scope(&self) -> CallScope {
         self.scope
     }
 }
 
-/// Marks calls as made on behalf of a handler.
+/// Marks outgoing calls as nested: made on behalf of a running service handler.
 ///
-/// Such nested calls have capacity of their own. Otherwise handlers could take all capacity and then wait for each
-/// other. A handler's own task is in its scope already. Pass the scope on if the handler waits for another task that
-/// makes calls:
+/// Nested calls have a separate concurrency limit, so that handlers cannot use up all capacity and then deadlock. Calls
+/// from the handler's own task are marked automatically. If the handler waits for another task that makes calls, pass
+/// the scope to that task:
 ///
 /// ```
 /// # fn serve(node: headcount::Node) {
@@ -69,7 +69,7 @@ pub struct CallScope {
 }
 
 impl CallScope {
-    /// Runs `future` in this scope.
+    /// Runs `future`, and marks the calls that it makes as made on behalf of the handler.
     pub fn run<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         SCOPE.scope(self, future)
     }

@@ -5,18 +5,18 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use headcount_swim::{Engine, LinkCondition};
 
-/// The latest data about one member.
+/// What this node knows about one member from direct contact: load, uptime and link quality.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Contact {
     /// When the member was last heard from, on this node's clock ([`crate::Node::now`]).
     pub heard: Time,
-    /// The member's load in percent; `None` if it does not report any, or has not yet.
+    /// The load that the member reports, in percent. `None` if this node has no load report from the member.
     pub load: Option<u8>,
-    /// The member's uptime when it last reported it, in whole seconds.
+    /// The uptime that the member last reported, in whole seconds.
     pub uptime: Option<Duration>,
-    /// Smoothed round-trip time of pings. Known for members that this node observes, with
-    /// [`crate::config::Detector::Observers`].
+    /// Smoothed round-trip time of pings to the member. Available if the cluster uses
+    /// [`crate::config::Detector::Observers`] and this node is one of the observers that probe the member.
     pub round_trip: Option<Duration>,
     /// Latency, jitter and loss of the link to the member. `None` unless this node is one of the observers that probe
     /// the member.

@@ -13,10 +13,9 @@ use crate::shared::{Shared, SharedEvent};
 
 /// A stream of cluster events. It starts with [`Event::Snapshot`].
 ///
-/// A slow reader does not slow the protocol. When its buffer is full (1,024 events by default), the oldest
-/// events are dropped and the stream yields [`Event::Gap`]. The effect of an event is visible in
-/// [`crate::Node::members`] before the event arrives. The first events after a snapshot may already be part
-/// of it.
+/// A slow reader does not slow the protocol. When its buffer is full (1,024 events by default), the oldest events are
+/// dropped and the stream yields [`Event::Gap`]. The effect of an event is visible in [`crate::Node::members`] before
+/// the event arrives. A snapshot may already reflect the first few events that follow it.
 pub struct Events {
     shared: Arc<Shared>,
     started: bool,

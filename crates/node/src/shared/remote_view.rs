@@ -23,14 +23,14 @@ pub struct RemoteView {
     /// The hash of the live members in the remote member's view. Compare with
     /// [`Members::view_id`](crate::Members::view_id).
     pub view_id: u64,
-    /// Whether the member is part of its cluster.
+    /// Whether the remote member has joined its cluster.
     pub joined: bool,
-    /// The members that the remote member knows, including missing members, sorted by name. Its local observations,
-    /// such as [`Member::is_recovering`], are not included.
+    /// The remote member's member list, including failed members, sorted by name. State that is local to the remote
+    /// member, such as [`Member::is_recovering`], is not included.
     pub members: Vec<Member>,
     /// The remote member's links to the peers that it has recently heard from.
     pub links: Vec<RemoteLink>,
-    /// The release that the member runs, such as `0.1.3`. `None`: 0.1.2 or older.
+    /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is 0.1.2 or older.
     pub release: Option<String>,
 }
 

@@ -71,7 +71,7 @@ impl SharedMap {
     /// the entry already has a later write.
     ///
     /// # Errors
-    /// As [`SharedMap::put`], and if the time is more than an hour ahead.
+    /// The same as for [`SharedMap::put`]. Also fails if `written` is more than an hour in the future.
     pub fn put_at(
         &self,
         written: SystemTime,

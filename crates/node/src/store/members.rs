@@ -9,7 +9,7 @@ use headcount_swim::{Member, Members};
 
 use crate::store::{Changes, Store, process};
 
-/// A member, together with the keys that its current process has written.
+/// A member, together with the keys that it has written to the key-value store since it last started.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MemberState {
@@ -28,9 +28,9 @@ pub enum ServingChange {
     Added(MemberState),
     /// A serving member changed its keys, tags or address.
     Updated {
-        /// The state that was reported last.
+        /// The member's state as the stream last reported it.
         previous: MemberState,
-        /// The present state.
+        /// The member's current state.
         current: MemberState,
     },
     /// A member stopped serving, failed, left or restarted. Contains the state that the stream last reported for the
@@ -39,7 +39,7 @@ pub enum ServingChange {
 }
 
 impl Store {
-    /// A member in any status, with all its keys.
+    /// Looks up a member by name, whatever its status, and returns the member with all its keys.
     pub fn member(&self, name: &str) -> Option<MemberState> {
         let store = self.lock();
         Some(MemberState::of(&self.inner.shared.member(name)?, &store))
@@ -55,8 +55,9 @@ impl Store {
     /// The stream starts with the current members. A slow reader skips intermediate states. Each check for changes
     /// takes time proportional to the number of members.
     ///
-    /// A member's keys arrive shortly after it joins. To see a member only once all its [initial
-    /// keys](crate::Builder::initial_key) have arrived, list any one of them in `required`.
+    /// A member's keys arrive shortly after it joins. Keys set with
+    /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together, so listing one of those keys in
+    /// `required` waits for all of them.
     pub fn watch_serving(&self, required: &[&str]) -> Changes<ServingChange> {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };

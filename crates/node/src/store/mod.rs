@@ -119,11 +119,11 @@ impl Store {
         }
     }
 
-    /// Sets a key of this member. Returns the revision of the write, which you can pass to [`Store::spread`] to wait
+    /// Sets one of this node's keys. Returns the revision of the write, which you can pass to [`Store::spread`] to wait
     /// for delivery.
     ///
     /// # Errors
-    /// [`Error`] if the key, the value or the total size of this member's keys exceeds its limit, or if the node has
+    /// [`Error`] if the key, the value or the total size of this node's keys exceeds its limit, or if the node has
     /// stopped. The store is then unchanged.
     pub fn set(&self, key: impl Into<Key>, value: impl Into<Bytes>) -> Result<u64, Error> {
         let mut batch = Batch::default();
@@ -131,7 +131,7 @@ impl Store {
         self.write(batch)
     }
 
-    /// Sets a key of this member that expires after `ttl`, unless it is set again before then.
+    /// Sets one of this node's keys. The key expires after `ttl`, unless it is set again before then.
     ///
     /// # Errors
     /// The same as for [`Store::set`].
@@ -146,7 +146,7 @@ impl Store {
         self.write(batch)
     }
 
-    /// Deletes a key of this member.
+    /// Deletes one of this node's keys.
     ///
     /// # Errors
     /// [`Error`] if the key is invalid or the node has stopped.
@@ -165,7 +165,7 @@ impl Store {
         self.write_keys(batch, |store, batch| store.write(now, batch))
     }
 
-    /// Compare-and-set: applies `batch` only if this member's `key` still has the `expected` revision, from
+    /// Compare-and-set: applies `batch` only if this node's `key` still has the `expected` revision, from
     /// [`Store::get_with_revision`]. Pass `None` to require that the key does not exist. Returns the key's revision
     /// after the write.
     ///
@@ -215,7 +215,7 @@ impl Store {
         Some((store.get(member, key)?.clone(), store.revision(MemberId::of(member), key)?))
     }
 
-    /// All keys of live members that begin with `prefix`, each with its member and its value.
+    /// Finds the keys that begin with `prefix`, across all live members. Each result is `(member name, key, value)`.
     pub fn prefix(&self, prefix: &str) -> Vec<(Name, Key, Bytes)> {
         let store = self.lock();
         let all = store.prefix(prefix);
@@ -238,8 +238,8 @@ impl Store {
     }
 
     /// Waits until this node has received all keys and shared maps of its peers. This usually takes a few round trips
-    /// after the join, and longer if there is much data. If all members are new, it takes ten seconds from the join.
-    /// Cancel safe.
+    /// after the join, and longer if there is much data. If all members have only just started, the wait ends ten
+    /// seconds after the join. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
@@ -253,9 +253,9 @@ impl Store {
         Err(NodeError::Stopped)
     }
 
-    /// Waits until all live members have confirmed `revision` of this member's keys, or until the deadline. Returns the
-    /// names of the members that have not confirmed it. This contacts every member, so reserve it for important writes.
-    /// Cancel safe.
+    /// Waits until all live members have confirmed that they have this node's writes up to `revision`, or until the
+    /// deadline. Returns the names of the members that have not confirmed it. This contacts every member, so reserve it
+    /// for important writes. Cancel safe.
     pub async fn spread(&self, revision: u64, deadline: Duration) -> Vec<Name> {
         let _ = timeout(deadline, self.until_confirmed(revision, ASK_INTERVAL)).await;
         self.unconfirmed(revision)

@@ -5,12 +5,12 @@ use headcount_store::{Error, Published, Subscription};
 use crate::store::{Changes, Store};
 
 impl Store {
-    /// Publishes a message to all members that have subscribed to the topic. It never waits. Each member may publish up
-    /// to 64 messages in five seconds, so use this for notifications and not for bulk data.
+    /// Publishes a message to all members that have subscribed to the topic. Returns immediately. Each member may
+    /// publish up to 64 messages in five seconds, so use this for notifications and not for bulk data.
     ///
     /// # Errors
     /// [`Error::TooFast`] if the rate limit is exceeded, and the errors of [`Store::set`]. Messages count towards the
-    /// size limit of this member's keys.
+    /// size limit of this node's keys.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         self.check_running()?;
         let now = self.inner.clock.now();

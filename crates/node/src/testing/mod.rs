@@ -17,8 +17,8 @@
 //! # }
 //! ```
 //!
-//! The same seed gives the same events in the same order, on tokio's current-thread runtime with the
-//! paused clock. `docs/testing.md` has examples to copy.
+//! The same random seed gives the same events in the same order, on tokio's current-thread runtime with the paused
+//! clock. `docs/testing.md` has examples to copy.
 
 mod network;
 
@@ -106,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// A cluster of the nodes `n0`, `n1` and so on, which know each other.
+    /// Starts a cluster of nodes named `n0`, `n1` and so on, and waits until they all see each other.
     pub async fn start(nodes: usize) -> Cluster {
         let mut cluster = Cluster::new(0);
         for number in 0..nodes {
@@ -120,7 +120,7 @@ impl Cluster {
     /// address. `configure` can set tags and other builder options.
     ///
     /// # Panics
-    /// If a node of this name runs, or a setting is invalid.
+    /// If a node with this name is already running, or a setting is invalid.
     pub async fn add(&mut self, name: &str, configure: impl FnOnce(Builder) -> Builder) -> Node {
         let known = self.hosts.get(name);
         assert!(known.is_none_or(|host| !host.runs()), "{name} runs already");
@@ -174,13 +174,13 @@ impl Cluster {
         }
     }
 
-    /// Lets a frozen node go on.
+    /// Resumes a node that [`Cluster::freeze`] has paused.
     pub fn thaw(&mut self, name: &str) {
         self.host_mut(name).frozen = None;
     }
 
-    /// Sets the wall clock of a host this many milliseconds ahead of the right time, or behind it if negative. 0 corrects
-    /// it. The clock keeps its error through restarts, and can be set before the node is added.
+    /// Skews a node's wall clock by `ahead_ms` milliseconds: positive is ahead, negative is behind, and 0 removes the
+    /// skew. The skew survives restarts, and can be set before the node is added.
     pub fn set_clock(&mut self, name: &str, ahead_ms: i64) {
         self.clock(name).store(self.started_ms.saturating_add_signed(ahead_ms), Ordering::Relaxed);
     }
@@ -238,7 +238,7 @@ impl Cluster {
     /// Waits until a condition holds.
     ///
     /// # Panics
-    /// If it does not hold within an hour of the cluster's time.
+    /// If the condition does not hold within an hour of simulated time.
     pub async fn until(&self, condition: impl Fn() -> bool) {
         let wait = async {
             while !condition() {
@@ -248,10 +248,10 @@ impl Cluster {
         assert!(timeout(PATIENCE, wait).await.is_ok(), "the condition did not hold within an hour");
     }
 
-    /// Waits until all running nodes see all running nodes, and nobody else.
+    /// Waits until every running node sees exactly the running nodes as live.
     ///
     /// # Panics
-    /// If that takes an hour of the cluster's time.
+    /// If the nodes do not agree within an hour of simulated time.
     pub async fn agreement(&self) {
         let nodes: Vec<&Node> = self.nodes().collect();
         let agree = || {

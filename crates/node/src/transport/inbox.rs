@@ -35,7 +35,8 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// The number of items that found the queue full, for [`Transport::dropped`](crate::transport::Transport::dropped).
+    /// The number of items dropped because the queue was full, for
+    /// [`Transport::dropped`](crate::transport::Transport::dropped).
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }

@@ -1,8 +1,8 @@
 //! How a node exchanges datagrams and streams with its peers.
 //!
 //! A node uses UDP and TCP unless it is started on another [`Transport`] with
-//! [`Builder::start_on`](crate::Builder::start_on). `docs/transports.md` says what the protocol expects
-//! of one, and has an example over QUIC.
+//! [`Builder::start_on`](crate::Builder::start_on). `docs/transports.md` says what the protocol expects of a transport,
+//! and has an example over QUIC.
 
 pub(crate) mod connection;
 mod inbox;
@@ -35,20 +35,20 @@ pub trait Transport: Send + Sync + 'static {
     /// A stream to a peer.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
-    /// A stream from a peer that is still being set up, such as a TLS handshake. It runs in a task of
-    /// its own, so a slow peer delays no other.
+    /// A future that finishes setting up an incoming stream, for example with a TLS handshake. Each future runs in its
+    /// own task, so a slow peer does not delay other peers.
     type Incoming: Future<Output = io::Result<Self::Stream>> + Send + 'static;
 
     /// The address at which this node listens.
     fn local(&self) -> SocketAddr;
 
-    /// The largest datagram, in bytes. It must not shrink later.
+    /// The maximum datagram size that the transport supports, in bytes. The value must never decrease.
     fn datagram_max(&self) -> usize {
         usize::MAX
     }
 
-    /// Whether the transport encrypts everything and lets only members in. Then the node needs no key,
-    /// and encrypts nothing itself.
+    /// Whether the transport itself encrypts all traffic and admits only cluster members. If true, the node needs no
+    /// key and adds no encryption.
     fn is_encrypted(&self) -> bool {
         false
     }
@@ -60,19 +60,19 @@ pub trait Transport: Send + Sync + 'static {
     /// address must be usable for replies.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if there is none. Any other error is counted and logged.
+    /// [`io::ErrorKind::WouldBlock`] if no datagram is available. Any other error is counted and logged.
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// How many datagrams and streams have arrived and were dropped because a queue of the transport was full.
+    /// Number of incoming datagrams and streams that were dropped because a queue of the transport was full.
     fn dropped(&self) -> u64 {
         0
     }
 
-    /// Sends a datagram without waiting. It may get lost.
+    /// Sends a datagram without waiting. Delivery is not guaranteed.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if the datagram is dropped because too many wait. Any other error
-    /// is counted and logged.
+    /// [`io::ErrorKind::WouldBlock`] if the datagram is dropped because the send queue is full. Any other error is
+    /// counted and logged.
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()>;
 
     /// Waits for the next stream from a peer.

@@ -19,7 +19,7 @@ pub struct HealthView {
     pub joined: bool,
     /// `HEALTHY`, `DEGRADED`, `CRITICAL` or `FAILED`.
     pub level: String,
-    /// Fraction of the members that are present, 0 to 1.
+    /// Live members as a fraction of live plus failed members, 0 to 1: `present / (present + missing)`.
     pub share: f64,
     /// Number of members that are alive or suspect, including the node itself.
     pub present: usize,
@@ -27,18 +27,18 @@ pub struct HealthView {
     pub suspect: usize,
     /// Number of failed members that have neither returned nor been forgotten.
     pub missing: usize,
-    /// Why members are missing: `members_failed`, `cut_off` (network partition) or `isolated` (this
-    /// node hears no other member). Null while no member is missing.
+    /// Why members are considered failed: `members_failed`, `cut_off` (network partition) or `isolated` (this node
+    /// receives nothing from any member). Null if `missing` is 0.
     pub cause: Option<String>,
-    /// Number of recently contacted peers that hold the same view.
+    /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of recently contacted peers.
+    /// Number of peers that this node has recently heard from: the denominator for `agree`.
     pub of: usize,
-    /// Lifeguard's local health of the node: 0 is healthy, higher is worse.
+    /// The node's local health score (Lifeguard): 0 is healthy, higher is worse.
     pub local_health: u8,
     /// The node's own early-warning score, from 0 (healthy) to 100.
     pub warning: u8,
-    /// Names of the members with an early warning of 50 % or more.
+    /// Names of the members whose early-warning score is at least 50 out of 100.
     pub degrading: Vec<String>,
     /// What is wrong, as far as the node can tell, and what to do.
     #[serde(default)]
@@ -55,7 +55,7 @@ pub struct ContactView {
     pub name: String,
     /// Time since the member was last heard from, in seconds.
     pub heard_s: f64,
-    /// Load that the member reports, in percent. Null if it reports none.
+    /// Load that the member reports, in percent. Null if the node has no load report from the member.
     pub load: Option<u8>,
     /// The member's early-warning score, from 0 (healthy) to 100.
     pub warning: u8,
@@ -71,7 +71,7 @@ pub struct LinkView {
     pub latency_ms: Option<f64>,
     /// Jitter of the round-trip time, in milliseconds.
     pub jitter_ms: f64,
-    /// Fraction of recent pings without an ack in time, 0 to 1.
+    /// Fraction of recent pings that were not acknowledged in time, 0 to 1.
     pub loss: f32,
     /// Number of pings that `loss` is measured over.
     pub samples: u32,

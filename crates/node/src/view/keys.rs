@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 /// At most this many names are listed per key.
 const NAMES_MAX: usize = 8;
 
-/// The state of key rotation: which encryption keys the live members hold, and which they send with.
+/// The state of key rotation: which encryption keys the live members hold, and which keys they use to encrypt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeysView {
     /// Number of live members.
     pub live: usize,
-    /// All keys that any live member has, by id. `plain` stands for no encryption.
+    /// Each encryption key that at least one live member holds. The id `plain` stands for no encryption.
     pub keys: Vec<KeyView>,
 }
 
@@ -19,7 +19,7 @@ pub struct KeysView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyView {
-    /// The id of the key, or `plain`.
+    /// The id of the key, or `plain` for no encryption.
     pub id: String,
     /// Number of live members that have the key.
     pub members: usize,
@@ -27,7 +27,7 @@ pub struct KeyView {
     pub used_by: usize,
     /// Names of some live members that do not have this key.
     pub missing_on: Vec<String>,
-    /// Whether the key is safe to remove: no live member sends with it, and all live members share another key.
+    /// Whether the key is safe to remove: no live member encrypts with it, and all live members share another key.
     pub removable: bool,
 }
 

@@ -46,14 +46,14 @@ pub struct View {
     /// Name of the cluster. Empty if unknown.
     #[serde(default)]
     pub cluster: String,
-    /// Whether the node is part of its cluster. If not, `problems` says why, and the rest may be out of date.
+    /// Whether the node is part of its cluster. If not, `problems` says why, and the other fields may be out of date.
     #[serde(default)]
     pub joined: bool,
     /// Hash of the live members, 16 hexadecimal digits. Equal views have equal ids.
     pub view_id: String,
-    /// Number of recently contacted peers that hold the same view.
+    /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of recently contacted peers.
+    /// Number of peers that this node has recently heard from: the denominator for `agree`.
     pub of: usize,
     /// Length of the time window that `agree` and `of` cover, in seconds.
     pub window_s: f64,
@@ -63,12 +63,12 @@ pub struct View {
     /// different view.
     pub failed_lately: usize,
     /// An upper bound, with 95 % confidence, on the fraction of members whose view differs from this node's. Null
-    /// unless all recently contacted peers agree.
+    /// unless this node has the same view as all peers that it has recently heard from.
     pub differing_at_most: Option<f64>,
-    /// The result of a census, if one was requested.
+    /// The result of a census, which asks every live member for its view. Null unless a census was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub census: Option<CensusView>,
-    /// All members, sorted by name. A failed member is listed for as long as it is missing.
+    /// All members, sorted by name. Failed members stay in the list until the cluster forgets them.
     pub members: Vec<MemberView>,
     /// Members that this node has recently been in direct contact with, sorted by name.
     #[serde(default)]
@@ -82,22 +82,22 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CensusView {
-    /// Number of members that hold the same view, including the node that asked.
+    /// Number of members that have the same view as the node that ran the census, including that node.
     pub agree: usize,
-    /// Number of members that hold a different view.
+    /// Number of members whose view differs from this node's view.
     pub differ: usize,
-    /// Number of distinct other views.
+    /// Number of distinct views among the members that disagree with this node.
     pub other_views: usize,
     /// Number of members that did not answer.
     pub silent: usize,
-    /// Names of some members that hold a different view.
+    /// Names of some members whose view differs from this node's view.
     pub differing: Vec<String>,
     /// Names of some members that did not answer.
     pub unheard: Vec<String>,
 }
 
 impl CensusView {
-    /// Converts a census. `members` supplies the names.
+    /// Converts a census into its serializable form. Member names are looked up in `members`.
     pub fn new(census: &Census, members: &Members) -> CensusView {
         let names = Names::of(members.iter());
         let name = |id: &MemberId| names.name(*id);
@@ -132,14 +132,14 @@ pub struct MemberView {
     pub zone: String,
     /// The member's generation, which increases when the member restarts or rejoins after a failure.
     pub generation: u64,
-    /// Number of suspicions that the member refuted in this generation.
+    /// The SWIM incarnation number: how many suspicions the member has refuted in its current `generation`.
     pub incarnation: u32,
     /// The member's tags.
     pub tags: BTreeMap<String, String>,
     /// Why the member was suspected or declared failed. Null for any other status.
     #[serde(default)]
     pub accusation: Option<AccusationView>,
-    /// The member has returned after a failure and gets no work yet.
+    /// Whether the member has just returned after a failure or repeated crashes, and should not be given work yet.
     #[serde(default)]
     pub recovering: bool,
     /// The member has not been declared failed, but this node cannot reach it.
@@ -148,10 +148,10 @@ pub struct MemberView {
     /// Whether UDP fails between this node and the member, so that they communicate only over TCP.
     #[serde(default)]
     pub datagrams_lost: bool,
-    /// Names of the members that report the member as unreachable.
+    /// Names of the peers that report that they cannot reach the member.
     #[serde(default)]
     pub unreachable_from: Vec<String>,
-    /// In a name conflict, the IP address of the second process that wants this member's name.
+    /// In a name conflict, the IP address of the second process that is trying to use the same name as the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub namesake: Option<IpAddr>,
@@ -176,11 +176,11 @@ pub struct ClaimView {
     pub accusation: Option<AccusationView>,
 }
 
-/// The accusation that made a member suspect or failed.
+/// Why a member was suspected or declared failed, and by whom.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccusationView {
-    /// The accuser: its name, or its id if the name is unknown here. Null if unknown.
+    /// The name of the accusing member, or its id if this node does not know the name. Null if the accuser is unknown.
     pub by: Option<String>,
     /// The reason for the accusation: `silent` (no answer), `refused` (port closed) or `link` (packet loss). Null if
     /// unknown.
@@ -192,7 +192,7 @@ pub struct AccusationView {
 }
 
 impl View {
-    /// The view of `node` now.
+    /// The cluster's membership as `node` currently sees it.
     pub fn of(node: &Node) -> View {
         View::listing(node, &node.listing(), |_| true)
     }
@@ -264,7 +264,8 @@ impl MemberView {
         Some(MemberView::new(member, &Names::listed(&listing), node.now()))
     }
 
-    /// Returns a view of the member that each event concerns, as of that event. Events without a member are skipped.
+    /// For each event, returns the affected member's state at the time of the event. Skips events that do not concern a
+    /// member.
     pub fn of_events(node: &Node, events: &[Event]) -> Vec<MemberView> {
         let (listing, now) = (node.listing(), node.now());
         let names = Names::listed(&listing);

@@ -10,7 +10,7 @@ pub struct QuorumView {
     pub node: String,
     /// `majority`, `minority` or `lost`.
     pub verdict: String,
-    /// Whether the node has quorum. Never true with the basis `learned`.
+    /// Whether the node has quorum. Always false if `basis` is `learned`.
     pub majority: bool,
     /// How the voters are defined: `voters`, `expected_size` or `learned` (the known members).
     pub basis: String,
@@ -20,7 +20,7 @@ pub struct QuorumView {
     pub of: usize,
     /// Number of voters that form a majority.
     pub need: usize,
-    /// Number of known members beyond the expected size.
+    /// Number of known members in excess of the configured cluster size (`expected_size`).
     pub excess: usize,
     /// Remaining lease in seconds: how long the majority lasts without further answers. Null
     /// without a majority.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ReportView {
-    /// Name of the node whose history this is.
+    /// Name of the node that recorded the history.
     pub node: String,
     /// When the report was made, in Unix milliseconds.
     pub at_ms: u64,
@@ -25,7 +25,7 @@ pub struct ReportView {
     pub members: Vec<MemberReport>,
 }
 
-/// Totals of all members.
+/// Reliability totals across all members.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterReport {
@@ -37,9 +37,9 @@ pub struct ClusterReport {
     pub down: usize,
     /// Number of members that left.
     pub left: usize,
-    /// Number of members that the node has not seen since its own restart.
+    /// Number of members that appear in the history but have not been seen since the reporting node restarted.
     pub unseen: usize,
-    /// Number of current outages.
+    /// Number of members that are down and still expected to return.
     pub outages_now: usize,
     /// Mean of the members' availabilities, 0 to 1.
     pub availability_mean: Option<f64>,
@@ -47,7 +47,7 @@ pub struct ClusterReport {
     pub availability_min: Option<f64>,
     /// Name of the member with the lowest availability.
     pub availability_min_member: Option<String>,
-    /// Members dropped because the history was full.
+    /// Number of members whose records were dropped because the history was full.
     pub members_dropped: u64,
     /// Events not recorded because the history was full.
     pub events_refused: u64,
@@ -62,16 +62,16 @@ pub struct ClusterReport {
 pub struct MemberReport {
     /// Name of the member.
     pub name: String,
-    /// `up`, `down`, `left` or `unseen`.
+    /// The member's state: `up`, `down`, `left`, or `unseen` (not seen since the reporting node started).
     pub presence: String,
     /// When the member was first seen, in Unix milliseconds.
     pub since_ms: u64,
-    /// The current outage.
+    /// The member's ongoing outage, if any.
     pub outage: Option<OutageView>,
     /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
     #[serde(flatten)]
     pub figures: Figures,
-    /// The last events of the member, if requested.
+    /// The member's most recent events, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<EventView>,
 }
@@ -88,7 +88,7 @@ pub struct OutageView {
     pub witnessed: bool,
 }
 
-/// An event of a member.
+/// One event in a member's history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct EventView {
@@ -118,7 +118,7 @@ pub struct Figures {
     pub restarts: u64,
     /// Number of times that a member was suspected.
     pub suspicions: u64,
-    /// Failures within ten minutes of the last recovery.
+    /// Number of times that a member failed again within ten minutes of recovering.
     pub flaps: u64,
     /// Uptime / (uptime + downtime).
     pub availability: Option<f64>,
@@ -162,7 +162,7 @@ impl ReportView {
         }
     }
 
-    /// Adds the last events of each member.
+    /// Adds each member's most recent events from `history` to the report.
     pub fn with_events(mut self, history: &History) -> ReportView {
         for member in &mut self.members {
             let id = headcount_state::MemberId::of(&member.name);

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-/// How many of the recently contacted peers have the same view as this node.
+/// How many peers have the same member list as this node, out of the peers that this node has recently heard from.
 ///
-/// It covers only the peers heard within the window. Other peers may have any view, within the
-/// bound of [`Agreement::differing_at_most`]. A census asks all members.
+/// Only peers that sent a heartbeat within [`Agreement::window`] are counted. [`Agreement::differing_at_most`]
+/// extrapolates from this sample to the whole cluster. To ask every member, run a census.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Agreement {
-    /// Number of peers whose latest heartbeat showed the same view as this node's.
+    /// Number of peers whose latest heartbeat showed that they have the same member list as this node.
     pub agree: usize,
-    /// Number of peers that sent a heartbeat within the window. A heartbeat with a different view is ignored if it
-    /// predates the last change of this node's view.
+    /// Number of peers that sent this node a heartbeat within [`Agreement::window`]. A heartbeat that shows a different
+    /// member list is ignored if this node's own list has changed since the heartbeat arrived.
     pub heard: usize,
-    /// Number of live members in this node's view, itself included.
+    /// Number of live members that this node knows of, including this node.
     pub live: usize,
-    /// Number of failed members that still count as missing. They may be alive behind a partition, with a different
-    /// view.
+    /// Number of failed members that have not rejoined, left or been forgotten. They may be alive behind a partition,
+    /// with a different member list.
     pub failed: usize,
-    /// How far back heartbeats are counted: ten periods, or the time since the node started if that is less.
+    /// How far back heartbeats are counted: ten protocol periods, or this node's uptime if that is shorter.
     pub window: Duration,
 }
 
@@ -26,23 +26,24 @@ pub struct Agreement {
 const CONFIDENCE: f64 = 0.95;
 
 impl Agreement {
-    /// Whether at least one peer was heard and all peers heard agree.
+    /// Whether this node has recently heard from at least one peer, and all such peers have the same member list as
+    /// this node.
     pub fn is_complete(&self) -> bool {
         self.heard > 0 && self.agree == self.heard
     }
 
-    /// Whether members are missing that may be alive elsewhere. The agreement then covers only part
-    /// of the cluster.
+    /// Whether the agreement may cover only part of the cluster, because some members have failed and could be alive
+    /// behind a partition.
     pub fn is_partial(&self) -> bool {
         self.failed > 0
     }
 
-    /// An upper bound, with 95 % confidence, for the share of live members that have a different view, 0 to 1. `None`
-    /// unless all peers heard agree.
+    /// An upper bound, with 95 % confidence, on the fraction of live members whose member list differs from this
+    /// node's. `None` unless [`Agreement::is_complete`] is true.
     ///
-    /// It assumes that the peers heard are a random sample. If all h of them agree, it is `1 -
-    /// 0.05^(1/h)`, about 3/h (Hanley and Lippman-Hand, JAMA 249, 1983). It is 0 if all members
-    /// were heard.
+    /// The sample consists of the h peers that this node has recently heard from, and is assumed to be random. The
+    /// bound is `1 - 0.05^(1/h)`, or about 3/h (Hanley and Lippman-Hand, JAMA 249, 1983). The bound is 0 if the sample
+    /// includes every peer.
     pub fn differing_at_most(&self) -> Option<f64> {
         if !self.is_complete() {
             return None;

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-/// Health level of a cluster. Better levels compare as smaller.
+/// The health level of a cluster, based on the fraction of members that are up (alive or suspect). The levels are
+/// ordered from best to worst, so `Healthy < Failed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HealthLevel {
     /// At least 90 % of the members are up.
     #[default]
     Healthy,
-    /// At least 70 % of the members are up.
+    /// At least 70 % but less than 90 % of the members are up.
     Degraded,
-    /// At least half of the members are up.
+    /// At least 50 % but less than 70 % of the members are up.
     Critical,
     /// Less than half of the members are up.
     Failed,
@@ -24,7 +25,7 @@ impl HealthLevel {
     pub const ALL: [HealthLevel; 4] =
         [HealthLevel::Healthy, HealthLevel::Degraded, HealthLevel::Critical, HealthLevel::Failed];
 
-    /// The level in capitals, as shown to people.
+    /// The name of the level in upper case, for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             HealthLevel::Healthy => "HEALTHY",
@@ -34,8 +35,8 @@ impl HealthLevel {
         }
     }
 
-    /// The health level of a cluster in which `present` members are up, out of a total given by `of`. An empty cluster
-    /// is healthy.
+    /// Computes the health level from the number of members that are up (`present`) and the total number of members
+    /// (`of`). An empty cluster is healthy.
     pub fn of(present: usize, of: usize) -> HealthLevel {
         let at_least = |percent: usize| present * 100 >= of * percent;
         match () {
@@ -53,16 +54,16 @@ impl fmt::Display for HealthLevel {
     }
 }
 
-/// Why members are missing, as far as this node can tell.
+/// The likely reason why some members are down, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
-    /// The missing members failed one at a time, or their processes are known to have ended.
+    /// The members failed one at a time, or their processes are known to have ended.
     Failed,
-    /// Most of the missing members were lost together, and none of their ports refused connections. That suggests a
-    /// network partition, in which they may be alive on the other side.
+    /// A network partition is likely, so the failed members may still be running. Most of them went silent at the same
+    /// time, and their hosts did not refuse connections, as they would after a process crash.
     CutOff,
-    /// This node hears no other member. The fault is probably its own, and the state of the others
-    /// is unknown.
+    /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
+    /// unknown.
     Isolated,
 }
 
@@ -79,25 +80,25 @@ impl MissingCause {
 
 /// Cluster health as seen by one node.
 ///
-/// A failed member counts as missing until it returns, leaves, or `missing_ttl` (by default 24 hours) has passed. So
-/// health does not improve just because records are dropped.
+/// A failed member lowers the health until the member rejoins or leaves, for at most `missing_ttl` (24 hours by
+/// default). Dropping the member's tombstone does not improve the health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
-    /// The health level. It worsens at once, but improves only after members have been back for twice the detection
-    /// time, so that a flapping member does not keep changing it.
+    /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the
+    /// rejoined members have stayed up for twice the detection time.
     pub level: HealthLevel,
-    /// Members that are alive or suspect, this node included. The count is 1 while this node is isolated.
+    /// Number of members that are alive or suspect, this node included. The count is 1 while this node is isolated.
     pub present: usize,
-    /// Number of present members that are suspect.
+    /// Number of suspected members. They are also counted in [`ClusterHealth::present`].
     pub suspect: usize,
     /// Number of failed members that have not returned, left or been forgotten.
     pub missing: usize,
-    /// Why members are missing; `None` if none are.
+    /// The likely reason why some members are down. `None` if all members are up.
     pub cause: Option<MissingCause>,
 }
 
 impl ClusterHealth {
-    /// Fraction of the members that are up, 0 to 1.
+    /// The fraction of the members that are up, from 0 to 1: `present / (present + missing)`.
     pub fn share(&self) -> f64 {
         let of = self.present + self.missing;
         if of == 0 { 1.0 } else { self.present as f64 / of as f64 }

@@ -28,7 +28,8 @@ pub enum Basis {
 }
 
 impl Basis {
-    /// The basis in lower case with underscores, as shown in views and metrics. The text is the same in all releases.
+    /// The name of the variant in lower case with underscores, as shown in JSON and metrics. The name is the same in
+    /// all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Basis::Learned => "learned",
@@ -43,8 +44,8 @@ impl Basis {
 pub enum QuorumVerdict {
     /// No other voter has answered within the detection time, or the node is not a member.
     Lost,
-    /// Some voters have answered, but not a strict majority. Exactly half is a minority on both
-    /// sides.
+    /// Some voters have answered, but not a strict majority. If a partition splits the voters exactly in half, both
+    /// sides are minorities.
     Minority,
     /// A strict majority of the voters has answered.
     Majority,

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-/// The early-warning score, on a scale of 0 to 100, at which a member starts to count as degrading.
+/// The threshold of the early-warning score, which ranges from 0 (best) to 100 (worst). A member whose score reaches
+/// the threshold is reported as degrading, meaning that it may fail soon.
 pub const DEGRADING: u8 = 50;
 
 /// Rises linearly from 0 at `from` to 1 at `to`.

@@ -7,10 +7,10 @@ use crate::round_trip::{RoundTrip, TIMEOUT_DEVIATIONS};
 /// Number of recent pings whose outcome is kept.
 pub const LINK_WINDOW: u32 = u64::BITS;
 
-/// The current quality of a link.
+/// The current quality of the network link between this node and a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LinkCondition {
-    /// Smoothed round-trip time; `None` before the first answer.
+    /// The smoothed round-trip time. `None` until the peer has answered a ping.
     pub latency: Option<Duration>,
     /// Mean deviation of the round-trip time.
     pub jitter: Duration,
@@ -21,8 +21,8 @@ pub struct LinkCondition {
 }
 
 impl LinkCondition {
-    /// Timeout for an answer: the mean plus four mean deviations (RFC 6298); `None` before the
-    /// first answer.
+    /// How long to wait for an ack on this link: `latency + 4 * jitter`, as in RFC 6298. `None` until the peer has
+    /// answered a ping.
     pub fn timeout(&self) -> Option<Duration> {
         self.latency.map(|latency| latency + self.jitter * TIMEOUT_DEVIATIONS)
     }

@@ -30,7 +30,7 @@ pub enum KeyError {
 }
 
 impl Key {
-    /// The size of a key.
+    /// The size of a key, in bytes.
     pub const BYTES: usize = 32;
 
     /// The key with these bytes. They must come from a cryptographic random number generator.
@@ -43,7 +43,7 @@ impl Key {
         STANDARD.encode(self.0)
     }
 
-    /// The id of the key: the first byte of its SHA-256 that is not 0.
+    /// The id of the key: the first non-zero byte of the key's SHA-256 hash.
     pub fn id(&self) -> KeyId {
         let id = Sha256::digest(self.0).into_iter().find(|byte| *byte != 0);
         KeyId::from_u8(id.unwrap_or(1))

@@ -18,12 +18,10 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 
 /// The contents of a key file. Items are separated by line breaks or commas:
 ///
-/// ```text
-/// # comment
-/// <key in base64>   opens frames. The first key that all members have seals them
-/// plain             accepts frames without encryption too
-/// revoked 3f        the key with this id opens nothing from now on
-/// ```
+/// - A key in base64 is accepted for decryption. The first key that all members have is used for encryption.
+/// - `plain` makes the node accept unencrypted traffic as well.
+/// - `revoked 3f` revokes the key with the id `3f`, so that the key is no longer accepted.
+/// - `#` starts a comment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
     /// The keys, the preferred one first.
@@ -42,13 +40,13 @@ pub enum KeyListError {
     Line {
         /// The number of the line, from 1.
         line: usize,
-        /// What is wrong.
+        /// Why the line is not a valid key.
         problem: KeyError,
     },
     /// An entry that revokes a key does not give a valid key id.
     #[error("line {0} does not name a key id; write `revoked 3f`, as `headcount keys` shows it")]
     Revoked(usize),
-    /// There is neither a key nor the word `plain`.
+    /// The list contains neither a key nor the word `plain`.
     #[error("has no key; `headcount keygen` prints one")]
     Empty,
     /// There are too many keys.
@@ -67,7 +65,7 @@ impl KeyList {
         KeyList { plain: true, ..KeyList::default() }
     }
 
-    /// The ids of the keys, and [`KeyId::PLAIN`] last if plain frames are accepted.
+    /// The ids of the keys, followed by [`KeyId::PLAIN`] if unencrypted traffic is accepted.
     pub fn ids(&self) -> KeyIds {
         let plain = self.plain.then_some(KeyId::PLAIN);
         KeyIds::new(self.keys.iter().map(Key::id).chain(plain))

@@ -13,12 +13,14 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// A join token: one line of text with the cluster's name, seeds and encryption keys.
 ///
-/// A ticket is as secret as the keys in it.
+/// Keep a ticket secret, because anyone who has it can read the keys.
 ///
-/// ```text
-///   "hc1_" | base64url( cluster LF seeds, separated by spaces LF keys, one a line | checksum )
-/// ```
-/// The checksum is the first 4 bytes of the SHA-256 of the text before it.
+/// A ticket consists of the prefix `hc1_` and a base64url-encoded payload. The payload contains, in order:
+///
+/// 1. One line with the cluster's name.
+/// 2. One line with the seeds, separated by spaces.
+/// 3. One line per key, and the line `plain` if unencrypted traffic is accepted.
+/// 4. A checksum: the first 4 bytes of the SHA-256 hash of all these lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     /// The name of the cluster.
@@ -35,7 +37,7 @@ pub enum TicketError {
     /// The text does not start with the ticket prefix.
     #[error("is not a ticket; `headcount ticket` prints one, which begins with {PREFIX}")]
     NotATicket,
-    /// Some characters are wrong or missing.
+    /// The ticket is damaged: some characters are wrong or missing.
     #[error("is damaged or incomplete; copy the whole line")]
     Damaged,
     /// The keys in the ticket are invalid.

@@ -58,7 +58,7 @@ pub enum Serving {
     /// Ready for work.
     #[default]
     Serving,
-    /// Finishing its work. Send it nothing new.
+    /// The application is finishing its current work, and should receive no new work.
     Draining,
     /// Running, but not able to work.
     NotServing,

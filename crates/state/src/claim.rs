@@ -23,14 +23,14 @@ pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 /// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
 pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
 
-/// Identifies one continuous period of membership. A new period begins when the member restarts, or rejoins after it
-/// was declared failed.
+/// Identifies one uninterrupted membership of a process. A new `Life` begins when the member restarts, or rejoins after
+/// it was declared failed.
 ///
 /// Only the member itself increases its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
-    /// A number that increases with each restart or rejoin. Its initial value is the Unix time of the start, in
-    /// milliseconds.
+    /// A number that increases with each restart or rejoin. Its initial value is the Unix time at which the process
+    /// started, in milliseconds.
     pub generation: u64,
     /// The random id of the member's process.
     pub instance: Instance,
@@ -42,16 +42,17 @@ pub struct Life {
 pub enum Status {
     /// The member is running, and is not suspected.
     Alive,
-    /// The member did not answer probes, and may still refute this.
+    /// The member did not answer probes. It can still refute the suspicion.
     Suspect,
-    /// Declared dead. The member may return with a larger generation.
+    /// The member was declared dead. It may rejoin with a higher generation number.
     Failed,
-    /// This generation of the member has ended, and the reason is no longer recorded. The status is final for the
-    /// generation.
+    /// The member is no longer in the cluster, and the reason is no longer recorded. The member can rejoin only with a
+    /// higher generation number.
     Closed,
-    /// The member left gracefully. The status is final for this generation of the member.
+    /// The member left gracefully. It can rejoin only with a higher generation number.
     Left,
-    /// An operator evicted the member. The status is final for this generation of the member.
+    /// An operator evicted the member. After the eviction expires, the member can rejoin with a higher generation
+    /// number.
     Evicted,
 }
 

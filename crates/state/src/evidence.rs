@@ -10,7 +10,7 @@ use crate::id::MemberId;
 pub enum Reason {
     /// The member answered no probe.
     Silent,
-    /// The member's port refused a stream: the host is up, and no process listens.
+    /// The member's host refused a TCP connection: the host is up, but no process listens on the member's port.
     Refused,
     /// The link to the member loses too many packets.
     Link,
@@ -36,10 +36,10 @@ impl fmt::Display for Reason {
     }
 }
 
-/// The members that confirmed an accusation, stored as the first 32 bits of their ids.
+/// The members that confirmed a suspicion or failure, stored as the first 32 bits of their ids.
 ///
-/// At most [`Witnesses::MAX`], without duplicates, in the order of insertion. Two members whose ids
-/// begin with the same bits count as one.
+/// Holds at most [`Witnesses::MAX`] entries, without duplicates, in insertion order. Members whose ids share the first
+/// 32 bits count as one witness.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Witnesses {
     /// Zeros from `len` on, so that the derived `Eq` and `Hash` are right.
@@ -105,12 +105,12 @@ fn prefix(id: MemberId) -> u32 {
 /// that arrived first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
-    /// Why the member is accused.
+    /// Why the member was suspected or declared failed.
     pub reason: Reason,
     /// How long the member had been silent when it was accused, measured from the last ack that any witness received.
     /// Stored in whole milliseconds, up to 2^32 - 1.
     pub last_ack_age: Duration,
-    /// The members that confirmed the accusation.
+    /// The members that confirmed the suspicion or failure.
     pub witnesses: Witnesses,
 }
 

@@ -125,7 +125,7 @@ impl fmt::Display for MemberId {
 
 /// A random, non-zero 64-bit id that identifies one start of a process.
 ///
-/// Tells two processes apart that happen to use the same generation.
+/// Distinguishes two processes that have the same member name and generation number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(NonZeroU64);
 

@@ -33,8 +33,8 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// The ids of the keys that a member can decrypt with, its preferred key first. Holds up to [`KeyIds::MAX`] ids. A
-/// member without encryption has only [`KeyId::PLAIN`].
+/// The ids of the encryption keys that a member accepts. The member's preferred key comes first. Holds up to
+/// [`KeyIds::MAX`] ids. A member without encryption has only [`KeyId::PLAIN`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct KeyIds {
     ids: [KeyId; KeyIds::MAX],
@@ -45,7 +45,7 @@ impl KeyIds {
     /// The maximum number of ids, including [`KeyId::PLAIN`].
     pub const MAX: usize = 7;
 
-    /// The list of a member that has no key, and accepts only unencrypted traffic.
+    /// The key ids of a member without encryption: only [`KeyId::PLAIN`].
     pub const PLAIN: KeyIds = KeyIds { ids: [KeyId::PLAIN; KeyIds::MAX], len: 1 };
 
     /// Creates a list from the given ids, without duplicates and truncated to [`KeyIds::MAX`] entries. Empty input

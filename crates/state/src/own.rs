@@ -50,14 +50,15 @@ pub enum Standing {
     Member,
     /// This node has left gracefully.
     Left,
-    /// This node lost a name conflict: another live process of the same name is the member.
+    /// This node is not a member because it lost a name conflict to another running process with the same name.
     Displaced {
         /// The instance id of the process that now has the name.
         by: Instance,
     },
-    /// An operator removed this node. It stays out until the eviction expires.
+    /// An operator evicted this node. The node cannot rejoin until the eviction expires.
     Evicted,
-    /// This node was declared dead repeatedly, or because of a bad link, and waits before it rejoins.
+    /// This node is waiting before it rejoins, because it was declared failed repeatedly or its links lose too many
+    /// packets.
     BackingOff,
 }
 

@@ -12,7 +12,7 @@ use crate::item::{Held, Item, Owner};
 use crate::limits::{Limits, is_reserved};
 use crate::rules::Rules;
 
-/// A key. Cheap to clone.
+/// A key in the key-value store. Cheap to clone.
 pub type Key = Arc<str>;
 
 /// What an entry counts towards the limits beside its key and its value. All releases must agree on it.

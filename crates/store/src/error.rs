@@ -22,7 +22,7 @@ pub enum Error {
         /// The maximum length of a value, in bytes.
         max: usize,
     },
-    /// The key does not have the expected revision.
+    /// A compare-and-swap failed: the key does not have the expected revision.
     #[error("{0} was changed meanwhile; read it again")]
     Changed(String),
     /// The write would exceed the limit on the total size of all shared maps.
@@ -35,10 +35,10 @@ pub enum Error {
         /// The maximum total size, in bytes.
         max: usize,
     },
-    /// Too many messages were published recently.
+    /// This node has reached its rate limit for publishing: 64 messages in five seconds.
     #[error("64 messages were published in the last 5 s; wait, or put several into one")]
     TooFast,
-    /// The time of a write to a shared map is more than an hour ahead.
+    /// The timestamp of a write to a shared map is more than an hour ahead of this node's clock.
     #[error(
         "the time of the write is more than an hour ahead; correct it, or the clock of this host"
     )]

@@ -1,6 +1,6 @@
 //! How much members may write.
 
-/// How much a member may write. All members of a cluster must have the same limits.
+/// The size limits of the key-value store. All members of a cluster must have the same limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum length of a value, in bytes.

@@ -31,7 +31,8 @@ impl Keys {
         self.prefix("")
     }
 
-    /// The revision of this snapshot, which increases with each write by the member. 0 if no write has arrived yet.
+    /// The revision of this snapshot, which increases with each write by the member. The revision is 0 until this node
+    /// receives the member's first write.
     pub fn revision(&self) -> u64 {
         self.revision
     }

@@ -29,7 +29,7 @@ pub enum Change {
         key: Key,
     },
     /// Discard all keys reported so far for this member: the member restarted, failed or left, or the reader fell too
-    /// far behind. Any current keys follow as `Set` changes.
+    /// far behind. If the member still has keys, each is then reported as a `Set` change.
     Reset {
         /// The member whose keys must be discarded.
         member: Name,

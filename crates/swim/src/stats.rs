@@ -18,21 +18,21 @@ pub struct Stats {
     pub stream_bytes_sent: u64,
     /// Bytes received on streams, without length prefixes.
     pub stream_bytes_received: u64,
-    /// Frames of other clusters, dropped.
+    /// Messages dropped because they came from another cluster.
     pub foreign_rejected: u64,
-    /// Malformed or damaged frames, dropped.
+    /// Messages dropped because they were malformed or damaged.
     pub malformed_rejected: u64,
     /// Membership updates dropped because they exceeded a limit.
     pub claims_refused: u64,
-    /// Membership updates sent to correct peers that had gossiped outdated information.
+    /// Membership updates sent in reply to outdated gossip.
     pub newer_claims_sent: u64,
     /// Probes started.
     pub probes: u64,
     /// Probes without any ack.
     pub probes_failed: u64,
-    /// Probes that asked relays for help (ping-req).
+    /// Probes in which this node asked other members to ping the target (ping-req).
     pub probes_indirect: u64,
-    /// Suspicions about this node that it refuted.
+    /// Times that this node refuted a suspicion about itself.
     pub refutations: u64,
     /// Members that this node itself declared failed.
     pub failures_declared: u64,
@@ -42,13 +42,13 @@ pub struct Stats {
     pub wills_taken: u64,
     /// Times that this node asked a member's other observers about a missed ping. Only with the detector `observers`.
     pub investigations: u64,
-    /// Queries sent to other observers about a member.
+    /// Queries in which this node asked a member's other observers whether the member is alive.
     pub queries_sent: u64,
     /// Link tests started. In a link test, several members vote on whether a member's links lose too many packets.
     pub link_tests: u64,
-    /// Pings sent to voters to renew their leases.
+    /// Pings sent to voters to confirm that this node can still reach a quorum.
     pub quorum_pings: u64,
-    /// Cluster parameters received that this node cannot use.
+    /// Times that this node received cluster-wide parameters that it cannot use.
     pub parameters_refused: u64,
     /// Times that this node temporarily stopped suspecting other members, because it had itself been stalled or
     /// isolated.
@@ -57,9 +57,9 @@ pub struct Stats {
     pub verifications: u64,
     /// Anti-entropy exchanges that this node started by sending its member table in a datagram.
     pub exchanges_datagram: u64,
-    /// Table exchanges started with sketches (set reconciliation).
+    /// Anti-entropy exchanges that this node started with set reconciliation (sketches).
     pub exchanges_sketch: u64,
-    /// Table exchanges started over streams.
+    /// Anti-entropy exchanges that this node started over a stream.
     pub exchanges_stream: u64,
     /// Recent membership updates sent again to peers that had missed them, as detected by comparing table hashes.
     pub missing_updates_sent: u64,
@@ -70,14 +70,14 @@ pub struct Stats {
     pub outbox_dropped: u64,
     /// The peak length of the queue of outgoing datagrams.
     pub outbox_peak: u64,
-    /// Membership updates dropped from the gossip queue because it was full. Table exchanges spread them later.
+    /// Membership updates dropped from the gossip queue because it was full. Anti-entropy delivers these updates later.
     pub dissemination_dropped: u64,
     /// Incoming streams refused because too many were open.
     pub streams_refused: u64,
     /// Ping-reqs dropped because too many pings were pending.
     pub relays_dropped: u64,
-    /// Queries from other observers that this node ignored, because the sender was not a known live member or too many
-    /// queries were pending.
+    /// Queries about a member's liveness that this node ignored, because the sender was not a known live member or too
+    /// many queries were pending.
     pub queries_dropped: u64,
     /// Replies sent without their member records, because the request came from an unverified address. Anti-entropy
     /// delivers the records later.
@@ -86,7 +86,7 @@ pub struct Stats {
     pub datagrams_tunneled: u64,
     /// Datagrams that could not be tunneled over TCP, because no connection was available in time.
     pub tunnel_dropped: u64,
-    /// Round trips of pings.
+    /// A histogram of the round-trip times of pings.
     pub round_trips: RoundTrips,
 }
 
@@ -98,7 +98,7 @@ pub struct RoundTrips {
     /// Number of round trips in each bucket. The last bucket counts the round trips that exceed all of
     /// [`RoundTrips::BOUNDS`].
     pub buckets: [u64; RoundTrips::BOUNDS.len() + 1],
-    /// Sum of all round trips.
+    /// The sum of all round-trip times.
     pub sum: Duration,
 }
 

@@ -21,7 +21,7 @@ pub struct Ban {
 }
 
 impl Ban {
-    /// Whether the reason is short enough and has no control characters.
+    /// Whether the ban's `reason` is within the length limit and contains no control characters.
     pub fn is_valid(&self) -> bool {
         self.reason.len() <= MAX_BAN_REASON_BYTES && !self.reason.contains(is_control)
     }

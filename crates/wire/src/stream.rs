@@ -110,7 +110,7 @@ pub enum RefuseCode {
     Protocol,
     /// The peer has reached its rate limit for transfers of the member table. Try another member, or retry later.
     Busy,
-    /// The node is leaving the cluster.
+    /// The peer is leaving the cluster.
     Leaving,
     /// Another live process already uses the name of the joining node.
     NameInUse,

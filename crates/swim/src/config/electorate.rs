@@ -19,8 +19,8 @@ pub enum Electorate {
     /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or left. Never run two
     /// processes with the same voter name at once.
     Voters(Vec<Name>),
-    /// A quorum is a majority of this cluster size, 1 to 101, whatever the members' names. Never run more members than
-    /// this at once.
+    /// The expected number of members, 1 to 101. A quorum is a majority of that number, whatever the members' names.
+    /// Never run more than the expected number of members at once.
     ExpectedSize(usize),
 }
 

@@ -28,19 +28,19 @@ pub(crate) const OBSERVERS: usize = 8;
 /// The failure detector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detector {
-    /// SWIM with its suspicion subprotocol (Das, Gupta, Motivala, DSN 2002). The suspicion timeout
-    /// is fixed. There is no local health, no nack and no buddy system. After a lost ping, it also
-    /// pings over a stream.
+    /// SWIM with its suspicion subprotocol (Das, Gupta, Motivala, DSN 2002). The suspicion timeout is fixed, and none
+    /// of Lifeguard's extensions are used. If a UDP ping gets no ack, the node also pings over TCP.
     Swim,
     /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local health waits longer,
     /// confirmations shorten a suspicion, relays send nacks, and each datagram to a suspect tells it about the
     /// suspicion (buddy system).
     Lifeguard,
-    /// Eight other members observe each member. An observer that gets no ack asks the others. A
-    /// member has failed if none of them has an ack within [`Config::detection_time`].
+    /// Each member is probed by up to eight other members, called its observers. An observer that gets no ack asks the
+    /// other observers. The member is declared failed if no observer has received an ack within
+    /// [`Config::detection_time`].
     ///
-    /// This is faster than the other detectors, and takes the same time in a cluster of any size. A
-    /// node that may be faulty itself accuses nobody.
+    /// This detector is the fastest, and its detection time does not depend on the cluster size. A node that may itself
+    /// be faulty does not accuse other members.
     #[default]
     Observers,
 }
@@ -73,15 +73,15 @@ pub enum Exchange {
     Auto,
     /// Always sends the whole table: in a datagram if it fits, otherwise over a stream.
     Full,
-    /// Always finds the differences by set reconciliation, using compact summaries (sketches). Falls back to a stream
-    /// if that fails.
+    /// Always finds the differences by set reconciliation, using compact summaries (sketches). If reconciliation fails,
+    /// sends whole tables over a stream.
     Sketch,
     /// Always sends whole tables over a stream.
     Stream,
 }
 
 impl Exchange {
-    /// Every kind of exchange.
+    /// All anti-entropy methods.
     pub const ALL: [Exchange; 4] =
         [Exchange::Auto, Exchange::Full, Exchange::Sketch, Exchange::Stream];
 
@@ -95,7 +95,7 @@ impl Exchange {
         }
     }
 
-    /// The kind of exchange with this name.
+    /// The anti-entropy method with the given name. `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Exchange> {
         Exchange::ALL.into_iter().find(|way| way.as_str() == name)
     }
@@ -107,63 +107,66 @@ impl Exchange {
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// The cluster of this node. Frames of other clusters are dropped and counted.
+    /// The id of this node's cluster. Messages from other clusters are dropped and counted.
     pub cluster: ClusterId,
     /// The cluster's name, which is reported to nodes of other clusters that contact this node by mistake. May be
     /// empty.
     pub cluster_name: String,
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
-    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member survives
-    /// any pause up to this time minus one period. 4 to 30 periods, default 5 periods.
+    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member survives a
+    /// stall that is at least one protocol period shorter than this time. Range: 4 to 30 protocol periods. Default: 5.
     pub detection_time: Duration,
-    /// The protocol period T. `swim` and `lifeguard` probe one member per period. 10 ms to 60 s,
-    /// default 1 s.
+    /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member per period. Range:
+    /// 10 ms to 60 s. Default: 1 s.
     pub period: Duration,
     /// The upper limit of an adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
     /// [`Config::period`]. The default equals [`Config::period`], which turns adaptation off. With a larger value, the
     /// period grows towards this limit on good links, [`Config::probe_timeout`] adapts to the round-trip time, and
     /// pings are sent twice on lossy links.
     pub period_max: Duration,
-    /// How long a direct ping may take before relays are asked. 1 ms to three quarters of the
-    /// period, so that relays have time to answer. Default half a period.
+    /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range: 1 ms to three
+    /// quarters of the protocol period, which leaves time for the indirect probes. Default: half a protocol period.
     pub probe_timeout: Duration,
-    /// Number of relays that are asked to ping a silent member. 0 to 16, default 3.
+    /// The number of peers that are asked to probe a silent member indirectly (ping-req). Range: 0 to 16. Default: 3.
     pub indirect_probes: usize,
-    /// A suspicion lasts at least `suspicion_alpha * max(1, log10 N)` periods. 1 to 100, default 5.
+    /// Scales the minimum suspicion timeout, which is `suspicion_alpha * max(1, log10 N)` protocol periods in a cluster
+    /// of N members. Range: 1 to 100. Default: 5.
     pub suspicion_alpha: f64,
-    /// `lifeguard` only: without confirmations, a suspicion lasts this many times the minimum. 1 to
-    /// 100, default 6.
+    /// With the detector `lifeguard`, the timeout of an unconfirmed suspicion, as a multiple of the minimum suspicion
+    /// timeout. Range: 1 to 100. Default: 6.
     pub suspicion_beta: f64,
-    /// `lifeguard` only: this many confirmations shorten a suspicion to the minimum. 0 to 16,
-    /// default 3.
+    /// With the detector `lifeguard`, the number of confirmations that reduces the suspicion timeout to its minimum.
+    /// Range: 0 to 16. Default: 3.
     pub suspicion_confirmations: usize,
-    /// The largest local health score S. `lifeguard` multiplies timeouts by up to S + 1. 0 to 64, default 8.
+    /// The maximum local health score. The detector `lifeguard` multiplies its timeouts by the current score plus one.
+    /// Range: 0 to 64. Default: 8.
     pub local_health_max: u8,
-    /// Time between gossip rounds. 1 ms to one period, default a fifth of a period.
+    /// The time between gossip rounds. Range: 1 ms to one protocol period. Default: a fifth of a protocol period.
     pub gossip_interval: Duration,
     /// The fanout: each gossip round goes to this many random peers. 1 to 64, default 3.
     pub gossip_fanout: usize,
-    /// How long a failed member counts as missing, which lowers the cluster's health. Range: the detection time to one
-    /// year. Default 24 h.
+    /// How long a failed member keeps lowering the cluster's health level. Range: from [`Config::detection_time`] to
+    /// one year. Default: 24 h.
     pub missing_ttl: Duration,
-    /// The number of peers to which a node gossips each membership update, whatever the size of the cluster. Gossip
-    /// misses a fraction of about e^-copies of the members, which get the update by anti-entropy instead. 1 to 64,
-    /// default 4.
+    /// The number of peers to which a node gossips each membership update, whatever the cluster size. Up to two copies
+    /// go to the next members in id order, and the rest go to random peers. Anti-entropy delivers any update that
+    /// gossip fails to deliver. Range: 1 to 64. Default: 4.
     pub copies: u32,
     /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub exchange: Exchange,
-    /// Time between comparisons of table hashes with a random peer. They find differences even if
-    /// there is no other traffic. One period to a day, default 4 periods.
+    /// How often a node compares the hash of its member table with that of a random peer. The comparison finds
+    /// differences even if there is no other traffic. Range: one protocol period to one day. Default: 4 protocol
+    /// periods.
     pub exchange_interval: Duration,
-    /// Time between attempts to reach a failed member and a seed. The node never stops trying. One period to a day,
-    /// default 3 periods.
+    /// The time between attempts to reconnect to failed members and seeds. The node never stops trying. Range: one
+    /// protocol period to one day. Default: 3 protocol periods.
     pub reconnect_interval: Duration,
-    /// If a report of a member's failure is older than this, the node probes the member before it accepts the report. 0
-    /// to a day, default 5 periods.
+    /// If a report of a member's failure is older than this, the node probes the member before it accepts the report.
+    /// Range: 0 to one day. Default: 5 protocol periods.
     pub check_age: Duration,
     /// Whether the node probes a member before it accepts an old or contradicted report of the member's failure.
-    /// Default true. Without it, the two sides of a healed partition declare each other dead.
+    /// Default true. If false, the two sides of a healed partition declare each other dead.
     pub checks: bool,
     /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier. Intended for
     /// reproducing the results of the Lifeguard paper. Default `None`.
@@ -176,13 +179,12 @@ pub struct Config {
     /// - Outdated updates get no answer.
     #[cfg(feature = "calibration")]
     pub memberlist_retransmit: Option<u32>,
-    /// At most this many bytes per datagram, without IP and UDP headers. 512 to 65,507, default
-    /// 1,400.
+    /// The maximum size of a datagram in bytes, excluding IP and UDP headers. Range: 512 to 65,507. Default: 1,400.
     pub datagram_budget: usize,
     /// Which members count towards a quorum. With the default, [`Electorate::Learned`], the node never reports a
     /// majority.
     pub electorate: Electorate,
-    /// The bounds of the member table.
+    /// The size limits and retention times of the member table.
     pub limits: Limits,
 }
 
@@ -199,7 +201,7 @@ pub struct ConfigError {
 }
 
 impl Config {
-    /// The defaults, with a period of 1 s.
+    /// Creates the default configuration, with a protocol period of 1 s.
     pub fn new(cluster: ClusterId) -> Config {
         Config {
             cluster,
@@ -232,7 +234,7 @@ impl Config {
         .with_period(Duration::from_secs(1))
     }
 
-    /// Sets the period, and resets each interval whose default is a multiple of it.
+    /// Sets the protocol period. Also resets every interval whose default depends on the protocol period.
     pub fn with_period(self, period: Duration) -> Config {
         Config {
             period,
@@ -247,8 +249,8 @@ impl Config {
         }
     }
 
-    /// Sets the detection time, 800 ms to 150 s. The period becomes a fifth of it, but at least 200 ms
-    /// and at most 5 s. Each interval whose default is a multiple of the period is reset.
+    /// Sets the detection time, from 800 ms to 150 s. The protocol period becomes a fifth of the detection time,
+    /// clamped to between 200 ms and 5 s. Also resets every interval whose default depends on the protocol period.
     pub fn with_detection_time(self, detection_time: Duration) -> Config {
         Config { detection_time, ..self.with_period(period_for(detection_time)) }
     }

@@ -47,15 +47,15 @@ pub enum Error {
     /// This node's attributes, such as its tags or zone, exceed a limit.
     #[error(transparent)]
     Attributes(#[from] AttributesError),
-    /// The node's own record would not fit a datagram.
+    /// This node's member record, which includes its tags, would not fit into one datagram.
     #[error(
         "the member's record has {bytes} bytes, but a datagram has room for only {room}; \
          use a shorter name, fewer tags or a larger datagram budget"
     )]
     RecordTooLarge {
-        /// Size of the record.
+        /// The size of the member record, in bytes.
         bytes: usize,
-        /// Bytes that a datagram has left for records.
+        /// The space available for member records in one datagram, in bytes.
         room: usize,
     },
 }

@@ -5,17 +5,17 @@ use headcount_state::MemberId;
 /// The result of a census, which asks every live member whether it sees the same members as this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
-    /// Number of members with this node's view, including this node if it is a member.
+    /// Number of members that have the same member list as this node. Includes this node if it is a member.
     pub agree: usize,
-    /// Number of members with a different view.
+    /// Number of members whose member list differs from this node's.
     pub differ: usize,
-    /// Number of distinct views among the members that disagree with this node.
+    /// Number of distinct member lists among the members that disagree with this node.
     pub other_views: usize,
     /// Number of members that did not answer, or joined too late to be asked.
     pub silent: usize,
-    /// Some members with a different view, at most 16, in id order.
+    /// The ids of up to 16 members whose member list differs from this node's, sorted.
     pub differing: Vec<MemberId>,
-    /// Some members that did not answer, at most 16, in id order.
+    /// The ids of up to 16 members that did not answer, sorted.
     pub unheard: Vec<MemberId>,
 }
 
@@ -25,7 +25,7 @@ impl Census {
         self.agree + self.differ + self.silent
     }
 
-    /// Whether every live member answered and has this node's view.
+    /// Whether every live member answered and has the same member list as this node.
     pub fn is_unanimous(&self) -> bool {
         self.agree > 0 && self.differ == 0 && self.silent == 0
     }

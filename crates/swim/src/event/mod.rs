@@ -35,11 +35,11 @@ pub enum Event {
     Updated(Member),
     /// A member is suspected. It can still refute the suspicion.
     Suspected(Member),
-    /// A suspected member is alive.
+    /// A suspected member has refuted the suspicion, and is alive.
     Refuted(Member),
     /// A member was declared failed.
     Failed(Member),
-    /// A failed member is back, as the same process.
+    /// A member that was declared failed has rejoined without restarting.
     Recovered(Member),
     /// A member was replaced by a new process with the same name.
     Restarted(Member),
@@ -50,50 +50,50 @@ pub enum Event {
         /// The address of the process that previously had the name.
         from: SocketAddr,
     },
-    /// A member that returned after a failure has finished its waiting time, and may get work again. See
+    /// A member may receive work again: the waiting time that follows a rejoin after a failure has ended. See
     /// [`Member::recovering_until`].
     RecoveryEnded(Member),
     /// This node cannot reach a live member, either because the link between the two is broken or because this node is
     /// isolated. The member stays alive, but gets no work from this node.
     Unreachable(Member),
-    /// This node reaches the member again.
+    /// A member that was unreachable from this node is reachable again.
     Reachable(Member),
-    /// The set of members that cannot reach this member has changed. [`Member::unreachable_from`]
-    /// has the current set.
+    /// The set of peers that cannot reach the given member has changed. [`Member::unreachable_from`] returns the
+    /// current set.
     ReachabilityChanged(Member),
     /// A member left, or was evicted by an operator.
     Left(Member),
     /// The record of a dead member was dropped. The member is no longer shown.
     Forgotten(MemberId),
-    /// This node knows other members but hears none of them.
+    /// This node is isolated: it knows of other members, but receives no packets from any of them.
     Isolated,
-    /// This node hears other members again after an isolation.
+    /// This node is no longer isolated: it receives packets from other members again.
     Reconnected,
-    /// Several members were lost together, and none of their ports refused connections. That suggests a network
-    /// partition. A `Failed` event is also reported for each member.
+    /// A network partition is likely: several members went silent at the same time, and their hosts did not refuse
+    /// connections, as they would after a process crash. A `Failed` event is also reported for each of these members.
     CutOff {
-        /// Number of members lost.
+        /// Number of members that went silent together.
         lost: usize,
-        /// Number of members before the loss, including this node.
+        /// Number of live members before the partition, including this node.
         of: usize,
     },
-    /// A network partition has healed: lost members are back as the same processes. After an
-    /// isolation of this node, all members are back.
+    /// A network partition has healed: members that were cut off are reachable again, and have not restarted. Also
+    /// reported when this node regains contact with the cluster after being isolated.
     Healed {
-        /// Number of members that returned.
+        /// Number of members that are reachable again.
         returned: usize,
-        /// Number of lost members that are still missing.
+        /// Number of members that were cut off and have not yet returned.
         missing: usize,
     },
     /// The health level of the cluster has changed.
     HealthChanged {
-        /// The level before.
+        /// The previous health level.
         from: HealthLevel,
         /// The current health.
         health: ClusterHealth,
     },
-    /// Early warning: a member, or this node, is strained and may fail soon. Membership does not change. The event is
-    /// not repeated for the member until after [`Event::Steady`].
+    /// Early warning: a member, or this node, shows signs of degradation and may fail soon. Membership does not change.
+    /// The event is not repeated for the member until after [`Event::Steady`].
     Degrading {
         /// The member.
         member: Member,
@@ -102,8 +102,8 @@ pub enum Event {
     },
     /// The early warning of [`Event::Degrading`] has ended: the member has been healthy for ten protocol periods.
     Steady(Member),
-    /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the two may use different
-    /// IP versions. The member stays alive over TCP. Both nodes report this event.
+    /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the two nodes may use
+    /// different IP versions. The member stays alive over TCP. Both nodes report this event.
     DatagramsLost {
         /// The member.
         member: Member,
@@ -111,38 +111,39 @@ pub enum Event {
         /// direction, or both.
         outgoing: bool,
     },
-    /// Large datagrams of this node get lost, and small ones arrive. The network has a smaller MTU than
-    /// [`Config::datagram_budget`](crate::Config::datagram_budget) needs. Tables then go by stream.
+    /// This node's large datagrams are being lost, while its small datagrams arrive: the network's MTU is too small for
+    /// [`Config::datagram_budget`](crate::Config::datagram_budget). The node now sends member tables over TCP.
     LargeDatagramsLost {
         /// The configured maximum size of a datagram, in bytes.
         bytes: usize,
     },
-    /// Datagrams pass between this node and a member again.
+    /// UDP works again between this node and a member, after [`Event::DatagramsLost`].
     DatagramsPass(Member),
-    /// All recently contacted peers have the same view as this node.
+    /// This node has the same member list as all peers that it has recently heard from.
     Agreed {
         /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// Some recently contacted peers have a different view than this node.
+    /// This node's member list differs from that of at least one peer that it has recently heard from.
     Diverged {
-        /// Number of peers with the same view.
+        /// Number of peers, out of `heard`, that have the same member list as this node.
         agree: usize,
-        /// Number of recently contacted peers.
+        /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// Name conflict: another process, given in this event, holds this node's name. This node stays out of the cluster
-    /// until that process has ended.
+    /// This node has lost a name conflict, and stays out of the cluster until the other process with its name has
+    /// ended. The event contains the member record of that process.
     Displaced(Member),
-    /// Name conflict: a second process wants the name of a live member, and cannot join until that member has ended.
-    /// Each node reports this when the second process first contacts it.
+    /// Name conflict: a second process is trying to join under the name of a live member. The join cannot succeed while
+    /// that member is running. A node reports this event on its first contact with the second process.
     NameWanted {
-        /// The member.
+        /// The live member that currently has the name.
         member: Member,
         /// The IP address of the process that wants the name.
         by: IpAddr,
     },
-    /// This node is a member again after it was displaced or evicted.
+    /// This node has rejoined the cluster after losing a name conflict ([`Event::Displaced`]) or being evicted by an
+    /// operator ([`Event::Evicted`]).
     Returned,
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
@@ -154,8 +155,8 @@ pub enum Event {
         /// The source IP address of the member's datagrams.
         from: IpAddr,
     },
-    /// This node's wall clock differs by more than a minute from the clocks of most peers that it has synchronized
-    /// with.
+    /// This node's wall clock differs by more than a minute from the clocks of most peers. Only peers that have
+    /// exchanged state with this node are compared.
     ClockDiffers {
         /// The difference between this node's clock and the peers' clocks.
         by: Duration,
@@ -165,25 +166,28 @@ pub enum Event {
     /// Fast crash detection has wrongly declared this node dead. The node continues with a new instance id, which peers
     /// see as a restart, and turns fast crash detection off for itself.
     WillUsed,
-    /// This node receives packets from other members, but none of them can reach its advertised address. If they
-    /// declare this node failed, it rejoins once a ping arrives, or tries again after ten minutes.
+    /// No member can reach this node at its advertised address, although this node still receives their packets. Check
+    /// the advertised address and the firewall.
+    ///
+    /// If this node is declared failed as a result, it delays rejoining until it receives a ping, for at most ten
+    /// minutes.
     NotReached {
         /// This node's advertised address.
         address: SocketAddr,
     },
-    /// Rejoin back-off: this node was declared failed, and its link is lossy or no member reaches it.
-    /// It rejoins once its links have been good for `wait`.
+    /// This node was declared failed, and delays rejoining because its links lose packets or no member can reach it.
+    /// The node rejoins once its links have stayed healthy for the duration `wait`.
     BackingOff {
         /// Why this node was declared failed.
         reason: Reason,
         /// How long this node's links must stay healthy before it rejoins.
         wait: Duration,
     },
-    /// The cluster has new parameters, or this node has joined and adopted those of the cluster.
+    /// The cluster-wide failure detection parameters have changed, or this node has adopted them on joining.
     ParametersChanged {
         /// The failure detector.
         detector: Detector,
-        /// The detection time.
+        /// How long a member may be silent before it is declared failed.
         detection_time: Duration,
         /// The protocol period.
         period: Duration,
@@ -192,7 +196,7 @@ pub enum Event {
         by: Option<Name>,
     },
     /// This node's quorum verdict has changed, for example from majority to minority. Also reported when the number of
-    /// members exceeds the expected size, or returns to it.
+    /// members rises above the expected cluster size, and when the number falls back to that size.
     QuorumChanged {
         /// The current verdict.
         verdict: QuorumVerdict,
@@ -209,7 +213,7 @@ pub enum Event {
     },
     /// The result of a census.
     Census(Census),
-    /// Enough peers have acknowledged that this node leaves.
+    /// This node's graceful leave is complete: enough peers have acknowledged it.
     Departed {
         /// Number of peers that acknowledged.
         acknowledged: usize,
@@ -233,7 +237,8 @@ macro_rules! event_names {
             /// The names of all events.
             pub const NAMES: &[&str] = &[$($name),*];
 
-            /// The name of the event in lower case with underscores, as shown in logs and metrics. Stable.
+            /// The name of the event in lower case with underscores, as shown in logs and metrics. The name is the same
+            /// in all releases.
             pub fn name(&self) -> &'static str {
                 match self {
                     $($event => $name,)*
@@ -290,7 +295,8 @@ event_names! {
 }
 
 impl Event {
-    /// The member that the event is about, as it was at that moment.
+    /// The member that the event is about, as it was when the event occurred. `None` if the event contains no such
+    /// member.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Event::Joined(member)
@@ -325,7 +331,7 @@ pub enum SeedError {
     /// The connection was refused.
     #[error("connection refused: nothing listens there; check the address, or start the seed")]
     Refused,
-    /// The address is this node's own.
+    /// The seed's address is this node's own address.
     #[error("this is the address of the node itself; use another member as a seed")]
     Myself,
     /// The seed shares no encryption key with this node.
@@ -342,7 +348,7 @@ pub enum SeedError {
         /// The reason as text.
         detail: String,
     },
-    /// This node cannot use the parameters of the cluster.
+    /// This node cannot use the cluster's failure detection parameters.
     #[error("{0}")]
     Parameters(String),
     /// The process at the address is not a node of this cluster.

@@ -24,10 +24,10 @@ const BAN_PERIODS: u32 = 5;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BanError {
-    /// There are too many bans.
+    /// The list of banned members is full.
     #[error("there are {MAX_BANS} bans already; lift one first")]
     TooMany,
-    /// The reason is too long or has control characters.
+    /// The reason given for the eviction is too long or contains control characters.
     #[error("the reason has control characters, or more than {MAX_BAN_REASON_BYTES} bytes")]
     Reason,
 }

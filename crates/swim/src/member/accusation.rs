@@ -14,7 +14,8 @@ pub struct Accusation {
     pub generation: u64,
     /// The member's incarnation at the time of this status change.
     pub incarnation: u32,
-    /// The accuser. `None` if it is unknown, or if this entry is a refutation.
+    /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown, or if this
+    /// entry is a refutation.
     pub accuser: Option<MemberId>,
     /// The evidence for the accusation. `None` if the accuser gave none, or if this entry is a refutation.
     pub evidence: Option<Evidence>,

@@ -146,27 +146,30 @@ impl Member {
         ready && !self.is_recovering() && !self.is_unreachable()
     }
 
-    /// Whether the member is back after a failure or repeated crashes, and gets no work yet. See
-    /// [`Member::recovering_until`].
+    /// Whether the member has rejoined after a failure or repeated crashes, and must still wait before it receives
+    /// work. See [`Member::recovering_until`].
     pub fn is_recovering(&self) -> bool {
         self.recovering_until().is_some()
     }
 
-    /// The end of the waiting time in which a returned member gets no work, on this node's clock. `None` if the member
-    /// is not waiting.
+    /// When a member that has rejoined after a failure may receive work again, on this node's clock. `None` if the
+    /// member is not waiting.
     ///
-    /// After a failure, the wait equals the detection time. After a second crash and restart within ten minutes, it is
-    /// at least 30 s. At most a tenth of the members wait at once (one member in a small cluster), so most members get
-    /// work as soon as a partition heals.
+    /// The wait normally equals the detection time. It is at least 30 s if the member has crashed and restarted twice
+    /// within ten minutes. At most a tenth of the members wait at once (one member in a small cluster), so most members
+    /// receive work as soon as a partition heals.
     pub fn recovering_until(&self) -> Option<Time> {
         self.observed.recovering_until
     }
 
-    /// Until when the member takes no work because it has failed repeatedly, on the time line of this node.
+    /// When flap damping ends for the member, on this node's clock. `None` if the member is not damped. Flap damping
+    /// keeps work away from a member that fails repeatedly.
     ///
-    /// From its fourth outage within ten minutes, a member publishes [`Serving::Starting`] until it has had no outage
-    /// for three minutes. Damping ends early if under half of the live members with the same tags and zone would serve.
-    /// Only the member itself knows the time. Other nodes infer it from the returns that they saw.
+    /// After four outages within ten minutes, a member publishes [`Serving::Starting`] until it has run for three
+    /// minutes without an outage. Damping ends early if it would leave fewer than half of the member's pool serving.
+    /// The pool consists of the live members with the same tags and zone.
+    ///
+    /// Only the damped member knows the exact end time. Other nodes estimate it from the recoveries that they observed.
     pub fn damped_until(&self) -> Option<Time> {
         self.observed.damped_until.filter(|_| self.is_live() && self.serving() == Serving::Starting)
     }
@@ -177,10 +180,13 @@ impl Member {
         self.is_live() && now < self.observed.flaps_until
     }
 
-    /// Whether this node cannot reach the member, though it is live: others can reach it, it has not
-    /// answered this node's pings for three detection times, or this node has heard no member for the
-    /// detection time. The first two are known only for members that this node pings, and only with the
-    /// detector `observers`.
+    /// Whether the member is live, but unreachable from this node. True in any of these cases:
+    ///
+    /// - Other members can reach the member, but this node cannot.
+    /// - The member has not answered this node's pings for three times the detection time.
+    /// - This node is isolated: all other members have been silent for the detection time.
+    ///
+    /// The first two cases require the detector `observers`, and apply only to members that this node pings.
     pub fn is_unreachable(&self) -> bool {
         self.is_live() && self.observed.unreachable
     }
@@ -191,10 +197,10 @@ impl Member {
         self.is_live() && self.observed.datagrams_lost
     }
 
-    /// The members that report that they cannot reach this member, though others can. Sorted by id.
+    /// The sorted ids of the peers that report this member as unreachable, although other peers can reach it.
     ///
-    /// A node reports a peer after 15 protocol periods without contact, and reports up to eight peers. All nodes show
-    /// the same result unless more than 1,024 members send reports.
+    /// A node reports a member after 15 protocol periods without contact, and reports at most eight members. All nodes
+    /// return the same list unless more than 1,024 nodes send reports.
     pub fn unreachable_from(&self) -> &[MemberId] {
         &self.observed.reporters
     }
@@ -205,8 +211,8 @@ impl Member {
         self.observed.namesake
     }
 
-    /// If the member was declared failed but its packets still arrive, their source IP address. Such a member is either
-    /// waiting to rejoin, or unreachable at its advertised address.
+    /// The source IP address of packets that still arrive from a member that was declared failed. Such a member is
+    /// either waiting to rejoin, or unreachable at its advertised address. `None` for all other members.
     pub fn heard_from(&self) -> Option<IpAddr> {
         self.observed.heard_from
     }
@@ -217,7 +223,8 @@ impl Member {
         self.observed.accusations.as_deref().unwrap_or_default()
     }
 
-    /// The member's generation and instance id, which together identify its current period of membership.
+    /// The member's generation and instance id. The pair changes when the member restarts, and may change when the
+    /// member rejoins after a failure.
     pub fn life(&self) -> Life {
         self.life
     }
@@ -232,13 +239,14 @@ impl Member {
         self.since
     }
 
-    /// The id of the peer that suspected this member or declared it failed. `None` in any other status.
+    /// The id of the peer that suspected this member or declared it failed. `None` if the member is neither suspect nor
+    /// failed.
     pub fn accuser(&self) -> Option<MemberId> {
         self.accuser
     }
 
-    /// The evidence on which the member was suspected or declared failed, which is the same at all nodes. `None` in any
-    /// other status, and with the detectors `swim` and `lifeguard`, which record no evidence.
+    /// The evidence on which the member was suspected or declared failed. All nodes show the same evidence. `None` if
+    /// the member is neither suspect nor failed. Always `None` with the detectors `swim` and `lifeguard`.
     pub fn evidence(&self) -> Option<&Evidence> {
         self.evidence.as_ref()
     }
@@ -263,7 +271,7 @@ impl Member {
         &self.attributes.tags
     }
 
-    /// The ids of the encryption keys that the member can decrypt with, its preferred key first.
+    /// The ids of the encryption keys that the member accepts. The member's preferred key comes first.
     pub fn keys(&self) -> KeyIds {
         self.attributes.keys
     }

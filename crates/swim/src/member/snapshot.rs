@@ -53,7 +53,7 @@ impl Members {
         self.iter().filter(|member| member.is_live())
     }
 
-    /// Live members without this node: its peers.
+    /// Iterates over the live members other than this node.
     pub fn others(&self) -> impl Iterator<Item = &Member> {
         self.live().filter(|member| !self.is_own(member))
     }
@@ -63,8 +63,8 @@ impl Members {
         member.life().instance == self.own
     }
 
-    /// Members that may receive work from this node: live, serving, not recovering, and reachable from this
-    /// node. This node is one of them while it serves.
+    /// Iterates over the members that may receive work from this node, as defined by [`Member::is_serving`]. The result
+    /// can include this node.
     pub fn serving(&self) -> impl Iterator<Item = &Member> {
         self.iter().filter(|member| member.is_serving())
     }
@@ -95,14 +95,14 @@ impl Members {
         self.live
     }
 
-    /// A hash of the live members' names, generations, instance ids and addresses. Nodes with equal ids see the same
-    /// cluster. A suspicion does not change it.
+    /// A hash of the live members' names, generations, instance ids and addresses. Nodes with equal hashes see the same
+    /// live members. A suspicion does not change the hash.
     pub fn view_id(&self) -> u64 {
         self.view_id
     }
 
-    /// How many recently contacted peers see the same members as this node. Refreshed twice per protocol period. For an
-    /// answer from every member, run a census.
+    /// How many peers have the same member list as this node, out of the peers that this node has recently heard from.
+    /// Refreshed twice per protocol period. To ask every member, run a census.
     pub fn agreement(&self) -> Agreement {
         self.agreement
     }

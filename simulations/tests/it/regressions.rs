@@ -10,7 +10,7 @@ fn relapse(scenario: &Scenario) -> Option<Report> {
     let regression = scenario.regression.as_ref()?;
     let run = |seed: &u64| Simulation::new(scenario, *seed).map(Simulation::run);
     let reports = regression.seeds.iter().map(|seed| run(seed).unwrap_or_else(|e| panic!("{e}")));
-    reports.into_iter().find(|report| !report.passed())
+    reports.into_iter().find(|report| !report.outcome().is_good())
 }
 
 #[test]

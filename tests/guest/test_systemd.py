@@ -174,7 +174,8 @@ def test_a_key_is_rotated_without_a_restart(guest, installed):
     eventually(lambda: len(keys()) == 1)
     assert (installed.show("MainPID"), installed.peer.count("failed")) == (process, 0)
     # A member that has only the new key can reach the agent.
-    assert "n3" in execute([PROGRAM, "members", "--node", "10.0.0.7:7946", "--key-file", "keys"])
+    node = ["--node", "10.0.0.7:7946", "--cluster", "production", "--key-file", "keys"]
+    assert "n3" in execute([PROGRAM, "members", *node])
     guest.run("systemctl stop headcount; userdel headcount")
 
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// How many peers have the same member list as this node, out of the peers that this node has recently heard from.
+/// Counts the peers that this node has recently heard from, and how many of those peers have the same member list as
+/// this node.
 ///
 /// Only peers that sent a heartbeat within [`Agreement::window`] are counted. [`Agreement::differing_at_most`]
 /// extrapolates from this sample to the whole cluster. To ask every member, run a census.
@@ -10,8 +11,8 @@ use std::time::Duration;
 pub struct Agreement {
     /// Number of peers whose latest heartbeat showed that they have the same member list as this node.
     pub agree: usize,
-    /// Number of peers that sent this node a heartbeat within [`Agreement::window`]. A heartbeat that shows a different
-    /// member list is ignored if this node's own list has changed since the heartbeat arrived.
+    /// Number of peers that sent this node a heartbeat within [`Agreement::window`]. When this node's member list
+    /// changes, earlier heartbeats that showed a different list no longer count.
     pub heard: usize,
     /// Number of live members that this node knows of, including this node.
     pub live: usize,

@@ -81,7 +81,7 @@ impl MissingCause {
 /// Cluster health as seen by one node.
 ///
 /// A failed member lowers the health until the member rejoins or leaves, for at most `missing_ttl` (24 hours by
-/// default). Dropping the member's tombstone does not improve the health.
+/// default). The member still counts as failed after its tombstone has expired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the

@@ -93,7 +93,7 @@ impl Builder {
         self
     }
 
-    /// Uses TCP alone, for networks that block UDP. All members of the cluster must do the same.
+    /// Sends all traffic over TCP, for networks that block UDP. All members of the cluster must use the same setting.
     pub fn tcp_only(mut self) -> Builder {
         self.tcp_only = true;
         self
@@ -101,9 +101,9 @@ impl Builder {
 
     /// Turns fast crash detection on or off. Default: on.
     ///
-    /// Three peers each keep a connection to this process, so that the cluster learns of a crash within milliseconds.
-    /// This node watches other members in the same way. Turn the feature off if a proxy carries all traffic between
-    /// members, because a restart of the proxy looks like a crash.
+    /// Three peers each keep a connection open to this process. A crash closes the connections, so the cluster learns
+    /// of the crash within milliseconds. This node also keeps such connections to other members. Turn the feature off
+    /// if a proxy carries all traffic between members, because a restart of the proxy looks like a crash.
     pub fn will(mut self, will: bool) -> Builder {
         self.will = will;
         self
@@ -132,8 +132,8 @@ impl Builder {
     /// The address that this node advertises to other members: `ip`, `ip:port`, `host` or `host:port`. Default port:
     /// the port that the node listens on.
     ///
-    /// Default address: the bound one. If the node is bound to all addresses, it takes the first of
-    /// these that exists:
+    /// By default, the node advertises its bind address. If the node is bound to all addresses, it advertises the first
+    /// available address in this list:
     /// - the local address from which the first seed on another host is reached,
     /// - loopback, if all seeds are loopback addresses,
     /// - the local address from which other networks are reached,
@@ -181,8 +181,8 @@ impl Builder {
     /// new cluster start at once and must find each other before they begin work. A restarted node does not wait if its
     /// [state file](Builder::state_file) lists peers.
     ///
-    /// Default: 0, which means that the node is ready as soon as it has found any other member. With 1, the node also
-    /// starts a new cluster if all its seeds are host names that resolve to the node itself.
+    /// Default: 0, which means that the node is ready as soon as it has found any other member. A value of 1 also
+    /// allows the node to start a new cluster if all its seeds are host names that resolve to the node itself.
     pub fn bootstrap_expect(mut self, members: usize) -> Builder {
         self.bootstrap_expect = members;
         self
@@ -350,9 +350,9 @@ impl Builder {
         self
     }
 
-    /// Sets `key` in the key-value store [before this node joins](Builder::initial_key), to a number that identifies
-    /// this process: its start time in Unix milliseconds, in decimal. Unlike the member's generation, the number never
-    /// changes while the process runs.
+    /// Stores a number that identifies this process under `key` in the key-value store, [before this node
+    /// joins](Builder::initial_key). The number is the process's start time in Unix milliseconds, as decimal text.
+    /// Unlike the member's generation, the number never changes while the process runs.
     ///
     /// A restarted member gets a larger number. With a [state file](Builder::state_file), this holds even if the clock
     /// was set back, provided that the previous process ran for ten seconds or shut down cleanly.
@@ -361,8 +361,8 @@ impl Builder {
         self
     }
 
-    /// The file that keeps [`Node::history`] across restarts. Default: none; the history begins
-    /// anew with each process.
+    /// Sets the file that persists [`Node::history`] across restarts. By default there is no file, and each process
+    /// starts with an empty history.
     ///
     /// Each node needs a file of its own, in a writable folder. The file is created if it does not
     /// exist. Unreadable lines are logged as a warning, and a copy of the file is kept.

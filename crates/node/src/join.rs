@@ -27,7 +27,7 @@ pub struct SeedReport {
     pub seed: String,
     /// The address tried; `None` if the seed has not been resolved.
     pub address: Option<SocketAddr>,
-    /// The outcome.
+    /// The result of the attempt to join through this seed address.
     pub outcome: SeedOutcome,
 }
 

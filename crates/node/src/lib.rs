@@ -66,8 +66,8 @@
 //! - `testing`: the module `testing` runs clusters in memory, for your own tests.
 //!
 //! # Encryption
-//! All traffic is encrypted once a node has a ticket or a key: [`Builder::ticket`], [`Builder::key_file`].
-//! A node that other hosts can reach must have either, or opt out with [`Builder::plain`].
+//! All traffic is encrypted once a node has a ticket or a key: [`Builder::ticket`], [`Builder::key_file`]. A node that
+//! other hosts can reach must have a ticket or a key, or opt out with [`Builder::plain`].
 //!
 //! # Logs
 //! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log

@@ -39,8 +39,8 @@ const KEY_SEED: u64 = 0x68ea_dc07;
 /// It depends only on gossiped state, so nodes with equal member tables have equal assignments. Tables are eventually
 /// consistent: during a change or a network partition, two members can both consider themselves the owner of a key.
 ///
-/// A member that this node cannot reach keeps its keys until the cluster declares it failed.
-/// [`Member::is_unreachable`] tells whether this node could reach it when the assignment was made.
+/// A member that this node cannot reach keeps its keys until the cluster declares it failed. [`Member::is_unreachable`]
+/// tells whether this node could reach the member when the assignment was made.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
     /// Sorted by name.
@@ -137,9 +137,9 @@ pub struct Change {
 }
 
 impl Change {
-    /// The members that need a copy of `key` after this change, given `count` replicas per key. These are the replicas
-    /// that `old` did not have. A replica also counts as new if it has restarted, or was removed from the assignment
-    /// and added again.
+    /// The members that need a copy of `key` after this change, given `count` replicas per key. These members are
+    /// replicas of the key in the new assignment, but were not replicas in the old assignment. A replica also counts as
+    /// new if it has restarted, or was removed from the assignment and added again.
     pub fn new_replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         // A replica among all members is also a replica among any part of them.
         let before = [&self.old, &self.all].map(|assignment| assignment.replicas(&key, count));
@@ -209,17 +209,18 @@ impl fmt::Debug for Changes {
 impl Node {
     /// The current assignment of keys to the members that `select` accepts: see [`Assignment::of`].
     ///
-    /// All nodes must use the same selection. Base it on names, tags and zones, which are the same at all nodes.
+    /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
+    /// for these attributes.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
         Assignment::of(self.members().iter().filter(|member| select(member)))
     }
 
     /// Reports each change of [`Node::assignment`], so that the application can hand keys over.
     ///
-    /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The first change
-    /// leads from an empty assignment to the current one. If the reader is slow, several changes are merged into one,
-    /// so `old` and `new` may have the same members. After a [gap](Event::Gap) in the events, every replica counts as
-    /// new. The stream does not keep the node running.
+    /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The stream first
+    /// reports the current assignment, as a change from an empty assignment. If the reader is slow, several changes are
+    /// merged, so the old and new assignments may have the same members. After a [gap](Event::Gap) in the events, every
+    /// replica counts as new. The stream does not keep the node running.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

@@ -73,9 +73,8 @@ impl QuorumSnapshot {
 /// - The lease relies on this host's monotonic clock. A clock that runs slow by some percentage lengthens
 ///   leases by that percentage. On Linux, the clock includes suspended time. Elsewhere, and while a virtual
 ///   machine is paused, the clock may stop, which lengthens leases by that time.
-/// - In a partial partition only some pairs of members lose contact, so there are no clear sides.
-///   Two nodes that cannot reach each other may then both reach a majority. They have a voter in
-///   common.
+/// - In a partial partition only some pairs of members lose contact, so there are no clear sides. Two nodes that cannot
+///   reach each other may then both reach a majority. The two majorities share at least one voter.
 /// - The quorum relies on correct operation. Never run two processes with one voter name at the same
 ///   time, or more processes than the expected size. All nodes must have the same voters or
 ///   expected size.
@@ -112,8 +111,8 @@ impl Quorum {
         self.snapshot.counted.basis
     }
 
-    /// Number of voters that have answered within the detection time. This node counts too, if it is a voter and has
-    /// run for at least that time.
+    /// Number of voters that have answered within the detection time. The count includes this node if it is a voter and
+    /// its uptime is at least the detection time.
     pub fn heard(&self) -> usize {
         self.snapshot.counted.heard
     }

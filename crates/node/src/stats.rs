@@ -45,11 +45,11 @@ pub struct CallStats {
 pub struct SealStats {
     /// Datagrams refused because they were not encrypted.
     pub refused_plain: u64,
-    /// Datagrams refused because this node does not have their key.
+    /// Datagrams refused because they were encrypted with a key that this node does not have.
     pub refused_key: u64,
     /// Datagrams refused because decryption failed: they were damaged, forged, or from another cluster.
     pub refused_altered: u64,
-    /// Datagrams refused because they were copies of earlier ones.
+    /// Datagrams refused by replay protection, because they duplicated earlier datagrams.
     pub refused_replayed: u64,
     /// Streams refused because the peer shares no encryption key with this node.
     pub streams_without_key: u64,
@@ -111,8 +111,8 @@ impl Parameters {
 pub struct Condition {
     /// Whether the protocol task is running.
     pub running: bool,
-    /// Time since the protocol task last ran. A healthy task runs at least once per protocol period or every two
-    /// seconds, whichever is shorter.
+    /// Time since the protocol task last ran. A healthy task runs at least once per protocol period, and at least once
+    /// every two seconds.
     pub last_tick: Duration,
     /// Whether the protocol task exists but has not run for two protocol periods, because its runtime is blocked or
     /// starved.
@@ -135,8 +135,8 @@ pub struct Condition {
     pub late: bool,
     /// Whether this node's large datagrams are lost while small datagrams arrive, which suggests an MTU problem.
     pub loses_large_datagrams: bool,
-    /// How far the clocks of most peers are ahead of this node's clock, in milliseconds. Negative if they are behind,
-    /// and 0 if the difference is under a minute.
+    /// The clock skew in milliseconds: the time on most peers' clocks minus the time on this node's clock. Positive if
+    /// this node's clock is behind, and 0 if the skew is under a minute.
     pub clock_difference_ms: i64,
 }
 

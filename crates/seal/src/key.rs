@@ -18,7 +18,7 @@ const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; Key::BYTES]);
 
-/// Why a text is not a key.
+/// An error from parsing an encryption key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not base64.

@@ -24,7 +24,7 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 /// - `#` starts a comment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
-    /// The keys, the preferred one first.
+    /// The encryption keys. The preferred key comes first.
     pub keys: Vec<Key>,
     /// Whether to accept frames without encryption.
     pub plain: bool,

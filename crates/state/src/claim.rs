@@ -23,8 +23,8 @@ pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 /// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
 pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
 
-/// Identifies one uninterrupted membership of a process. A new `Life` begins when the member restarts, or rejoins after
-/// it was declared failed.
+/// A member's generation number and instance id, which together identify one continuous period of membership. A new
+/// `Life` begins when the member restarts, or rejoins after it was declared failed.
 ///
 /// Only the member itself increases its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -14,7 +14,7 @@ use crate::text::is_control;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<str>);
 
-/// Why a text is not a valid member name.
+/// An error from validating a member name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The text is empty.
@@ -32,7 +32,7 @@ impl Name {
     /// The maximum length of a name, in bytes. A fully qualified host name fits.
     pub const MAX_BYTES: usize = 255;
 
-    /// Checks `text` and makes it a name.
+    /// Validates `text` and converts it into a member name.
     ///
     /// # Errors
     /// [`NameError`] if the text is empty, too long or contains control characters.
@@ -138,7 +138,7 @@ impl Instance {
         NonZeroU64::new(raw).map(Instance)
     }
 
-    /// The instance as a number, never zero.
+    /// The instance id as a number, never zero.
     pub fn as_u64(self) -> u64 {
         self.0.get()
     }

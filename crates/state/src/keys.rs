@@ -61,7 +61,7 @@ impl KeyIds {
         if all.len == 0 { KeyIds::PLAIN } else { all }
     }
 
-    /// The ids, the preferred one first.
+    /// The key ids. The id of the preferred key comes first.
     pub fn as_slice(&self) -> &[KeyId] {
         &self.ids[..usize::from(self.len)]
     }

@@ -4,11 +4,11 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-/// An instant, in microseconds since an origin.
+/// A timestamp on a node's monotonic clock, in microseconds since the clock's zero point (`Time::ZERO`).
 ///
-/// Protocol code never reads a clock: `now` is always an argument. In the runtime, the origin is
-/// the start of the process on the monotonic clock. In the simulator, it is the start of the
-/// scenario. The range is 584,000 years. Arithmetic saturates.
+/// Protocol code never reads a clock: `now` is always an argument. On a real node, the zero point is ten years before
+/// the node started, so that earlier events can have timestamps too. In the simulator, the zero point is the start of
+/// the scenario. The range is 584,000 years. Arithmetic saturates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(u64);
 
@@ -18,27 +18,27 @@ impl Time {
     /// The latest instant, for deadlines that never come.
     pub const MAX: Time = Time(u64::MAX);
 
-    /// The instant this many microseconds after the origin.
+    /// Creates a timestamp from a number of microseconds since the monotonic clock's zero point (`Time::ZERO`).
     pub const fn from_micros(micros: u64) -> Time {
         Time(micros)
     }
 
-    /// The instant this many milliseconds after the origin.
+    /// Creates a timestamp from a number of milliseconds since the monotonic clock's zero point (`Time::ZERO`).
     pub const fn from_millis(millis: u64) -> Time {
         Time(millis.saturating_mul(1_000))
     }
 
-    /// Microseconds since the origin.
+    /// Microseconds since the monotonic clock's zero point (`Time::ZERO`).
     pub const fn as_micros(self) -> u64 {
         self.0
     }
 
-    /// Milliseconds since the origin, rounded down.
+    /// Milliseconds since the monotonic clock's zero point (`Time::ZERO`), rounded down.
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// Seconds since the origin.
+    /// Seconds since the monotonic clock's zero point (`Time::ZERO`).
     pub fn as_secs_f64(self) -> f64 {
         self.0 as f64 / 1e6
     }

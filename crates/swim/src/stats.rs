@@ -36,13 +36,15 @@ pub struct Stats {
     pub refutations: u64,
     /// Members that this node itself declared failed.
     pub failures_declared: u64,
-    /// Failures that this node accepted at once, because fast crash detection proved them.
+    /// Times that this node marked a member as failed at once, because fast crash detection proved that the member's
+    /// process had ended.
     pub failures_proven: u64,
     /// Times that this node agreed to watch another member for fast crash detection.
     pub wills_taken: u64,
-    /// Times that this node asked a member's other observers about a missed ping. Only with the detector `observers`.
+    /// Investigations that this node started after a member missed a ping. In an investigation, the node asks the
+    /// member's other observers whether the member is alive. Only with the detector `observers`.
     pub investigations: u64,
-    /// Queries in which this node asked a member's other observers whether the member is alive.
+    /// Queries that this node sent to ask a peer whether another member is alive. Each recipient counts as one query.
     pub queries_sent: u64,
     /// Link tests started. In a link test, several members vote on whether a member's links lose too many packets.
     pub link_tests: u64,

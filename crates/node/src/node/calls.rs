@@ -23,8 +23,8 @@ use crate::rpc::service::{Call, CallScope, Service};
 impl Node {
     /// Registers the handler of a service that members can call, and replaces any previous handler of that name. Each
     /// call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler keeps running if
-    /// its caller gives up, and is cancelled at the time limit. A call from this node to itself has no limit while its
-    /// caller waits.
+    /// its caller gives up, and is cancelled at the time limit. If this node calls its own service, the time limit does
+    /// not apply as long as the caller is waiting.
     ///
     /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
     /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
@@ -207,10 +207,10 @@ impl Node {
         answer
     }
 
-    /// Calls a service of each of `members` at the same time, as [`Node::try_call_within`] does, and returns one result
-    /// per member. Returns as soon as all have answered, and at the latest at the deadline. A member that has not
-    /// answered by then gets [`NodeError::NoAnswer`], and its call may still have had an effect. A call that is still
-    /// waiting for capacity gets [`CallError::Overloaded`]. Cancel safe.
+    /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns one result per
+    /// member. Returns when all members have answered or the deadline passes. The result for a member that has not
+    /// answered is [`NodeError::NoAnswer`], although its handler may have run. A call that is still waiting for
+    /// capacity gets [`CallError::Overloaded`]. Cancel safe.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

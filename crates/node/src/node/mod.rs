@@ -241,9 +241,10 @@ impl Node {
         self.inner.shared.now()
     }
 
-    /// A copy of the other members' history: their recent events, and totals of their older events. With
-    /// [`crate::Builder::history_file`] it includes earlier runs of this node. The history lags slightly behind
-    /// [`Node::events`].
+    /// Returns a copy of the membership events, such as joins and failures, that this node has recorded about other
+    /// members. Recent events are kept individually, and older events only as totals. With
+    /// [`crate::Builder::history_file`], the history includes events from before this node restarted. The history lags
+    /// slightly behind [`Node::events`].
     pub fn history(&self) -> History {
         self.inner.history.history()
     }
@@ -281,8 +282,8 @@ impl Node {
         self.inner.shared.condition()
     }
 
-    /// What is wrong at this node or in its cluster, as far as this node can tell, and what to do. Empty if all
-    /// is well. `headcount doctor` shows the same.
+    /// The problems that this node has detected locally or in the cluster, with suggested remedies. Empty if there are
+    /// no problems. `headcount doctor` shows the same problems.
     pub fn problems(&self) -> Vec<Problem> {
         self.problems_of(&self.listing())
     }
@@ -391,8 +392,8 @@ impl Node {
         report
     }
 
-    /// Replaces the seeds of [`crate::Builder::seeds`], which the node tries forever. Seeds from a ticket or a
-    /// discovery source are kept, and no member is removed.
+    /// Replaces the seeds that were set with [`crate::Builder::seeds`]. The node retries the new seeds forever. Seeds
+    /// from a ticket or a discovery source are kept, and no member is removed.
     ///
     /// # Errors
     /// [`NodeError::Setting`] if a seed is not a valid address; the old seeds then remain. [`NodeError::Stopped`] if
@@ -584,8 +585,8 @@ impl Node {
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
     /// 4. If the node has ever received a call, it waits until no handler runs and no call has come for 250 ms.
     ///
-    /// Steps 1 and 4 each take no longer than a handler's time limit. Step 2 spends at most one protocol period on
-    /// keys, and does not wait for suspect or unreachable peers.
+    /// Each wait for handlers (steps 1 and 4) is also capped at a handler's time limit. Delivery (step 2) spends at
+    /// most one protocol period on keys, and does not wait for suspect or unreachable peers.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         let (Inner { shared, store, requester, .. }, start) =
             (&*self.inner, tokio::time::Instant::now());

@@ -142,7 +142,7 @@ impl Problem {
         }
     }
 
-    /// Sets what to do about this problem.
+    /// Sets the remedy: advice on how to fix this problem.
     #[must_use]
     pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
         let remedy = remedy.into();

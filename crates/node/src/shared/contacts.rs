@@ -7,8 +7,8 @@ use crate::shared::contact::Contact;
 
 /// The load, uptime and link quality of the members in direct contact with this node. Refreshed every protocol period.
 ///
-/// Members report their load to the members that ping them. In a cluster of up to nine members, a node knows the load
-/// of every peer. In a larger cluster it knows the load of a changing set of eight to ten members.
+/// A node learns a member's load by pinging that member. In a cluster of up to nine members, a node knows the load of
+/// every peer. In a larger cluster, a node knows the load of only eight to ten members at a time.
 #[derive(Clone, Debug)]
 pub struct Contacts {
     shared: Arc<Shared>,

@@ -26,7 +26,8 @@ impl Builder {
     /// time enabled.
     ///
     /// # Errors
-    /// [`NodeError`] names the setting and the remedy. No port stays bound.
+    /// [`NodeError`] if the node cannot start, for example because a setting is invalid. A failed start leaves no port
+    /// bound.
     pub async fn start(self) -> Result<Node, NodeError> {
         let bind = Sockets::bind(self.bind_address().await?, self.tcp_only);
         let (sockets, thread) = if self.dedicated_thread {

@@ -253,9 +253,9 @@ impl Store {
         Err(NodeError::Stopped)
     }
 
-    /// Waits until all live members have confirmed that they have this node's writes up to `revision`, or until the
-    /// deadline. Returns the names of the members that have not confirmed it. This contacts every member, so reserve it
-    /// for important writes. Cancel safe.
+    /// Waits until all live members have acknowledged this node's writes up to `revision`, or until the deadline.
+    /// Returns the names of the members that have not acknowledged the writes. This method contacts every member, so
+    /// reserve it for important writes. Cancel safe.
     pub async fn spread(&self, revision: u64, deadline: Duration) -> Vec<Name> {
         let _ = timeout(deadline, self.until_confirmed(revision, ASK_INTERVAL)).await;
         self.unconfirmed(revision)

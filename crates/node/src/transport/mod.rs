@@ -88,8 +88,8 @@ pub trait Transport: Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send + 'static;
 
     /// Resolves to true if the peer's host rejects datagrams because nothing listens on the port. Otherwise the future
-    /// may stay pending. Probe from the socket that [`Transport::send`] uses, because a firewall may reject packets
-    /// from a new socket.
+    /// may stay pending. An implementation must send its test datagram from the socket that [`Transport::send`] uses,
+    /// because a firewall may reject packets from a new socket.
     ///
     /// [Fast crash detection](crate::Builder::will) declares a member dead only if this returns true and
     /// [`Transport::connect`] is then refused. A transport that sends datagrams over its connections should always

@@ -54,8 +54,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A transport that uses only TCP. If one member of a cluster uses it, all members must.
 ///
-/// For a datagram received on an inbound connection, the reported sender address identifies that connection. The
-/// address is valid only for replies, and only while the connection is open.
+/// If a datagram arrives on an inbound connection, its sender address identifies the connection, and is not the address
+/// that the peer listens on. The address is valid only for replies, and only while the connection is open.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,

@@ -27,12 +27,12 @@ pub struct HealthView {
     pub suspect: usize,
     /// Number of failed members that have neither returned nor been forgotten.
     pub missing: usize,
-    /// Why members are considered failed: `members_failed`, `cut_off` (network partition) or `isolated` (this node
-    /// receives nothing from any member). Null if `missing` is 0.
+    /// The likely reason why some members are down: `members_failed`, `cut_off` (network partition) or `isolated` (this
+    /// node receives nothing from any member). Null if no member is down.
     pub cause: Option<String>,
     /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from: the denominator for `agree`.
+    /// Number of peers that this node has recently heard from, whether or not they have the same view as this node.
     pub of: usize,
     /// The node's local health score (Lifeguard): 0 is healthy, higher is worse.
     pub local_health: u8,
@@ -40,14 +40,14 @@ pub struct HealthView {
     pub warning: u8,
     /// Names of the members whose early-warning score is at least 50 out of 100.
     pub degrading: Vec<String>,
-    /// What is wrong, as far as the node can tell, and what to do.
+    /// The problems that the node has detected, with suggested remedies.
     #[serde(default)]
     pub problems: Vec<Problem>,
     /// Members that the node has recently been in direct contact with, sorted by name.
     pub contacts: Vec<ContactView>,
 }
 
-/// What a node knows directly about one member.
+/// The load, early-warning score and link quality of one member, as a node knows them from direct contact.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ContactView {

@@ -25,7 +25,7 @@ pub struct KeyView {
     pub members: usize,
     /// Number of live members that encrypt their outgoing traffic with this key.
     pub used_by: usize,
-    /// Names of some live members that do not have this key.
+    /// Names of up to eight live members that do not have this key.
     pub missing_on: Vec<String>,
     /// Whether the key is safe to remove: no live member encrypts with it, and all live members share another key.
     pub removable: bool,

@@ -53,9 +53,10 @@ pub struct View {
     pub view_id: String,
     /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from: the denominator for `agree`.
+    /// Number of peers that this node has recently heard from, whether or not they have the same view as this node.
     pub of: usize,
-    /// Length of the time window that `agree` and `of` cover, in seconds.
+    /// How recently this node must have heard from a peer for that peer to be included in the agreement counts, in
+    /// seconds.
     pub window_s: f64,
     /// Number of members that are alive or suspect.
     pub live: usize,
@@ -73,7 +74,7 @@ pub struct View {
     /// Members that this node has recently been in direct contact with, sorted by name.
     #[serde(default)]
     pub contacts: Vec<ContactView>,
-    /// What is wrong, as far as the node can tell, and what to do.
+    /// The problems that the node has detected, with suggested remedies.
     #[serde(default)]
     pub problems: Vec<Problem>,
 }
@@ -90,9 +91,9 @@ pub struct CensusView {
     pub other_views: usize,
     /// Number of members that did not answer.
     pub silent: usize,
-    /// Names of some members whose view differs from this node's view.
+    /// Names of up to 16 members whose view differs from this node's view.
     pub differing: Vec<String>,
-    /// Names of some members that did not answer.
+    /// Names of up to 16 members that did not answer.
     pub unheard: Vec<String>,
 }
 
@@ -112,7 +113,7 @@ impl CensusView {
     }
 }
 
-/// One member of a view.
+/// One member's status and attributes, in serializable form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberView {
@@ -160,7 +161,7 @@ pub struct MemberView {
     pub history: Vec<ClaimView>,
 }
 
-/// One entry of a member's history.
+/// A status change in a member's failure history, such as a suspicion, a failure or a refutation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClaimView {
@@ -219,8 +220,8 @@ impl View {
         }
     }
 
-    /// Builds a view from the snapshot `members` alone. `node` is the name of the node that took the snapshot, and
-    /// `now` is the time on its clock.
+    /// Builds a view using only a snapshot of the member list. The argument `node` is the name of the node that took
+    /// the snapshot, and the argument `now` is the current time on that node's clock.
     pub fn new(node: &str, members: &Members, now: Time) -> View {
         View::with_members(node, &Listing::new(members.clone(), Arc::default()), |_| true, now)
     }

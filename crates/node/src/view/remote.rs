@@ -10,7 +10,7 @@ use crate::shared::remote_view::{RemoteLink, RemoteView};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RemoteDocument {
-    /// Name of the other member.
+    /// Name of the remote member that supplied this view.
     pub node: String,
     /// Whether the remote member has joined its cluster.
     pub joined: bool,

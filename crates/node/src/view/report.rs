@@ -29,7 +29,7 @@ pub struct ReportView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterReport {
-    /// Number of members.
+    /// Number of members in the reporting node's history, in any state.
     pub members: usize,
     /// Number of members that are up.
     pub up: usize,
@@ -39,7 +39,8 @@ pub struct ClusterReport {
     pub left: usize,
     /// Number of members that appear in the history but have not been seen since the reporting node restarted.
     pub unseen: usize,
-    /// Number of members that are down and still expected to return.
+    /// Number of members in an ongoing outage. Excludes members that have been down so long that they are presumed
+    /// to be gone permanently.
     pub outages_now: usize,
     /// Mean of the members' availabilities, 0 to 1.
     pub availability_mean: Option<f64>,

@@ -31,16 +31,16 @@ pub enum Detector {
     /// SWIM with its suspicion subprotocol (Das, Gupta, Motivala, DSN 2002). The suspicion timeout is fixed, and none
     /// of Lifeguard's extensions are used. If a UDP ping gets no ack, the node also pings over TCP.
     Swim,
-    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local health waits longer,
-    /// confirmations shorten a suspicion, relays send nacks, and each datagram to a suspect tells it about the
-    /// suspicion (buddy system).
+    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local health uses longer
+    /// timeouts. Confirmations from other members shorten the suspicion timeout. Members that relay an indirect probe
+    /// send nacks. Each datagram to a suspected member includes the suspicion (buddy system).
     Lifeguard,
     /// Each member is probed by up to eight other members, called its observers. An observer that gets no ack asks the
-    /// other observers. The member is declared failed if no observer has received an ack within
-    /// [`Config::detection_time`].
+    /// other observers whether they can still reach the member. The member is declared failed if no observer has
+    /// received an ack within [`Config::detection_time`].
     ///
-    /// This detector is the fastest, and its detection time does not depend on the cluster size. A node that may itself
-    /// be faulty does not accuse other members.
+    /// This detector is the fastest, and its detection time does not depend on the cluster size. A node that is
+    /// isolated, or whose own process has just stalled, does not suspect other members or declare them failed.
     #[default]
     Observers,
 }
@@ -114,16 +114,17 @@ pub struct Config {
     pub cluster_name: String,
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
-    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member survives a
-    /// stall that is at least one protocol period shorter than this time. Range: 4 to 30 protocol periods. Default: 5.
+    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member can pause
+    /// for this time minus one protocol period without being declared failed. Range: 4 to 30 protocol periods. Default:
+    /// 5 protocol periods.
     pub detection_time: Duration,
     /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member per period. Range:
     /// 10 ms to 60 s. Default: 1 s.
     pub period: Duration,
     /// The upper limit of an adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
-    /// [`Config::period`]. The default equals [`Config::period`], which turns adaptation off. With a larger value, the
-    /// period grows towards this limit on good links, [`Config::probe_timeout`] adapts to the round-trip time, and
-    /// pings are sent twice on lossy links.
+    /// [`Config::period`]. The default equals [`Config::period`], which turns adaptation off. A larger value turns
+    /// adaptation on: the period grows towards this limit while links are healthy, and [`Config::probe_timeout`]
+    /// follows the round-trip time. The node then also sends pings twice on lossy links.
     pub period_max: Duration,
     /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range: 1 ms to three
     /// quarters of the protocol period, which leaves time for the indirect probes. Default: half a protocol period.
@@ -149,9 +150,9 @@ pub struct Config {
     /// How long a failed member keeps lowering the cluster's health level. Range: from [`Config::detection_time`] to
     /// one year. Default: 24 h.
     pub missing_ttl: Duration,
-    /// The number of peers to which a node gossips each membership update, whatever the cluster size. Up to two copies
-    /// go to the next members in id order, and the rest go to random peers. Anti-entropy delivers any update that
-    /// gossip fails to deliver. Range: 1 to 64. Default: 4.
+    /// The number of peers to which a node gossips each membership update, whatever the cluster size. Up to two of
+    /// these peers are the members that follow the node in id order, and the remaining peers are chosen at random.
+    /// Anti-entropy delivers any update that gossip fails to deliver. Range: 1 to 64. Default: 4.
     pub copies: u32,
     /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub exchange: Exchange,
@@ -165,18 +166,19 @@ pub struct Config {
     /// If a report of a member's failure is older than this, the node probes the member before it accepts the report.
     /// Range: 0 to one day. Default: 5 protocol periods.
     pub check_age: Duration,
-    /// Whether the node probes a member before it accepts an old or contradicted report of the member's failure.
-    /// Default true. If false, the two sides of a healed partition declare each other dead.
+    /// Whether the node verifies a doubtful failure report by probing the reported member. A report is doubtful if it
+    /// is old or contradicts the node's own observations. Default true. If false, the two sides of a healed partition
+    /// declare each other dead.
     pub checks: bool,
     /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier. Intended for
     /// reproducing the results of the Lifeguard paper. Default `None`.
     ///
-    /// - Gossip rounds follow a regular clock.
+    /// - Gossip rounds run at a fixed interval.
     /// - Members that failed within the last 30 periods get gossip, too.
     /// - Each update goes to a number of peers equal to the multiplier times log10 of the cluster's size.
     /// - Whole tables are exchanged with a random member at each exchange interval, which should be
     ///   30 periods. Hashes are not compared.
-    /// - Outdated updates get no answer.
+    /// - The node does not reply to an outdated update with the newer state.
     #[cfg(feature = "calibration")]
     pub memberlist_retransmit: Option<u32>,
     /// The maximum size of a datagram in bytes, excluding IP and UDP headers. Range: 512 to 65,507. Default: 1,400.

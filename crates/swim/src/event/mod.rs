@@ -50,7 +50,7 @@ pub enum Event {
         /// The address of the process that previously had the name.
         from: SocketAddr,
     },
-    /// A member may receive work again: the waiting time that follows a rejoin after a failure has ended. See
+    /// A member that rejoined after a failure has finished its waiting period, and may receive work again. See
     /// [`Member::recovering_until`].
     RecoveryEnded(Member),
     /// This node cannot reach a live member, either because the link between the two is broken or because this node is
@@ -63,7 +63,7 @@ pub enum Event {
     ReachabilityChanged(Member),
     /// A member left, or was evicted by an operator.
     Left(Member),
-    /// The record of a dead member was dropped. The member is no longer shown.
+    /// A dead member's record was dropped, so the member no longer appears in the member list.
     Forgotten(MemberId),
     /// This node is isolated: it knows of other members, but receives no packets from any of them.
     Isolated,
@@ -126,7 +126,8 @@ pub enum Event {
     },
     /// This node's member list differs from that of at least one peer that it has recently heard from.
     Diverged {
-        /// Number of peers, out of `heard`, that have the same member list as this node.
+        /// Number of peers that have the same member list as this node. Counts only peers that this node has recently
+        /// heard from.
         agree: usize,
         /// Number of peers that this node has recently heard from.
         heard: usize,
@@ -148,7 +149,7 @@ pub enum Event {
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
     /// This node still receives packets from a member that was declared failed. The member is either waiting to rejoin,
-    /// or unreachable at its advertised address. Reported once for each process.
+    /// or unreachable at its advertised address. The event is reported only once per instance (process) of the member.
     StillHeard {
         /// The member.
         member: Member,
@@ -183,7 +184,8 @@ pub enum Event {
         /// How long this node's links must stay healthy before it rejoins.
         wait: Duration,
     },
-    /// The cluster-wide failure detection parameters have changed, or this node has adopted them on joining.
+    /// The cluster-wide failure detection parameters have changed. Also reported when this node joins and adopts the
+    /// cluster's parameters.
     ParametersChanged {
         /// The failure detector.
         detector: Detector,

@@ -127,7 +127,7 @@ impl Member {
     }
 
     /// Whether fast crash detection has proved that the member's process ended while its host stayed up. Detection
-    /// takes milliseconds, so even a crashed process that restarts at once is briefly in this state.
+    /// takes milliseconds, so this is briefly true even if the crashed process restarts at once.
     pub fn is_proven_dead(&self) -> bool {
         self.observed.proven_dead
     }
@@ -152,8 +152,8 @@ impl Member {
         self.recovering_until().is_some()
     }
 
-    /// When a member that has rejoined after a failure may receive work again, on this node's clock. `None` if the
-    /// member is not waiting.
+    /// The end of the member's waiting period, on this node's clock. A member that rejoins after a failure receives no
+    /// work until then. `None` if the member is not waiting.
     ///
     /// The wait normally equals the detection time. It is at least 30 s if the member has crashed and restarted twice
     /// within ten minutes. At most a tenth of the members wait at once (one member in a small cluster), so most members
@@ -199,8 +199,8 @@ impl Member {
 
     /// The sorted ids of the peers that report this member as unreachable, although other peers can reach it.
     ///
-    /// A node reports a member after 15 protocol periods without contact, and reports at most eight members. All nodes
-    /// return the same list unless more than 1,024 nodes send reports.
+    /// A peer reports a member as unreachable after 15 protocol periods without contact. Each peer reports at most
+    /// eight members. All nodes return the same list unless more than 1,024 nodes send reports.
     pub fn unreachable_from(&self) -> &[MemberId] {
         &self.observed.reporters
     }
@@ -256,7 +256,7 @@ impl Member {
         self.attributes.address
     }
 
-    /// Whether the member's application is ready.
+    /// The member's serving state, which shows whether its application is ready for work.
     pub fn serving(&self) -> Serving {
         self.attributes.serving
     }

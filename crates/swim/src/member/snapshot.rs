@@ -101,8 +101,8 @@ impl Members {
         self.view_id
     }
 
-    /// How many peers have the same member list as this node, out of the peers that this node has recently heard from.
-    /// Refreshed twice per protocol period. To ask every member, run a census.
+    /// Counts the peers that this node has recently heard from, and how many of those peers have the same member list
+    /// as this node. Refreshed twice per protocol period. To ask every member, run a census.
     pub fn agreement(&self) -> Agreement {
         self.agreement
     }

@@ -65,7 +65,7 @@ impl Witnesses {
         witnesses
     }
 
-    /// The first 32 bits of the members' ids, in the order of insertion.
+    /// The first 32 bits of each witness's member id, in the order in which the witnesses were added.
     pub fn prefixes(&self) -> &[u32] {
         &self.prefixes[..self.len()]
     }

@@ -33,11 +33,11 @@ pub struct Limits {
     /// How long the record of a dead member (its tombstone) is kept and gossiped. Default 5
     /// minutes.
     pub tombstone_ttl: Duration,
-    /// The maximum number of expired tombstones that a node remembers, in order to reject stale updates about those
-    /// members. Default 65,536.
+    /// After a member's tombstone expires, the node keeps a small record of the member in order to reject stale
+    /// updates. This is the maximum number of these records. Default 65,536.
     pub graves: usize,
-    /// How long a node remembers an expired tombstone, in order to reject stale updates about that member. Default 24
-    /// hours.
+    /// How long a node keeps a small record of a member after the member's tombstone expires. The node uses the record
+    /// to reject stale updates. Default 24 hours.
     pub grave_ttl: Duration,
     /// The maximum number of failed members that a node keeps trying to reconnect to. Default 1,024.
     pub roster: usize,

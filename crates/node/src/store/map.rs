@@ -95,9 +95,9 @@ impl SharedMap {
         self.try_update(key, None, |value| Ok(change(value))).map(drop)
     }
 
-    /// Like [`SharedMap::update`], but `change` may fail, which leaves the entry unchanged. `written` is the timestamp
-    /// of the write, or `None` for the current time. Returns false and changes nothing if the entry already has a later
-    /// write.
+    /// Like [`SharedMap::update`], but the closure can return an error, which leaves the entry as it is. The parameter
+    /// `written` sets the update's timestamp (`None` means now). If the stored entry has a newer timestamp, the update
+    /// is skipped and the method returns `Ok(false)`.
     ///
     /// # Errors
     /// The errors of [`SharedMap::put_at`], and any error that `change` returns.

@@ -176,8 +176,8 @@ pub enum Event {
         /// This node's advertised address.
         address: SocketAddr,
     },
-    /// This node was declared failed, and delays rejoining because its links lose packets or no member can reach it.
-    /// The node rejoins once its links have stayed healthy for the duration `wait`.
+    /// This node was declared failed and is waiting to rejoin. Either its links are losing packets, or no member can
+    /// reach the node. The node rejoins once its links have stayed healthy for the time given in `wait`.
     BackingOff {
         /// Why this node was declared failed.
         reason: Reason,

@@ -134,12 +134,6 @@ impl LinkRecord {
         timing.patience().clamp(mean * 3 / 2, mean * 3).max(timing.ceiling())
     }
 
-    /// How long an ack counts. On a slow link that is longer than the timeout, so that the mean can follow a further rise.
-    pub(crate) fn patience(&self, timing: &Timing) -> Duration {
-        let mean = self.meter.round_trip().mean().unwrap_or_default();
-        timing.patience().max(timing.detection_time.min(mean * 3))
-    }
-
     fn timeout_from(&self, floor: Duration, timing: &Timing) -> Duration {
         let timeout = self.meter.round_trip().timeout().unwrap_or(timing.ceiling());
         timeout.clamp(floor, self.longest_timeout(timing))

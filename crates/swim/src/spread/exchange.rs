@@ -176,7 +176,7 @@ impl Spread {
             return Vec::new();
         }
         if !cx.table.is_peer(heartbeat.sender.id)
-            || !self.limiter.may_send_tombstones(cx.now, cx.table.own_id())
+            || !self.limiter.may_send_tombstones(cx.now, cx.table.own_id(), cx.table.summary().dead)
         {
             return Vec::new();
         }

@@ -54,8 +54,8 @@ pub(crate) struct ExchangeLimiter {
     news_answers: Cooldowns,
     /// Senders that are dead in this table, and got the claim that says so.
     death_claims: Cooldowns,
-    /// The earliest time to send tombstones to a peer.
-    next_tombstones: Time,
+    /// When tombstones were last sent to a peer, and their hash.
+    sent_tombstones: Option<(Time, u64)>,
     /// The next partial table begins before this position in the newest-first order.
     table_cursor: u64,
 }
@@ -75,7 +75,7 @@ impl ExchangeLimiter {
             table_answers: Cooldowns::default(),
             news_answers: Cooldowns::default(),
             death_claims: Cooldowns::default(),
-            next_tombstones: Time::ZERO,
+            sent_tombstones: None,
             table_cursor: u64::MAX,
         }
     }
@@ -172,11 +172,17 @@ impl ExchangeLimiter {
     /// Whether to send tombstones to a peer that has others. The cooldown applies to all peers
     /// together. It depends on the id of this node, so that nodes that started together do not send
     /// at the same time.
-    pub(crate) fn may_send_tombstones(&mut self, now: Time, own: MemberId) -> bool {
-        let due = self.next_tombstones <= now;
+    ///
+    /// The cooldown doubles while the tombstones keep their `hash`. A member that joined after a death never gets that
+    /// tombstone, so a lasting difference usually cannot be repaired.
+    pub(crate) fn may_send_tombstones(&mut self, now: Time, own: MemberId, hash: u64) -> bool {
+        let delays = TOMBSTONE_COOLDOWN + own.as_u64() as u32 % TOMBSTONE_COOLDOWN_SPREAD;
+        let cooldown = self.exchange_delay * delays;
+        let due = self.sent_tombstones.is_none_or(|(at, sent_hash)| {
+            now.since(at) >= if sent_hash == hash { cooldown * 2 } else { cooldown }
+        });
         if due {
-            let delays = TOMBSTONE_COOLDOWN + own.as_u64() as u32 % TOMBSTONE_COOLDOWN_SPREAD;
-            self.next_tombstones = now + self.exchange_delay * delays;
+            self.sent_tombstones = Some((now, hash));
         }
         due
     }
@@ -244,6 +250,18 @@ mod tests {
 
     fn limiter() -> ExchangeLimiter {
         ExchangeLimiter::new(Duration::from_millis(1_500))
+    }
+
+    #[test]
+    fn unchanged_tombstones_are_sent_half_as_often() {
+        let second_send = |hash| {
+            let mut limiter = limiter();
+            assert!(limiter.may_send_tombstones(at(0), id("a"), 1));
+            let mut times = (0..200_000).step_by(500);
+            times.find(|ms| limiter.may_send_tombstones(at(*ms), id("a"), hash)).unwrap()
+        };
+        assert!(second_send(2) >= 30_000);
+        assert_eq!(second_send(1), second_send(2) * 2);
     }
 
     #[test]

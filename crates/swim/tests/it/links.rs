@@ -60,6 +60,30 @@ fn an_observer_with_a_bad_link_starts_one_link_test() {
     assert!((0..30).all(|at| net.status(at, 4) == Some(Status::Alive)));
 }
 
+#[test]
+fn a_link_that_heals_at_any_point_of_a_measurement_is_soon_reachable() {
+    let mut was_unreachable = false;
+    for lost_pings in 5..10 {
+        let mut net = Net::in_turns(30);
+        // The tester is no observer of node 4, so no regular ping shows it that the link has healed.
+        let before = before_4(&mut net, 15);
+        let (asker, tester) = (before[0], before[14]);
+        net.passes = Box::new(move |from, to| [from, to] != [tester, 4]);
+        let query = query_of(&mut net, 4, Duration::ZERO, true);
+        let query = net::datagram(net.engine(asker), config().cluster, &query, &[]);
+        let now = net.now;
+        net.engine(tester).receive(now, address(asker), &query);
+        net.run(Duration::from_millis(500 * lost_pings - 100));
+        net.passes = Box::new(|_, _| true);
+        net.run(secs(10));
+        let lost = net.events_at(tester).filter(|it| matches!(it, Event::Unreachable(_))).count();
+        let found = net.events_at(tester).filter(|it| matches!(it, Event::Reachable(_))).count();
+        assert_eq!(lost, found, "after {lost_pings} lost pings");
+        was_unreachable |= lost > 0;
+    }
+    assert!(was_unreachable);
+}
+
 /// The sender of each request to measure a link, except for node 4.
 fn requests(net: &Net) -> Vec<usize> {
     let asks = |body: &Body| matches!(body, Body::Query { link_test: true, .. });

@@ -269,6 +269,11 @@ impl FailureDetector {
             measurement.acked_late = measurement.acked_late.map(|count| count + 1);
             return;
         }
+        // The earlier pings were sent before this node knew that the link needs a tunnel, so they are sent again.
+        if by_tunnel && measurement.acked == 0 {
+            measurement.unanswered.drain(..place);
+            measurement.sent -= place as u32;
+        }
         measurement.acked += 1;
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
         if measurement.acked * 2 >= LINK_TEST_PINGS {
@@ -329,9 +334,9 @@ impl FailureDetector {
             if bad && self.watch.subjects.contains(&subject) {
                 self.start_link_test(cx, subject, measurement.life);
             }
-            // A later ping than the last one of the measurement was answered, so the fault may be over. Otherwise the
+            // A ping after the last lost ping was answered, so the fault may be over. Without a new measurement, the
             // member would stay unreachable until its next regular ping.
-            if last_ack_age < half * 2 {
+            if acked > measurement.unanswered.last().copied() {
                 self.remeasure_unreachable(cx, subject);
             }
         }

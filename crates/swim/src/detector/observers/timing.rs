@@ -123,7 +123,7 @@ impl Timing {
         self.period * 30
     }
 
-    /// How long after a ping its ack still counts.
+    /// How long an ack may take, unless the link is known to be slow.
     pub(crate) fn patience(&self) -> Duration {
         self.period * 2
     }

@@ -131,12 +131,8 @@ impl FailureDetector {
         purpose: Purpose,
         timeout: Duration,
     ) {
-        let patience = match purpose {
-            // A link test measures loss, and a ping that waits for a stalled member is not lost.
-            Purpose::LinkTest => self.timing.detection_time,
-            _ => self.records.link(id).patience(&self.timing),
-        };
-        let sent = cx.ping(id, purpose, timeout, patience);
+        // A late ack still counts: the member may have stalled, or the timeout must adapt to a slower link.
+        let sent = cx.ping(id, purpose, timeout, self.timing.detection_time);
         cx.stats.probes += u64::from(sent);
         self.expect_answer(cx, id);
     }
@@ -145,8 +141,7 @@ impl FailureDetector {
         if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) {
             return;
         }
-        let (timeout, patience) =
-            (self.answer_time(cx, id), self.records.link(id).patience(&self.timing));
+        let (timeout, patience) = (self.answer_time(cx, id), self.timing.detection_time);
         let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else { return };
         let Some(nonce) = cx.register_ping(Ping { by_stream: true, ..ping }) else { return };
         cx.stats.probes += 1;

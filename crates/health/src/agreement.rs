@@ -11,15 +11,19 @@ use std::time::Duration;
 pub struct Agreement {
     /// Number of peers whose latest heartbeat showed that they have the same member list as this node.
     pub agree: usize,
-    /// Number of peers that sent this node a heartbeat within [`Agreement::window`]. When this node's member list
-    /// changes, earlier heartbeats that showed a different list no longer count.
+    /// Number of peers that sent this node a heartbeat within [`Agreement::window`].
+    ///
+    /// Outdated heartbeats are not counted. A heartbeat is outdated if both of these conditions hold:
+    /// - It arrived before the latest change to this node's member list.
+    /// - It shows a member list that differs from this node's current list.
     pub heard: usize,
     /// Number of live members that this node knows of, including this node.
     pub live: usize,
-    /// Number of failed members that have not rejoined, left or been forgotten. They may be alive behind a partition,
-    /// with a different member list.
+    /// Number of failed members. A failed member is counted until it rejoins, leaves, or is forgotten (by an operator
+    /// or after a timeout). Failed members may be alive behind a partition, with a different member list.
     pub failed: usize,
-    /// How far back heartbeats are counted: ten protocol periods, or this node's uptime if that is shorter.
+    /// The maximum age of the heartbeats that this node uses to compare member lists. The value is ten protocol periods
+    /// or this node's uptime, whichever is shorter.
     pub window: Duration,
 }
 
@@ -33,8 +37,8 @@ impl Agreement {
         self.heard > 0 && self.agree == self.heard
     }
 
-    /// Whether the agreement may cover only part of the cluster, because some members have failed and could be alive
-    /// behind a partition.
+    /// Whether this comparison of member lists may cover only part of the cluster. True if any member counts as failed,
+    /// because that member could be alive behind a partition.
     pub fn is_partial(&self) -> bool {
         self.failed > 0
     }
@@ -42,9 +46,9 @@ impl Agreement {
     /// An upper bound, with 95 % confidence, on the fraction of live members whose member list differs from this
     /// node's. `None` unless [`Agreement::is_complete`] is true.
     ///
-    /// The sample consists of the h peers that this node has recently heard from, and is assumed to be random. The
-    /// bound is `1 - 0.05^(1/h)`, or about 3/h (Hanley and Lippman-Hand, JAMA 249, 1983). The bound is 0 if the sample
-    /// includes every peer.
+    /// The peers that this node has recently heard from are treated as a random sample. For a sample of `h` peers, the
+    /// bound is `1 - 0.05^(1/h)`, or about `3/h` (Hanley and Lippman-Hand, JAMA 249, 1983). The bound is 0 if the
+    /// sample includes every peer.
     pub fn differing_at_most(&self) -> Option<f64> {
         if !self.is_complete() {
             return None;

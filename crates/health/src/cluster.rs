@@ -57,10 +57,11 @@ impl fmt::Display for HealthLevel {
 /// The likely reason why some members are down, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
-    /// The members failed one at a time, or their processes are known to have ended.
+    /// The members that are down have probably crashed. Either they failed one at a time, or their processes are known
+    /// to have ended.
     Failed,
     /// A network partition is likely, so the failed members may still be running. Most of them went silent at the same
-    /// time, and their hosts did not refuse connections, as they would after a process crash.
+    /// time. After a process crash, their hosts would refuse connections, but this node saw no such refusals.
     CutOff,
     /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
     /// unknown.
@@ -68,7 +69,7 @@ pub enum MissingCause {
 }
 
 impl MissingCause {
-    /// The cause in lower case with underscores.
+    /// The name of the cause in snake case, such as `cut_off`.
     pub const fn as_str(self) -> &'static str {
         match self {
             MissingCause::Failed => "members_failed",
@@ -80,18 +81,20 @@ impl MissingCause {
 
 /// Cluster health as seen by one node.
 ///
-/// A failed member lowers the health until the member rejoins or leaves, for at most `missing_ttl` (24 hours by
-/// default). The member still counts as failed after its tombstone has expired.
+/// A failed member lowers the health until the member rejoins or leaves, or until `missing_ttl` has passed (24 hours by
+/// default). The member still counts as failed if its tombstone in the member table expires earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the
-    /// rejoined members have stayed up for twice the detection time.
+    /// rejoined members have stayed up for twice the failure detection time.
     pub level: HealthLevel,
-    /// Number of members that are alive or suspect, this node included. The count is 1 while this node is isolated.
+    /// Number of members that are alive or suspect, this node included. The count is 1 while this node is isolated
+    /// (receives no packets from any member).
     pub present: usize,
     /// Number of suspected members. They are also counted in [`ClusterHealth::present`].
     pub suspect: usize,
-    /// Number of failed members that have not returned, left or been forgotten.
+    /// Number of failed members. A failed member is counted until it rejoins, leaves, or is forgotten (by an operator
+    /// or after a timeout).
     pub missing: usize,
     /// The likely reason why some members are down. `None` if all members are up.
     pub cause: Option<MissingCause>,

@@ -17,8 +17,9 @@ use headcount_state::Time;
 /// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// All known members count as voters. The verdict is only advisory, and `is_majority` is always false, because each
-    /// side of a partition may forget the other side's members.
+    /// All known members count as voters. During a network partition, each side may forget the other side's members and
+    /// then count itself as the majority. The quorum verdict is therefore only advisory, and `is_majority` is always
+    /// false.
     #[default]
     Learned,
     /// A configured list of voters.
@@ -42,10 +43,11 @@ impl Basis {
 /// Whether a node can reach a majority of the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuorumVerdict {
-    /// No other voter has answered within the detection time, or the node is not a member.
+    /// No other voter has answered this node within the failure detection time (5 s by default). This is also the
+    /// verdict while this node is not a member of the cluster.
     Lost,
-    /// Some voters have answered, but not a strict majority. If a partition splits the voters exactly in half, both
-    /// sides are minorities.
+    /// This node can reach some voters (members that count towards the quorum), but not a strict majority. If a
+    /// partition splits the voters exactly in half, both sides are minorities.
     Minority,
     /// A strict majority of the voters has answered.
     Majority,

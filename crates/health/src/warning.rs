@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-/// The threshold of the early-warning score, which ranges from 0 (best) to 100 (worst). A member whose score reaches
-/// the threshold is reported as degrading, meaning that it may fail soon.
+/// The early-warning score at or above which a member is reported as degrading. A degrading member may fail soon. The
+/// score ranges from 0 (best) to 100 (worst).
 pub const DEGRADING: u8 = 50;
 
 /// Rises linearly from 0 at `from` to 1 at `to`.

@@ -14,7 +14,8 @@ pub struct LinkCondition {
     pub latency: Option<Duration>,
     /// Mean deviation of the round-trip time.
     pub jitter: Duration,
-    /// Fraction of the latest 64 pings that were not answered in time, 0 to 1. Includes loss in both directions.
+    /// The packet loss on the link, 0 to 1, measured over the latest 64 pings. A ping counts as lost if it is not
+    /// answered in time, so the value includes loss in both directions.
     pub loss: f32,
     /// Number of pings on which `loss` is based, 0 to 64. With few pings, `loss` is unreliable.
     pub samples: u32,

@@ -86,8 +86,9 @@ impl Builder {
         self
     }
 
-    /// The address to listen on, for UDP and TCP: `ip:port` or `host:port`. Port 0 takes a free port. `0.0.0.0` and
-    /// `[::]` listen on all IPv4 and IPv6 addresses. Default: `0.0.0.0:7946`.
+    /// The address to listen on, for UDP and TCP: `ip:port` or `host:port`. Port 0 takes a free port. The addresses
+    /// `0.0.0.0` and `[::]` are equivalent. With either address, the node listens on all interfaces, over both IPv4 and
+    /// IPv6. Default: `0.0.0.0:7946`.
     pub fn bind(mut self, address: impl ToString) -> Builder {
         self.bind = address.to_string();
         self
@@ -102,8 +103,8 @@ impl Builder {
     /// Turns fast crash detection on or off. Default: on.
     ///
     /// Three peers each keep a connection open to this process. A crash closes the connections, so the cluster learns
-    /// of the crash within milliseconds. This node also keeps such connections to other members. Turn the feature off
-    /// if a proxy carries all traffic between members, because a restart of the proxy looks like a crash.
+    /// of the crash within milliseconds. This node also watches other members in the same way. If a proxy carries all
+    /// traffic between members, turn the feature off: a restart of the proxy looks like a crash.
     pub fn will(mut self, will: bool) -> Builder {
         self.will = will;
         self
@@ -134,37 +135,40 @@ impl Builder {
     ///
     /// By default, the node advertises its bind address. If the node is bound to all addresses, it advertises the first
     /// available address in this list:
-    /// - the local address from which the first seed on another host is reached,
+    /// - the local address that has a route to the first remote seed,
     /// - loopback, if all seeds are loopback addresses,
-    /// - the local address from which other networks are reached,
+    /// - the local address that has a route to other networks,
     /// - loopback.
     ///
-    /// The log says which address was chosen and why. If the host loses an automatically chosen address, as can happen
-    /// with DHCP, the node switches to another local address that reaches a member. A configured host name is resolved
-    /// again in that case. An IP address given here or to [`Builder::bind`] never changes.
+    /// The log says which address was chosen and why.
+    ///
+    /// The host may lose the advertised address, for example with DHCP. If the address was chosen automatically, the
+    /// node then switches to another local address that can reach a member. If the address came from a host name, the
+    /// node resolves the name again. An IP address given here or to [`Builder::bind`] never changes.
     pub fn advertise(mut self, address: impl ToString) -> Builder {
         self.advertise = Some(address.to_string());
         self
     }
 
-    /// Sets the seeds: the members through which this node joins the cluster. Each seed is `host:port`, or `host` for
+    /// Adds seeds: the members through which this node joins the cluster. Each seed is `host:port`, or `host` for
     /// port 7946. By default there are no seeds, and the node starts a new cluster that other nodes can join.
     ///
-    /// The node tries all seeds at once and retries forever. It resolves host names for each attempt, and once a minute
-    /// after it has joined. A member that disappears from DNS stays in the cluster. The node is ready once it has
-    /// joined through a seed or has learned of another member.
+    /// The node tries all seeds at once and retries forever. It resolves host names for each attempt. After joining,
+    /// the node resolves them every minute. A member that disappears from DNS stays in the cluster. The node is ready
+    /// once it has joined through a seed or has learned of another member.
     ///
     /// The node skips its own address in the list, so all nodes can share one list. If the list contains only the
-    /// node's own IP address and port, the node starts a new cluster. If the list contains a host name that resolves
-    /// only to this node, the node instead logs a warning and waits, because DNS may soon list other members.
+    /// node's own IP address and port, the node starts a new cluster. If the only seed is a host name that resolves to
+    /// this node alone, the node does not start a cluster. It logs a warning and waits, because DNS may soon list other
+    /// members.
     pub fn seeds<S: ToString>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
         self
     }
 
-    /// Sets how long a failed member lowers the cluster's health (counts as *missing*) if it does not return. The value
-    /// must be between the detection time and one year. Default: 24 h. Choose a shorter time if failed machines are
-    /// replaced under new names.
+    /// Sets how long a failed member counts as *missing* if it does not rejoin. Missing members lower the cluster's
+    /// health level. The value must be between the detection time and one year. Default: 24 h. Choose a shorter time if
+    /// failed machines are replaced under new names.
     pub fn missing_ttl(mut self, ttl: Duration) -> Builder {
         self.config.missing_ttl = ttl;
         self
@@ -181,8 +185,8 @@ impl Builder {
     /// new cluster start at once and must find each other before they begin work. A restarted node does not wait if its
     /// [state file](Builder::state_file) lists peers.
     ///
-    /// Default: 0, which means that the node is ready as soon as it has found any other member. A value of 1 also
-    /// allows the node to start a new cluster if all its seeds are host names that resolve to the node itself.
+    /// Default: 0. With 0 or 1, the node is ready as soon as it has found any other member. The value 1 also lets the
+    /// node start a new cluster alone in one special case: every seed is a host name that resolves to the node itself.
     pub fn bootstrap_expect(mut self, members: usize) -> Builder {
         self.bootstrap_expect = members;
         self
@@ -191,24 +195,24 @@ impl Builder {
     /// Sets the ticket, a join token that contains encryption keys and seeds. The ticket's seeds are added to
     /// [`Builder::seeds`]. All nodes use the same ticket, including the first node. Keep it secret.
     ///
-    /// A node that other hosts can reach needs a ticket, a key, or [`Builder::plain`]. This does not apply to a node on
-    /// a loopback address.
+    /// A node that other hosts can reach needs a ticket or an encryption key, unless [`Builder::plain`] turns
+    /// encryption off. A node on a loopback address needs none of these settings.
     pub fn ticket(mut self, text: impl Into<String>) -> Builder {
         self.keys.ticket = Some(Secret(text.into()));
         self
     }
 
     /// Reads the cluster's encryption keys from a file, one key per line. `headcount keygen` generates a key. The file
-    /// takes precedence over the keys in a ticket.
+    /// takes precedence over the keys in a ticket (join token).
     ///
-    /// The node reads the file again when it changes, so that keys can change while the cluster runs.
+    /// The node reloads the file after each change, so you can rotate keys while the cluster runs.
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.keys.file = Some(path.into());
         self
     }
 
     /// Sets the cluster's encryption keys as text, in the format of [`Builder::key_file`]. A key file takes precedence
-    /// over this setting, and this setting takes precedence over a ticket.
+    /// over this setting, and this setting takes precedence over the keys in a ticket (join token).
     pub fn keys(mut self, text: impl Into<String>) -> Builder {
         self.keys.keys = Some(Secret(text.into()));
         self
@@ -226,7 +230,7 @@ impl Builder {
         self
     }
 
-    /// Adds tags.
+    /// Adds tags to this node. Tags are key-value pairs that all members can see.
     pub fn tags<K: Into<String>, V: Into<String>>(
         mut self,
         tags: impl IntoIterator<Item = (K, V)>,
@@ -263,9 +267,11 @@ impl Builder {
     /// Sets how long a member may be silent before [`Detector::Observers`] declares it failed: 1 s to 60 s, default 5
     /// s. Use the same value on all members.
     ///
-    /// This also sets the protocol period to a fifth of the detection time, limited to between 200 ms and 5 s, and
-    /// rescales the intervals that depend on the period. A process can pause for the detection time minus one protocol
-    /// period without being declared failed.
+    /// This method also sets the protocol period to a fifth of the detection time. The resulting period is at least
+    /// 200 ms and at most 5 s. Intervals that depend on the period are rescaled.
+    ///
+    /// A process can pause briefly without being declared failed. The longest safe pause is the detection time minus
+    /// one protocol period.
     pub fn detection_time(mut self, detection_time: Duration) -> Builder {
         self.config = self.config.with_detection_time(detection_time);
         self
@@ -284,22 +290,23 @@ impl Builder {
         self
     }
 
-    /// Sets the names of the voters: the members (1 to 101) that count towards [`Node::quorum`]. Overrides
-    /// [`Builder::expected_size`]. With neither setting, the node never reports a majority.
+    /// Sets the names of the voters: the members that count towards [`Node::quorum`]. The list must have 1 to 101
+    /// names. Overrides an earlier call to [`Builder::expected_size`]. If neither method is called, the node never
+    /// reports a majority.
     ///
-    /// All nodes need the same list, whether they are voters or not. An odd number is best. A majority means more than
-    /// half of the whole list, including voters that failed or left. Two processes with the same voter name must never
-    /// run at the same time.
+    /// All nodes need the same list, whether they are voters or not. An odd number of voters is best. A majority means
+    /// more than half of the whole list, including voters that failed or left. Two processes with the same voter name
+    /// must never run at the same time.
     pub fn voters<S: Into<String>>(mut self, names: impl IntoIterator<Item = S>) -> Builder {
         self.voters = Some(names.into_iter().map(Into::into).collect());
         self
     }
 
-    /// Sets the expected number of members, 1 to 101. [`Node::quorum`] requires a majority of this number. Overrides
-    /// [`Builder::voters`]. With neither setting, the node never reports a majority.
+    /// Sets the expected number of members, 1 to 101. [`Node::quorum`] requires a majority of this number. Overrides an
+    /// earlier call to [`Builder::voters`]. If neither method is called, the node never reports a majority.
     ///
-    /// Use the same number on all nodes, and never run more nodes than that. While the member count, including failed
-    /// members, exceeds this number, no node has a majority.
+    /// Use the same number on all nodes, and never run more nodes than that. If the cluster has more members than
+    /// expected, no node has a majority. Failed members count toward this limit.
     pub fn expected_size(mut self, members: usize) -> Builder {
         self.voters = None;
         self.config.electorate = Electorate::ExpectedSize(members);
@@ -336,8 +343,8 @@ impl Builder {
         self
     }
 
-    /// Sets the size limit of each member's data in the [store](crate::store): up to 16 MiB, default 1 MiB. Each entry
-    /// counts as its key, its value and 32 bytes of overhead. All nodes must have the same limit.
+    /// Sets the size limit of each member's data in the [store](crate::store): up to 16 MiB, default 1 MiB. An entry's
+    /// size is its key length plus its value length plus 32 bytes of overhead. All nodes must have the same limit.
     pub fn store_bytes(mut self, bytes: usize) -> Builder {
         self.store_bytes = bytes;
         self
@@ -350,12 +357,13 @@ impl Builder {
         self
     }
 
-    /// Stores a number that identifies this process under `key` in the key-value store, [before this node
-    /// joins](Builder::initial_key). The number is the process's start time in Unix milliseconds, as decimal text.
-    /// Unlike the member's generation, the number never changes while the process runs.
+    /// Stores a number that identifies this process. The node writes the number to the key-value store under `key`,
+    /// [before it joins](Builder::initial_key). The number is the process's start time in Unix milliseconds, as decimal
+    /// text. It never changes while the process runs. In contrast, a member's generation number can increase when the
+    /// member rejoins.
     ///
-    /// A restarted member gets a larger number. With a [state file](Builder::state_file), this holds even if the clock
-    /// was set back, provided that the previous process ran for ten seconds or shut down cleanly.
+    /// A restarted member stores a larger number. A [state file](Builder::state_file) guarantees this even if the clock
+    /// was set back. For that guarantee, the previous process must have run for ten seconds or shut down cleanly.
     pub fn process_number_key(mut self, key: impl Into<Key>) -> Builder {
         self.initial_keys.process_number = Some(key.into());
         self
@@ -364,15 +372,16 @@ impl Builder {
     /// Sets the file that persists [`Node::history`] across restarts. By default there is no file, and each process
     /// starts with an empty history.
     ///
-    /// Each node needs a file of its own, in a writable folder. The file is created if it does not
-    /// exist. Unreadable lines are logged as a warning, and a copy of the file is kept.
+    /// Each node needs a file of its own, in a writable folder. The file is created if it does not exist. If the file
+    /// has unreadable lines, the node logs a warning and keeps a backup copy of the file.
     pub fn history_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.history_file = Some(path.into());
         self
     }
 
-    /// Sets the file in which this node persists its state across restarts: the known members, the node's generation,
-    /// and the cluster's bans and failure detector settings. Default: none.
+    /// Sets the file in which this node persists its state across restarts: the known members, the node's generation
+    /// number (which increases with each restart or rejoin), and the cluster's bans and failure detector settings.
+    /// Default: none.
     ///
     /// A restarted node then needs no seeds. If none of the saved peers answers within five protocol periods, the node
     /// starts a new cluster, which merges with those peers once they answer. Each node needs a file of its own, in a

@@ -15,8 +15,8 @@ const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
 /// A peer's text never stands at the beginning.
 const NOT_DELIVERED: &str = "not delivered: ";
 
-/// An error from starting or using a node. The failed operation has had no effect, unless it was a remote call whose
-/// handler [may have run](NodeError::may_have_run). A failed start leaves no port bound.
+/// An error from starting or using a node. A failed operation has no effect, with one exception: if a call to another
+/// member fails, that member's handler [may have run](NodeError::may_have_run). A failed start leaves no port bound.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -30,7 +30,7 @@ pub enum NodeError {
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// The ticket or the encryption keys are invalid. The error message contains no secrets.
+    /// The ticket (join token) or the encryption keys are invalid. The error message contains no secrets.
     #[error("the {field} {problem}")]
     Secret {
         /// The name of the setting.
@@ -38,36 +38,37 @@ pub enum NodeError {
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// A protocol setting, the tags or the zone are out of bounds. The caller must correct them.
+    /// A value is outside its limits: a protocol setting, this node's tags or its zone. The caller must correct the
+    /// value.
     #[error(transparent)]
     Protocol(#[from] headcount_swim::Error),
     /// A key or value passed to [`Builder::initial_key`](crate::Builder::initial_key) exceeds the limits of the
     /// key-value store.
     #[error("initial_key: {0}")]
     InitialKey(#[source] headcount_store::Error),
-    /// A member cannot be evicted.
+    /// A request to evict a member was refused.
     #[error(transparent)]
     Ban(#[from] headcount_swim::BanError),
     /// The member's name is invalid. The caller must correct it.
     #[error("name: {0}")]
     Name(#[from] NameError),
-    /// The port cannot be bound for both UDP and TCP.
+    /// The node cannot bind its port. The same port number must be available for both UDP and TCP.
     #[error("bind: cannot listen on {address}: {source}; {}", remedy(source))]
     Bind {
-        /// The address to listen on.
+        /// The address that the node failed to bind.
         address: SocketAddr,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The node would be reachable from other hosts, but has no encryption key. Set a ticket or a key, or opt out with
-    /// [`Builder::plain`](crate::Builder::plain).
+    /// The node would be reachable from other hosts, but has no encryption key. Set a ticket (join token) or a key, or
+    /// allow unencrypted traffic with [`Builder::plain`](crate::Builder::plain).
     #[error(
         "members on other hosts need a key, and this node has none; pass a ticket (`headcount \
          ticket --new --seed {address}` prints one) or a key file, or choose `plain`: then every \
          host that reaches {address} can read and change the member list"
     )]
     NoKey {
-        /// The address that the node would advertise.
+        /// The address that the node would have advertised to other members if it had started.
         address: SocketAddr,
     },
     /// The operating system's random number generator failed.
@@ -90,7 +91,8 @@ pub enum NodeError {
 }
 
 impl NodeError {
-    /// Whether the handler of the failed call may have run. See [`CallError::may_have_run`].
+    /// For a failed call to another member: whether that member's handler may have run despite the error. See
+    /// [`CallError::may_have_run`].
     pub fn may_have_run(&self) -> bool {
         match self {
             NodeError::UnknownMember(_) => false,
@@ -115,18 +117,18 @@ pub enum CallError {
     /// The member received the call, but the service is unknown, returned an error or panicked.
     #[error("the service {service} of {member} {failure}")]
     Service {
-        /// The member's name.
+        /// The name of the called member.
         member: String,
         /// The name of the service.
         service: String,
-        /// The cause.
+        /// Why the service call failed.
         failure: CallFailure,
     },
-    /// The called member closed the connection without giving a reason. Older releases do this if the service is
-    /// unknown, the handler panics, or the member is overloaded. The handler may have run.
+    /// The called member closed the connection without giving a reason. The service's handler may have run. Members
+    /// that run an older release close the connection in three cases: an unknown service, a handler panic, or overload.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
-        /// The member's name.
+        /// The name of the called member.
         member: String,
     },
     /// The call timed out while waiting for capacity, because this node or the called member had too many calls in
@@ -134,7 +136,7 @@ pub enum CallError {
     #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
     #[non_exhaustive]
     Overloaded {
-        /// The member's name.
+        /// The name of the called member.
         member: String,
         /// The name of the service.
         service: String,
@@ -145,8 +147,8 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the handler may have run, or may still run. If not, the call had no effect and is safe to send again.
-    /// True whenever this node cannot tell.
+    /// Returns true if the service's handler may have run or may still run. This includes every case in which the
+    /// outcome is unknown. False means that the call had no effect and is safe to retry.
     pub fn may_have_run(&self) -> bool {
         match self {
             CallError::Service { failure, .. } => *failure != CallFailure::UnknownService,

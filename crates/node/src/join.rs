@@ -37,7 +37,7 @@ pub struct SeedReport {
 pub enum SeedOutcome {
     /// This node joined the cluster through the seed.
     Joined {
-        /// Number of live members that this node knows now.
+        /// Number of live members that this node knew of after joining.
         members: usize,
     },
     /// The attempt to join through the seed failed.

@@ -34,7 +34,7 @@
 //! # Beyond membership
 //! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast messages to all members.
 //! - **Sharding.** [`Node::assignment`] gives each key an owner and replicas. See [`ownership`].
-//! - **Calls between members.** Register a handler with [`Node::serve`]. Of the six ways to call it, start with
+//! - **Calls between members.** Register a handler with [`Node::serve`]. Six methods call a handler. If in doubt, use
 //!   [`Node::try_call`].
 //!
 //! | to | use |
@@ -49,10 +49,10 @@
 //! [`tokio::task::spawn_blocking`], or set [`Builder::dedicated_thread`].
 //!
 //! # What to rely on
-//! - One task owns the protocol. Readers never wait for it, and it never waits for readers.
-//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member, and never lags behind the
-//!   events. [`Node::events`] begins with a snapshot and reports gaps to slow readers. [`Node::watch`]
-//!   has only the latest state.
+//! - One task runs the protocol. Code that reads the node's state never waits for this task, and never blocks it.
+//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member, and its result reflects every event
+//!   delivered so far. [`Node::events`] begins with a snapshot, and tells a slow reader when events were skipped.
+//!   [`Node::watch`] provides only the latest member list.
 //! - [`Node::quorum`] guards work that must not run on both sides of a network partition.
 //! - Network problems never stop a node or return errors. Malformed datagrams, datagrams of other
 //!   clusters and socket errors are counted in [`Node::stats`]. [`Node::condition`] shows whether
@@ -61,19 +61,19 @@
 //! # Features
 //! All are off by default.
 //! - `serde`: members, events and statuses are `Serialize`.
-//! - `openapi`: the documents of the module [`view`] have schemas for `utoipa`.
+//! - `openapi`: the types in the module [`view`] have schemas for `utoipa`.
 //! - `metrics`: the module `metrics` adds a node's metrics to a registry of `prometheus-client`.
 //! - `testing`: the module `testing` runs clusters in memory, for your own tests.
 //!
 //! # Encryption
-//! All traffic is encrypted once a node has a ticket or a key: [`Builder::ticket`], [`Builder::key_file`]. A node that
-//! other hosts can reach must have a ticket or a key, or opt out with [`Builder::plain`].
+//! All traffic is encrypted once a node has a ticket (join token) or a key: [`Builder::ticket`], [`Builder::key_file`].
+//! A node that other hosts can reach must have a ticket or a key, or opt out with [`Builder::plain`].
 //!
 //! # Logs
-//! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log
-//! events have these fields where they apply: `event` (what happened, in lower case), `member` (a
-//! name), `address`, `status` (alive, suspect, failed, left), `peer` (an address), `direction`
-//! (send, receive, accept), `error` and `problem` (its kind in [`Node::problems`]).
+//! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log events have these fields
+//! where they apply: `event` (what happened, in lower case), `member` (a name), `address`, `status` (alive, suspect,
+//! failed, left), `peer` (an address), `direction` (send, receive, accept), `error` and `problem` (the kind of problem,
+//! as listed in [`Node::problems`]).
 
 mod builder;
 mod clock;

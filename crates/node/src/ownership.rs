@@ -36,11 +36,12 @@ const KEY_SEED: u64 = 0x68ea_dc07;
 
 /// An immutable assignment of keys to members. Cheap to clone.
 ///
-/// It depends only on gossiped state, so nodes with equal member tables have equal assignments. Tables are eventually
-/// consistent: during a change or a network partition, two members can both consider themselves the owner of a key.
+/// The assignment depends only on gossiped state, so nodes with the same member list compute the same assignment.
+/// Member lists are eventually consistent: during a change or a network partition, two members can both consider
+/// themselves the owner of a key.
 ///
-/// A member that this node cannot reach keeps its keys until the cluster declares it failed. [`Member::is_unreachable`]
-/// tells whether this node could reach the member when the assignment was made.
+/// Even if this node cannot reach a member, that member keeps its keys until it is declared failed.
+/// [`Member::is_unreachable`] tells whether this node could reach the member when the assignment was made.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
     /// Sorted by name.
@@ -48,7 +49,8 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// Assigns keys to `members`, using only the members that are live and in the state [`Serving::Serving`].
+    /// Creates an assignment of keys to the given members. A member gets keys only if it is live (alive or suspect) and
+    /// its serving state is [`Serving::Serving`].
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Assignment {
         let mut members: Vec<Member> =
             members.into_iter().filter(|it| takes_keys(it)).cloned().collect();
@@ -79,10 +81,11 @@ impl Assignment {
         self.members().max_by_key(|member| score(member.id()))
     }
 
-    /// The `count` members that hold `key`, the owner first; fewer if there are not enough members.
+    /// Returns the members that should store a copy of the given key, starting with the key's owner. The list has
+    /// `count` entries, or fewer if there are not enough members.
     ///
-    /// Replicas are spread over the zones as evenly as possible. Members without a zone count as one zone. When a
-    /// member fails or leaves, the other replicas of its keys remain replicas.
+    /// Replicas are spread over the zones as evenly as possible. Members without a zone count as one zone. When one
+    /// replica of a key fails or leaves, the key stays assigned to its other replicas.
     pub fn replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         let score = scores(key.as_ref());
         let mut replicas: Vec<&Member> = self.members().collect();
@@ -122,11 +125,11 @@ pub fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
     }
 }
 
-/// A change of the assignment. See [`Node::watch_assignment`].
+/// A change in the assignment of keys to members. See [`Node::watch_assignment`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Change {
-    /// The assignment before this change. It is empty in the first change of a stream.
+    /// The assignment of keys to members before this change. In a stream's first item, this assignment has no members.
     pub old: Assignment,
     /// The current assignment.
     pub new: Assignment,
@@ -152,7 +155,7 @@ impl Change {
     }
 }
 
-/// A stream of the changes of an assignment. See [`Node::watch_assignment`].
+/// A stream of changes in the assignment of keys to members. See [`Node::watch_assignment`].
 pub struct Changes {
     events: Events,
     select: Box<dyn Fn(&Member) -> bool + Send + Sync>,
@@ -207,7 +210,8 @@ impl fmt::Debug for Changes {
 }
 
 impl Node {
-    /// The current assignment of keys to the members that `select` accepts: see [`Assignment::of`].
+    /// Returns the current assignment of keys to members, for sharding and replication. The filter `select` chooses
+    /// which members may own keys. See [`Assignment::of`].
     ///
     /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
     /// for these attributes.
@@ -215,12 +219,15 @@ impl Node {
         Assignment::of(self.members().iter().filter(|member| select(member)))
     }
 
-    /// Reports each change of [`Node::assignment`], so that the application can hand keys over.
+    /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for sharding. Use the stream to
+    /// move data to its new owners.
     ///
     /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The stream first
-    /// reports the current assignment, as a change from an empty assignment. If the reader is slow, several changes are
-    /// merged, so the old and new assignments may have the same members. After a [gap](Event::Gap) in the events, every
-    /// replica counts as new. The stream does not keep the node running.
+    /// reports the current assignment, as a change from an empty assignment. The stream does not keep the node running.
+    ///
+    /// If you read the stream slowly, several changes are merged into one. The old and new assignments may then have
+    /// the same members. If you fall too far behind, the stream [misses membership events](Event::Gap). The next change
+    /// then reports that every replica needs a new copy of its keys.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

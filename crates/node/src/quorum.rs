@@ -28,12 +28,12 @@ impl QuorumSnapshot {
     }
 }
 
-/// The lease that protects against split-brain: whether a node is on the majority side of a network
-/// partition. Read it with [`crate::Node::quorum`].
+/// Split-brain protection: tells whether a node is on the majority side of a network partition. Get a node's `Quorum`
+/// from [`crate::Node::quorum`].
 ///
-/// At most one side of a network partition has a majority of the voters. Each node pings the voters periodically, and
-/// holds a lease while a strict majority of them answers. The lease lasts for the detection time, counted from when the
-/// node sent those pings.
+/// Voters are the members that count toward the quorum. At most one side of a network partition has a majority of the
+/// voters. Each node pings the voters periodically, and holds a lease while a strict majority of them answers. The
+/// lease lasts for the detection time, counted from when the node sent those pings.
 ///
 /// After a partition begins, [`Quorum::is_majority`] therefore turns false on the minority side within the detection
 /// time (5 s by default). On the majority side it stays true.
@@ -63,21 +63,21 @@ impl QuorumSnapshot {
 ///
 /// # Limits
 /// - The quorum elects no leader. All nodes on the majority side have the same verdict, and all of them may
-///   do the guarded work at once. Work for a single node needs consensus or a lock service.
+///   do the guarded work at once. If only one node may do the work, use consensus or a lock service.
 /// - The result holds only at the moment of the call. A process may pause between the check and the work
 ///   (garbage collection, a suspended machine) and continue after the lease has ended. Keep the
-///   work short and check again before each step. Have your storage system reject stale
-///   writers, using an increasing token that the storage itself issues: a lock's fencing token, or a
-///   conditional write on a version. A member's generation is not such a token. Each node has its
-///   own generation, and a larger generation does not indicate the majority side.
+///   work short and check again before each step. Your storage system should also reject stale writers. For this, use
+///   an increasing token issued by the storage system: a lock's fencing token, or a version for a conditional write. Do
+///   not use a member's generation (a number that increases with each restart or rejoin) as the token. Each node has
+///   its own generation, and a larger generation does not indicate the majority side.
 /// - The lease relies on this host's monotonic clock. A clock that runs slow by some percentage lengthens
-///   leases by that percentage. On Linux, the clock includes suspended time. Elsewhere, and while a virtual
-///   machine is paused, the clock may stop, which lengthens leases by that time.
+///   leases by that percentage. On Linux, the clock includes suspended time. On other systems, the clock may stop while
+///   the host is suspended. On any system, the clock may stop while a virtual machine is paused. A stopped clock
+///   lengthens leases by the duration of the stop.
 /// - In a partial partition only some pairs of members lose contact, so there are no clear sides. Two nodes that cannot
 ///   reach each other may then both reach a majority. The two majorities share at least one voter.
-/// - The quorum relies on correct operation. Never run two processes with one voter name at the same
-///   time, or more processes than the expected size. All nodes must have the same voters or
-///   expected size.
+/// - The quorum relies on a correct deployment. Never run two processes with the same voter name at once. Never run
+///   more processes than the expected cluster size. All nodes must have the same voters or expected size.
 ///
 /// `docs/quorum.md` explains all of this in detail, and how to change the voters.
 #[derive(Clone, Debug)]
@@ -92,8 +92,9 @@ impl Quorum {
         Quorum { snapshot, clock }
     }
 
-    /// Whether this node has a majority at the moment of this call. False once the lease has ended,
-    /// even if the node's task is stalled. Always false with [`Basis::Learned`], which cannot
+    /// Whether this node has a majority of the voters at the moment of this call. Answers from a majority give this
+    /// node a lease, which lasts for the failure detection time (5 s by default). The result is false once the lease
+    /// has expired, even if the node's background task is stalled. Always false with [`Basis::Learned`], which cannot
     /// guarantee a majority.
     pub fn is_majority(&self) -> bool {
         self.snapshot.counted.is_majority(self.clock.now())
@@ -111,8 +112,9 @@ impl Quorum {
         self.snapshot.counted.basis
     }
 
-    /// Number of voters that have answered within the detection time. The count includes this node if it is a voter and
-    /// its uptime is at least the detection time.
+    /// Number of voters that have answered this node within the failure detection time (5 s by default). If this node
+    /// is a voter, it also counts itself once it has been running for the detection time. If neither a list of voters
+    /// nor an expected cluster size is configured, the result is the number of live members.
     pub fn heard(&self) -> usize {
         self.snapshot.counted.heard
     }
@@ -127,14 +129,14 @@ impl Quorum {
         self.snapshot.counted.need()
     }
 
-    /// Number of known members in excess of the configured expected size. While it is above 0, no node has a majority.
-    /// Always 0 if no expected size is configured.
+    /// Number of known members in excess of the expected cluster size. While this number is above 0, no node has a
+    /// majority. Always 0 if no expected size is configured.
     pub fn excess(&self) -> usize {
         self.snapshot.counted.excess
     }
 
     /// How long this node keeps its majority if no further answers arrive from the voters. `None` if the node has no
-    /// majority, and always `None` with [`Basis::Learned`].
+    /// majority. Always `None` if neither a voter list nor an expected cluster size is configured ([`Basis::Learned`]).
     pub fn lease(&self) -> Option<std::time::Duration> {
         let now = self.clock.now();
         let QuorumCount { lease, basis, .. } = self.snapshot.counted;
@@ -142,7 +144,10 @@ impl Quorum {
         lease.map(|until| until.since(now))
     }
 
-    /// Names of the voters that have not answered within the detection time.
+    /// Names of the voters that have not answered this node within the failure detection time (5 s by default).
+    ///
+    /// If this node is a voter, its own name is in the list until its uptime reaches the detection time. The list is
+    /// always empty unless voters or an expected cluster size are configured.
     pub fn silent(&self) -> &[String] {
         &self.snapshot.silent
     }

@@ -19,18 +19,19 @@ pub struct NodeStats {
     /// Datagrams of the key-value store that were dropped because a queue between the store's task and the protocol
     /// task was full. Anti-entropy repairs the loss.
     pub store_dropped: u64,
-    /// Counters of calls that were delayed or refused.
+    /// Counters of calls between members (RPCs) that were refused, or were delayed by overload.
     pub calls: CallStats,
 }
 
-/// Counters of calls that were delayed by overload or refused. They include the internal calls of leader election and
-/// the store.
+/// Counters of calls (RPCs between members) that were refused, or were delayed by overload. The counters include the
+/// internal calls that leader election and the key-value store make.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CallStats {
     /// Outgoing calls that had to wait for capacity, at this node or at the called member.
     pub waited: u64,
-    /// Outgoing calls that timed out or were cancelled while waiting for capacity.
+    /// Outgoing calls that timed out or were cancelled while waiting for a free slot. A call must wait if this node or
+    /// the called member has too many calls in flight.
     pub overloaded: u64,
     /// Incoming calls that this node refused because it was overloaded. The caller retries until its deadline, and each
     /// refused attempt is counted.
@@ -39,7 +40,8 @@ pub struct CallStats {
     pub banned: u64,
 }
 
-/// Counters of encryption. Refused datagrams and streams change nothing on this node.
+/// Encryption counters, including counts of refused datagrams and streams. Refused traffic does not affect this node's
+/// state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SealStats {
@@ -73,16 +75,17 @@ pub struct SocketStats {
     pub inbox_dropped: u64,
     /// Errors while accepting streams.
     pub accept_errors: u64,
-    /// Streams successfully opened to peers.
+    /// Number of streams (TCP connections by default) that this node successfully opened to peers.
     pub streams_opened: u64,
     /// Streams accepted from peers and served.
     pub streams_accepted: u64,
-    /// Incoming and outgoing streams that were refused because too many streams were open. [`Stats::streams_refused`]
-    /// separately counts the streams that the membership protocol refused.
+    /// Incoming and outgoing streams that this node's transport layer refused because too many streams were open.
+    /// [`Stats::streams_refused`] separately counts the streams that the membership protocol refused.
     pub streams_refused: u64,
-    /// Streams that ended early: refused, broken, malformed or too slow.
+    /// Number of streams (TCP connections by default) that ended early because they were refused, broken, malformed or
+    /// too slow.
     pub streams_failed: u64,
-    /// Streams on which the caller spoke another protocol, such as HTTP. Included in `streams_failed`.
+    /// Incoming streams on which the client used another protocol, such as HTTP. Included in `streams_failed`.
     pub streams_foreign: u64,
 }
 
@@ -117,19 +120,20 @@ pub struct Condition {
     /// Whether the protocol task exists but has not run for two protocol periods, because its runtime is blocked or
     /// starved.
     pub stalled: bool,
-    /// Whether this node is part of its cluster. See [`crate::Node::is_ready`].
+    /// Whether this node is ready, meaning that it is currently part of its cluster. See [`crate::Node::is_ready`].
     pub ready: bool,
     /// Whether this node considers itself a member of the cluster, and if not, why.
     pub standing: Standing,
-    /// Local health score (Lifeguard): 0 is healthy. With the detector `lifeguard`, a node with a higher score is slower
-    /// to suspect others.
+    /// Local health score (Lifeguard): 0 is healthy. If the failure detector is set to `lifeguard`, a node with a
+    /// higher score is slower to suspect other members.
     pub local_health: u8,
     /// Whether this node knows of other members but receives nothing from any of them.
     pub isolated: bool,
-    /// This node's early-warning score, from 0 (healthy) to 100. Poor links, late timers and high load raise the score.
-    /// It does not affect membership.
+    /// This node's early-warning score, from 0 (healthy) to 100. Poor network links, timers that fire late and high
+    /// load raise the score. The score does not affect membership.
     pub warning: u8,
-    /// Whether this node receives packets from other members, but no member can reach this node's advertised address.
+    /// Whether this node is unreachable at its advertised address. True if no member can reach that address, even
+    /// though this node still receives packets from other members.
     pub not_reached: bool,
     /// Whether this process's timers fire so late that the host is probably short of CPU.
     pub late: bool,

@@ -24,7 +24,7 @@ pub enum KeyError {
     /// The text is not base64.
     #[error("is not a key in base64; `headcount keygen` prints one")]
     NotBase64,
-    /// The key is too short or too long.
+    /// The decoded key is not 32 bytes long. Contains the actual length in bytes.
     #[error("has {0} bytes instead of {expected}; copy the whole line", expected = Key::BYTES)]
     Length(usize),
 }
@@ -33,7 +33,7 @@ impl Key {
     /// The size of a key, in bytes.
     pub const BYTES: usize = 32;
 
-    /// The key with these bytes. They must come from a cryptographic random number generator.
+    /// Creates a key from the given bytes. The bytes must come from a cryptographic random number generator.
     pub fn from_bytes(bytes: [u8; Key::BYTES]) -> Key {
         Key(bytes)
     }

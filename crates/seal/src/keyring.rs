@@ -18,7 +18,8 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 
 /// The contents of a key file. Items are separated by line breaks or commas:
 ///
-/// - A key in base64 is accepted for decryption. The first key that all members have is used for encryption.
+/// - A key is written in base64. The node can decrypt with any listed key, and encrypts with the first listed key that
+///   all members have.
 /// - `plain` makes the node accept unencrypted traffic as well.
 /// - `revoked 3f` revokes the key with the id `3f`, so that the key is no longer accepted.
 /// - `#` starts a comment.
@@ -26,7 +27,7 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 pub struct KeyList {
     /// The encryption keys. The preferred key comes first.
     pub keys: Vec<Key>,
-    /// Whether to accept frames without encryption.
+    /// Whether to accept unencrypted traffic.
     pub plain: bool,
     /// The ids of revoked keys, which must no longer be accepted for decryption.
     pub revoked: Vec<KeyId>,
@@ -35,7 +36,7 @@ pub struct KeyList {
 /// An error from parsing a list of keys. The error never contains key material.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyListError {
-    /// A line is invalid.
+    /// A line in the list of keys is invalid.
     #[error("line {line} {problem}")]
     Line {
         /// The number of the line, from 1.
@@ -43,10 +44,10 @@ pub enum KeyListError {
         /// Why the line is not a valid key.
         problem: KeyError,
     },
-    /// An entry that revokes a key does not give a valid key id.
+    /// A `revoked` entry in the key list has no valid key id. Contains the line number.
     #[error("line {0} does not name a key id; write `revoked 3f`, as `headcount keys` shows it")]
     Revoked(usize),
-    /// The list contains neither a key nor the word `plain`.
+    /// The key list has no keys. Add a key, or add the word `plain` to allow unencrypted traffic.
     #[error("has no key; `headcount keygen` prints one")]
     Empty,
     /// There are too many keys.

@@ -31,16 +31,16 @@ pub struct Ticket {
     pub keys: KeyList,
 }
 
-/// An error from parsing a ticket. The error never contains any part of the ticket.
+/// An error from parsing a ticket (join token). The error never contains any part of the ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// The text does not start with the ticket prefix.
+    /// The text does not start with `hc1_`, the prefix of every ticket (join token).
     #[error("is not a ticket; `headcount ticket` prints one, which begins with {PREFIX}")]
     NotATicket,
-    /// The ticket is damaged: some characters are wrong or missing.
+    /// The ticket (join token) is damaged: some characters are wrong or missing.
     #[error("is damaged or incomplete; copy the whole line")]
     Damaged,
-    /// The keys in the ticket are invalid.
+    /// The list of encryption keys in the ticket (join token) is invalid.
     #[error("has an invalid list of keys, which {0}")]
     Keys(#[from] KeyListError),
 }

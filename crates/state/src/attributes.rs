@@ -15,7 +15,7 @@ use crate::id::{MemberId, Name};
 use crate::keys::KeyIds;
 use crate::text::is_control;
 
-/// A member's tags: small key-value pairs in its record.
+/// A member's tags: small key-value pairs that describe the member and are gossiped to its peers.
 pub type Tags = BTreeMap<String, String>;
 
 /// The most bytes of a member's tags, keys and values together.
@@ -50,7 +50,8 @@ impl AttributesVersion {
     }
 }
 
-/// Whether the application on a member is ready for work. Independent of liveness.
+/// Whether the application on a member is ready for work. This state is independent of the membership status, such as
+/// alive or suspect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Serving {
     /// Not yet ready for work.
@@ -60,7 +61,7 @@ pub enum Serving {
     Serving,
     /// The application is finishing its current work, and should receive no new work.
     Draining,
-    /// Running, but not able to work.
+    /// The application is running, but cannot accept work.
     NotServing,
 }
 
@@ -69,7 +70,7 @@ impl Serving {
     pub const ALL: [Serving; 4] =
         [Serving::Starting, Serving::Serving, Serving::Draining, Serving::NotServing];
 
-    /// The state in lower case with underscores.
+    /// The name of the state in snake case, such as `not_serving`.
     pub fn as_str(self) -> &'static str {
         match self {
             Serving::Starting => "starting",

@@ -23,8 +23,8 @@ pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 /// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
 pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
 
-/// A member's generation number and instance id, which together identify one continuous period of membership. A new
-/// `Life` begins when the member restarts, or rejoins after it was declared failed.
+/// Identifies one continuous period of a member's membership. A `Life` consists of the member's generation number and
+/// the random id of its process. A new `Life` begins each time the member restarts or rejoins after a failure.
 ///
 /// Only the member itself increases its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,23 +36,25 @@ pub struct Life {
     pub instance: Instance,
 }
 
-/// The membership status of a member. The variants are ordered by their precedence when updates are merged, lowest
-/// first.
+/// The membership status of a member. The variants are ordered from lowest to highest precedence. The precedence is
+/// used to merge conflicting updates about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
     /// The member is running, and is not suspected.
     Alive,
     /// The member did not answer probes. It can still refute the suspicion.
     Suspect,
-    /// The member was declared dead. It may rejoin with a higher generation number.
+    /// The member was declared dead. It may rejoin with a higher generation number (a counter that every restart
+    /// raises).
     Failed,
-    /// The member is no longer in the cluster, and the reason is no longer recorded. The member can rejoin only with a
-    /// higher generation number.
+    /// The member is no longer in the cluster, and the reason for its removal has not been kept. The member can rejoin
+    /// only with a higher generation number (a counter that every restart raises).
     Closed,
-    /// The member left gracefully. It can rejoin only with a higher generation number.
+    /// The member left gracefully. It can rejoin only with a higher generation number (a counter that every restart
+    /// raises).
     Left,
     /// An operator evicted the member. After the eviction expires, the member can rejoin with a higher generation
-    /// number.
+    /// number (a counter that every restart raises).
     Evicted,
 }
 
@@ -72,8 +74,8 @@ impl Status {
         self <= Status::Suspect
     }
 
-    /// Whether the status is `Closed`, `Left` or `Evicted`. A member cannot refute these statuses with a higher
-    /// incarnation.
+    /// Whether the status is `Left`, `Evicted` or `Closed` (removed for a reason that is no longer known). A member
+    /// cannot refute these statuses by raising its incarnation number.
     pub fn is_terminal(self) -> bool {
         self >= Status::Closed
     }

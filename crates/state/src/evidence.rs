@@ -48,15 +48,17 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// The maximum number of witnesses stored. Further witnesses are dropped.
+    /// The maximum number of witnesses stored. A witness is a member that confirmed a suspicion or failure. Witnesses
+    /// beyond the maximum are dropped.
     pub const MAX: usize = 4;
 
-    /// Creates a set of witnesses from member ids.
+    /// Creates a set of witnesses from member ids. A witness is a member that confirmed a suspicion or failure.
     pub fn of(ids: impl IntoIterator<Item = MemberId>) -> Witnesses {
         Witnesses::from_prefixes(ids.into_iter().map(prefix))
     }
 
-    /// Creates a set of witnesses from id prefixes, each the first 32 bits of a member id.
+    /// Creates a set of witnesses from id prefixes. A witness is a member that confirmed a suspicion or failure. Each
+    /// prefix is the first 32 bits of a member id.
     pub fn from_prefixes(prefixes: impl IntoIterator<Item = u32>) -> Witnesses {
         let mut witnesses = Witnesses::default();
         for prefix in prefixes {
@@ -65,22 +67,24 @@ impl Witnesses {
         witnesses
     }
 
-    /// The first 32 bits of each witness's member id, in the order in which the witnesses were added.
+    /// The first 32 bits of each witness's member id, in insertion order. A witness is a member that confirmed a
+    /// suspicion or failure.
     pub fn prefixes(&self) -> &[u32] {
         &self.prefixes[..self.len()]
     }
 
-    /// Whether the given member is a witness. Only the first 32 bits of the id are compared.
+    /// Whether the given member is one of the witnesses that confirmed the suspicion or failure. Only the first 32 bits
+    /// of the id are compared.
     pub fn contains(&self, id: MemberId) -> bool {
         self.prefixes().contains(&prefix(id))
     }
 
-    /// The number of witnesses, 0 to [`Witnesses::MAX`].
+    /// The number of witnesses, 0 to [`Witnesses::MAX`]. A witness is a member that confirmed a suspicion or failure.
     pub fn len(&self) -> usize {
         self.len.into()
     }
 
-    /// Whether there are no witnesses.
+    /// Whether there are no witnesses. A witness is a member that confirmed a suspicion or failure.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -101,14 +105,15 @@ fn prefix(id: MemberId) -> u32 {
 
 /// The evidence on which a member was suspected or declared failed.
 ///
-/// Evidence does not affect which update wins a merge. If two updates have the same version, a node keeps the evidence
-/// that arrived first.
+/// Gossip updates carry this evidence, but only their version decides which update takes precedence. If two updates
+/// about a member have the same version, a node keeps the evidence that arrived first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
     /// Why the member was suspected or declared failed.
     pub reason: Reason,
-    /// How long the member had been silent when it was accused, measured from the last ack that any witness received.
-    /// Stored in whole milliseconds, up to 2^32 - 1.
+    /// How long the member had been silent when it was suspected or declared failed. The time starts at the member's
+    /// last ack to any witness. A witness is a peer that confirmed the silence. Stored in whole milliseconds, up to
+    /// 2^32 - 1 ms.
     pub last_ack_age: Duration,
     /// The members that confirmed the suspicion or failure.
     pub witnesses: Witnesses,

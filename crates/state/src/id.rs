@@ -20,10 +20,10 @@ pub enum NameError {
     /// The text is empty.
     #[error("the member name is empty; use 1 to 255 bytes")]
     Empty,
-    /// The text is too long.
+    /// The member name is longer than 255 bytes. The value is the name's length in bytes.
     #[error("the member name has {0} bytes; at most 255 are allowed")]
     TooLong(usize),
-    /// The text contains a control character.
+    /// The member name contains a control character. The value is the byte offset of that character.
     #[error("the member name has a control character at byte {0}; use printable text")]
     Control(usize),
 }
@@ -84,7 +84,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// A member's id: the 64-bit hash (XXH3) of its name. The same on every node, in every version.
+/// A member's id: the 64-bit hash (XXH3) of its name. A name has the same id on every node and in every release.
 ///
 /// Among 100,000 names, the probability of any collision is 3e-10. A node refuses a member whose id already belongs to
 /// another name, and counts the refusal.
@@ -125,12 +125,13 @@ impl fmt::Display for MemberId {
 
 /// A random, non-zero 64-bit id that identifies one start of a process.
 ///
-/// Distinguishes two processes that have the same member name and generation number.
+/// The id distinguishes two processes even if they have the same member name and the same generation (a number that
+/// increases with each restart or rejoin).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(NonZeroU64);
 
 impl Instance {
-    /// The smallest valid instance id.
+    /// The smallest valid instance id. An instance id is a random number that identifies one start of a process.
     pub const MIN: Instance = Instance(NonZeroU64::MIN);
 
     /// Converts a number into an id. Returns `None` for zero, which is not a valid id.

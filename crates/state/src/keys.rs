@@ -5,15 +5,15 @@ use std::fmt;
 /// A one-byte id of an encryption key, taken from the key's hash. The id of a real key is never 0, and is safe to
 /// publish.
 ///
-/// [`KeyId::PLAIN`] stands for frames without encryption.
+/// [`KeyId::PLAIN`] (0) is a placeholder id that marks unencrypted traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(u8);
 
 impl KeyId {
-    /// No key: the frame is not encrypted.
+    /// The placeholder id 0, which belongs to no key and marks unencrypted traffic.
     pub const PLAIN: KeyId = KeyId(0);
 
-    /// The id with this number.
+    /// Converts a number into a key id.
     pub const fn from_u8(raw: u8) -> KeyId {
         KeyId(raw)
     }
@@ -76,7 +76,8 @@ impl KeyIds {
         self.as_slice().contains(&id)
     }
 
-    /// The first id in this list that is also in every list of `others`. `None` if the lists have no key in common.
+    /// Finds the key ids that are in `self` and in every list in `others`. Returns the first such id, in the order of
+    /// `self`. Returns `None` if no id is in all the lists.
     pub fn first_common(&self, others: impl IntoIterator<Item = KeyIds>) -> Option<KeyId> {
         let mut common = [true; KeyIds::MAX];
         for other in others {

@@ -46,19 +46,20 @@ pub(crate) struct Own {
 /// Whether this node is a member of the cluster, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// This node is a member.
+    /// This node is a member of the cluster.
     Member,
     /// This node has left gracefully.
     Left,
     /// This node is not a member because it lost a name conflict to another running process with the same name.
     Displaced {
-        /// The instance id of the process that now has the name.
+        /// The instance id of the process that won the name conflict. An instance id is a random id that identifies one
+        /// start of a process.
         by: Instance,
     },
     /// An operator evicted this node. The node cannot rejoin until the eviction expires.
     Evicted,
-    /// This node is waiting before it rejoins, because it was declared failed repeatedly or its links lose too many
-    /// packets.
+    /// This node is waiting before it rejoins the cluster. Either the node was declared failed repeatedly, or its
+    /// network links lose too many packets.
     BackingOff,
 }
 

@@ -43,7 +43,7 @@ impl Time {
         self.0 as f64 / 1e6
     }
 
-    /// The time since `earlier`. Zero if `earlier` is later.
+    /// The time elapsed from the given timestamp to `self`. Zero if the given timestamp is after `self`.
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }

@@ -4,7 +4,7 @@ use crate::limits::Limits;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The key is empty or too long.
+    /// The key is empty or too long. Contains the key's length in bytes.
     #[error("the key has {0} bytes; use 1 to {max}", max = Limits::KEY_BYTES)]
     Key(usize),
     /// The key has a control character.
@@ -30,9 +30,9 @@ pub enum Error {
         "the shared maps would take {bytes} bytes, and at most {max} are allowed; delete some entries first"
     )]
     Shared {
-        /// The total size that the write would result in, in bytes.
+        /// The total size of all shared maps if the write had succeeded, in bytes.
         bytes: usize,
-        /// The maximum total size, in bytes.
+        /// The maximum total size of all shared maps, in bytes.
         max: usize,
     },
     /// This node has reached its rate limit for publishing: 64 messages in five seconds.
@@ -48,9 +48,9 @@ pub enum Error {
         "the keys of this member would take {bytes} bytes, and at most {max} are allowed; delete some first"
     )]
     Total {
-        /// The total size that the write would result in, in bytes.
+        /// The total size of this member's keys and values if the write had succeeded, in bytes.
         bytes: usize,
-        /// The maximum total size, in bytes.
+        /// The maximum total size of this member's keys and values, in bytes.
         max: usize,
     },
     /// The node has stopped, so the write would reach no other member.

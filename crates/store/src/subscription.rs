@@ -20,7 +20,7 @@ const PUBLISHERS_MIN: usize = 1_024;
 /// An item of a subscription: a message, or a notice that messages were missed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Published {
-    /// A message.
+    /// A message that a member published to the subscribed topic.
     Message {
         /// The member that published the message.
         member: Name,

@@ -28,10 +28,11 @@ pub enum Change {
         /// The key.
         key: Key,
     },
-    /// Discard all keys reported so far for this member: the member restarted, failed or left, or the reader fell too
-    /// far behind. If the member still has keys, each is then reported as a `Set` change.
+    /// Tells you to discard your copy of one member's keys. A reset occurs when that member restarts, fails or leaves.
+    /// A reset also occurs when you fall too far behind in reading changes. If the member still has keys, each key is
+    /// then reported as a `Set` change.
     Reset {
-        /// The member whose keys must be discarded.
+        /// The member's name. Discard all keys that the watch has reported for this member so far.
         member: Name,
     },
 }

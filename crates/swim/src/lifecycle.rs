@@ -95,7 +95,7 @@ pub struct Part {
     pub name: &'static str,
     /// The current number of entries.
     pub len: usize,
-    /// The maximum number of entries.
+    /// The maximum number of entries in this internal queue or table.
     pub bound: usize,
 }
 

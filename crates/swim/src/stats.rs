@@ -22,7 +22,9 @@ pub struct Stats {
     pub foreign_rejected: u64,
     /// Messages dropped because they were malformed or damaged.
     pub malformed_rejected: u64,
-    /// Membership updates dropped because they exceeded a limit.
+    /// Incoming membership updates that this node rejected, for example because the update was invalid or the member
+    /// table was full. If this node has no ban for a member, an update that marks the member as evicted is also
+    /// rejected.
     pub claims_refused: u64,
     /// Membership updates sent in reply to outdated gossip.
     pub newer_claims_sent: u64,
@@ -36,21 +38,24 @@ pub struct Stats {
     pub refutations: u64,
     /// Members that this node itself declared failed.
     pub failures_declared: u64,
-    /// Times that this node marked a member as failed at once, because fast crash detection proved that the member's
-    /// process had ended.
+    /// Times that this node marked a member as failed immediately, with proof that the member's process had ended. The
+    /// proof comes from fast crash detection: peers notice a crash when their connections to the member close.
     pub failures_proven: u64,
-    /// Times that this node agreed to watch another member for fast crash detection.
+    /// How often this node agreed to watch another member for fast crash detection. Each time, the member gave this
+    /// node a secret, called a *will*. If the member crashes, this node uses the secret as proof of the crash.
     pub wills_taken: u64,
     /// Investigations that this node started after a member missed a ping. In an investigation, the node asks the
-    /// member's other observers whether the member is alive. Only with the detector `observers`.
+    /// member's other observers (the peers that probe the member) whether the member is alive. Counted only if the
+    /// failure detector is set to `observers`.
     pub investigations: u64,
     /// Queries that this node sent to ask a peer whether another member is alive. Each recipient counts as one query.
     pub queries_sent: u64,
     /// Link tests started. In a link test, several members vote on whether a member's links lose too many packets.
     pub link_tests: u64,
-    /// Pings sent to voters to confirm that this node can still reach a quorum.
+    /// Pings that this node sent to confirm that it can still reach a quorum. The pings go to voters, the members that
+    /// count toward the quorum.
     pub quorum_pings: u64,
-    /// Times that this node received cluster-wide parameters that it cannot use.
+    /// How often this node refused a peer's cluster-wide failure detector settings as invalid or unsupported.
     pub parameters_refused: u64,
     /// Times that this node temporarily stopped suspecting other members, because it had itself been stalled or
     /// isolated.
@@ -59,11 +64,13 @@ pub struct Stats {
     pub verifications: u64,
     /// Anti-entropy exchanges that this node started by sending its member table in a datagram.
     pub exchanges_datagram: u64,
-    /// Anti-entropy exchanges that this node started with set reconciliation (sketches).
+    /// Anti-entropy exchanges that this node started by sending a sketch. A sketch is a compact summary of the member
+    /// table, used to find the entries that differ (set reconciliation).
     pub exchanges_sketch: u64,
     /// Anti-entropy exchanges that this node started over a stream.
     pub exchanges_stream: u64,
-    /// Recent membership updates sent again to peers that had missed them, as detected by comparing table hashes.
+    /// Recent membership updates that this node sent again because a peer had missed them. The node detects missed
+    /// updates by comparing hashes of the member tables.
     pub missing_updates_sent: u64,
     /// Requests for the member table that this node redirected to other members, because it had reached its rate limit
     /// for table transfers.
@@ -78,11 +85,11 @@ pub struct Stats {
     pub streams_refused: u64,
     /// Ping-reqs dropped because too many pings were pending.
     pub relays_dropped: u64,
-    /// Queries about a member's liveness that this node ignored, because the sender was not a known live member or too
-    /// many queries were pending.
+    /// Liveness queries that this node ignored. Such a query asks whether a member is alive. A query is ignored if its
+    /// sender is not a known live member, or if too many queries are pending.
     pub queries_dropped: u64,
-    /// Replies sent without their member records, because the request came from an unverified address. Anti-entropy
-    /// delivers the records later.
+    /// Replies from which this node omitted member records, because it had not verified the requester's address.
+    /// Anti-entropy delivers the records later.
     pub records_withheld: u64,
     /// Datagrams sent over streams, because UDP did not reach their recipient.
     pub datagrams_tunneled: u64,

@@ -104,7 +104,8 @@ pub struct Refuse {
 /// Why a peer refused a join or an exchange of member tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RefuseCode {
-    /// Another reason, described in the detail text. Unknown codes from newer releases also map to this variant.
+    /// A reason that has no code of its own. The `detail` text of the refusal describes the reason. Unknown codes from
+    /// newer releases also map to this variant.
     Other,
     /// The two nodes support no common protocol version.
     Protocol,

@@ -24,9 +24,10 @@ const FIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// A seed file is at most this large. A few seeds are enough to find all members.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// A source of seeds, such as the API of a cloud. Add it with [`Builder::discover`](crate::Builder::discover).
+/// A source of seed addresses, such as a cloud provider's API. Add a source with
+/// [`Builder::discover`](crate::Builder::discover).
 ///
-/// The source is used only to find members. A member that the source stops listing stays in the cluster.
+/// The source is used only to find members. A member stays in the cluster even if the source no longer lists it.
 ///
 /// ```
 /// use headcount::discovery::Discovery;

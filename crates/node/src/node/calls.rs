@@ -21,10 +21,11 @@ use crate::rpc::client::{Delivery, too_late};
 use crate::rpc::service::{Call, CallScope, Service};
 
 impl Node {
-    /// Registers the handler of a service that members can call, and replaces any previous handler of that name. Each
-    /// call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler keeps running if
-    /// its caller gives up, and is cancelled at the time limit. If this node calls its own service, the time limit does
-    /// not apply as long as the caller is waiting.
+    /// Registers the handler for a service that members can call. Replaces any previous handler for that service.
+    ///
+    /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler is cancelled
+    /// at the time limit. A caller that gives up earlier does not cancel the handler. If this node calls its own
+    /// service, the limit is extended for as long as the caller waits.
     ///
     /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
     /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
@@ -51,8 +52,8 @@ impl Node {
         });
     }
 
-    /// Like [`Node::serve`], for a service that needs the name of its caller or can fail. The caller gets the text of
-    /// the error as [`CallFailure::Failed`].
+    /// Registers a service handler like [`Node::serve`], but the handler also receives the caller's name and can return
+    /// an error. The caller receives the error's text as [`CallFailure::Failed`].
     pub fn try_serve<A, E>(
         &self,
         service: impl Into<String>,
@@ -68,13 +69,13 @@ impl Node {
         self.services().insert(service.into(), answer);
     }
 
-    /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request may have
-    /// up to 4 MiB, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
+    /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request can be up
+    /// to 4 MiB long, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
     /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
     /// Cancel safe.
     ///
-    /// While too many calls are in flight, the call waits for capacity, for up to ten protocol periods.
-    /// `docs/embedding.md` has the limits.
+    /// If too many calls are in flight, this call waits up to ten protocol periods for a free slot. `docs/embedding.md`
+    /// lists the concurrency limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
@@ -101,12 +102,13 @@ impl Node {
         self.deliver(member, service, body.into(), Delivery::default()).await
     }
 
-    /// Like [`Node::try_call`], with a deadline for the whole call, including any wait for capacity. A long deadline
-    /// does not extend the handler's own time limit.
+    /// Like [`Node::try_call`], but with a deadline for the whole call. If too many calls are in flight, the call first
+    /// waits for a free slot, and this wait counts towards the deadline. A long deadline does not extend the handler's
+    /// own time limit.
     ///
     /// # Errors
-    /// At the deadline, [`CallError::Overloaded`] if the call is still waiting for capacity, and otherwise
-    /// [`NodeError::NoAnswer`].
+    /// If the deadline expires during the wait for a slot, the error is [`CallError::Overloaded`]. If the deadline
+    /// expires at any other stage, the error is [`NodeError::NoAnswer`].
     pub async fn try_call_within(
         &self,
         member: &str,
@@ -209,8 +211,8 @@ impl Node {
 
     /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns one result per
     /// member. Returns when all members have answered or the deadline passes. The result for a member that has not
-    /// answered is [`NodeError::NoAnswer`], although its handler may have run. A call that is still waiting for
-    /// capacity gets [`CallError::Overloaded`]. Cancel safe.
+    /// answered is [`NodeError::NoAnswer`], although its handler may have run. The result is [`CallError::Overloaded`]
+    /// if the call could not start because too many calls were in flight. Cancel safe.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

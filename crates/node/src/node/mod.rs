@@ -94,8 +94,8 @@ pub struct Leave {
     /// Whether the peers have received all of this node's writes: keys, [messages](Store::publish) and entries of
     /// [shared maps](Store::map). Also true if there are no live peers.
     ///
-    /// If false, some writes may be lost: a peer did not confirm them in time, this node was no longer a member, or the
-    /// application wrote during the leave.
+    /// If false, some writes may be lost. There are three possible causes: a peer did not confirm the writes in time,
+    /// this node was no longer a member, or the application wrote more data while the node was leaving.
     pub writes_delivered: bool,
 }
 
@@ -136,8 +136,8 @@ impl Node {
         self.inner.shared.members()
     }
 
-    /// Looks up a member by name, whatever its status. Unlike [`Node::members`], the result is never older than the
-    /// latest event.
+    /// Looks up a member by name, whatever its status. The result always reflects the latest membership event, whereas
+    /// [`Node::members`] can lag slightly.
     pub fn member(&self, name: &str) -> Option<Member> {
         self.inner.shared.member(name)
     }
@@ -196,13 +196,13 @@ impl Node {
         &self.inner.store
     }
 
-    /// A stream of future events. It starts with a snapshot of the members.
+    /// Subscribes to this node's events. The stream yields a snapshot of the members first, then events as they occur.
     pub fn events(&self) -> Events {
         Events::new(self.inner.shared.subscribe(), Arc::clone(&self.inner.shared))
     }
 
-    /// Load, uptime and link measurements of the members in direct contact with this node. The handle stays up to date
-    /// and does not keep the node running.
+    /// Returns a handle for reading each member's load, uptime and network link measurements. Only members in direct
+    /// contact with this node are included. The handle stays up to date and does not keep the node running.
     pub fn contacts(&self) -> Contacts {
         Contacts::new(Arc::clone(&self.inner.shared))
     }
@@ -313,8 +313,8 @@ impl Node {
         self.inner.shared.problems.reporter()
     }
 
-    /// Whether this node is on the majority side of a network partition. It guards work that must not run on both
-    /// sides: `if node.quorum().is_majority() { .. }`. Configure [`crate::Builder::voters`] or
+    /// Whether this node is on the majority side of a network partition. Use the result to guard work that must not run
+    /// on both sides: `if node.quorum().is_majority() { .. }`. Configure [`crate::Builder::voters`] or
     /// [`crate::Builder::expected_size`] first; otherwise the node never reports a majority. [`Quorum`] describes the
     /// limitations.
     pub fn quorum(&self) -> Quorum {
@@ -341,8 +341,13 @@ impl Node {
     /// Describes what this node is still waiting for after startup, or returns `None` once the node has caught up. A
     /// rolling restart should wait for `None` before it stops the next member.
     ///
-    /// A node has caught up when it has joined, knows which members have failed, has received the shared maps, and is
-    /// in contact with every live voter. A node without peers counts as caught up, so call [`Node::wait_for`] first.
+    /// A node has caught up when all of these conditions hold:
+    /// - The node has joined the cluster and knows which members have failed.
+    /// - The node has received the shared maps of the key-value store.
+    /// - The node is in contact with every live voter. A voter is a member that counts towards the quorum.
+    /// - Either all voters are up, or the quorum can survive the loss of one more voter.
+    ///
+    /// A node without peers counts as caught up, so first wait for peers with [`Node::wait_for`].
     ///
     /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
     pub async fn catching_up(&self) -> Option<String> {
@@ -393,7 +398,7 @@ impl Node {
     }
 
     /// Replaces the seeds that were set with [`crate::Builder::seeds`]. The node retries the new seeds forever. Seeds
-    /// from a ticket or a discovery source are kept, and no member is removed.
+    /// from a ticket (join token) or a discovery source are kept, and no member is removed.
     ///
     /// # Errors
     /// [`NodeError::Setting`] if a seed is not a valid address; the old seeds then remain. [`NodeError::Stopped`] if
@@ -444,7 +449,8 @@ impl Node {
     /// kept.
     ///
     /// # Errors
-    /// The same as for [`Node::set_tags`].
+    /// Fails if the tags would exceed 256 bytes, a key is empty, or the node has stopped. See [`Node::set_tags`] for
+    /// the error variants.
     pub async fn change_tags<K: Into<String>, V: Into<String>>(
         &self,
         changes: impl IntoIterator<Item = (K, Option<V>)>,
@@ -453,8 +459,8 @@ impl Node {
         self.set_own(OwnAttributes::SomeTags(changes.collect())).await
     }
 
-    /// Sets whether the application is ready for work. This does not affect liveness: a member that
-    /// does not serve stays a member.
+    /// Sets whether the application is ready for work. This does not affect liveness: a node that is not ready for work
+    /// remains a live member of the cluster.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -499,8 +505,8 @@ impl Node {
     }
 
     /// Removes a member from the cluster, and bans its name for `duration`. The ban survives network partitions and
-    /// restarts of the member. It reaches all members within a few protocol periods, and also members that join later.
-    /// The ban is lost only if all nodes stop and no node has a state file.
+    /// restarts of the member. All members learn of the ban within a few protocol periods. Members that join later
+    /// learn of it too. The ban is lost only if all nodes stop and no node has a state file.
     ///
     /// The evicted process keeps running, and reports [`Standing::Evicted`](crate::health::Standing::Evicted). It
     /// rejoins when the ban expires, or after [`Node::unban`]. Once evicted, a failed member no longer lowers the
@@ -531,8 +537,9 @@ impl Node {
     /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
     /// Returns the names that were forgotten. Names of live members are ignored.
     ///
-    /// If any live member runs release 0.1.3 or older, each name is also banned for a minute. The cluster holds at most
-    /// 64 bans, and names that do not fit are skipped: pass those names again later.
+    /// If any live member runs release 0.1.3 or older, each forgotten name is also banned from joining for a minute.
+    /// The cluster holds at most 64 bans. If there is no room for a ban, the call skips that name. Pass the skipped
+    /// names again later.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -546,9 +553,9 @@ impl Node {
         self.inner.shared.bans.load().to_vec()
     }
 
-    /// Asks every live member whether it sees the same members as this node. [`Members::agreement`] is a cheaper
-    /// estimate. Takes one or two protocol periods, or six in a cluster of 10,000 members or more. Simultaneous callers
-    /// share one census. Cancel safe.
+    /// Runs a census: asks every live member whether it sees the same members as this node. A census takes one or two
+    /// protocol periods. With 10,000 members or more, it takes six periods. Simultaneous callers share one census. For
+    /// a cheaper estimate, use [`Members::agreement`]. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -577,13 +584,14 @@ impl Node {
     }
 
     /// Leaves the cluster gracefully, so that peers mark this node as `left` instead of `failed`. Returns by the
-    /// deadline. The node keeps answering until it is shut down. The method takes four steps:
+    /// deadline. The node keeps answering its peers until it is shut down. The method takes four steps:
     ///
-    /// 1. It waits for the running [handlers](Node::serve), for a quarter of the deadline at most.
-    /// 2. It delivers the keys, [messages](Store::publish) and entries of [shared maps](Store::map) that peers lack, for
-    ///    half the deadline at most.
+    /// 1. It waits for running [service handlers](Node::serve) to finish, for at most a quarter of the deadline.
+    /// 2. It delivers pending writes to its peers: keys of the key-value store, [messages](Store::publish), and entries
+    ///    of [shared maps](Store::map). This step takes at most half the deadline.
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
-    /// 4. If the node has ever received a call, it waits until no handler runs and no call has come for 250 ms.
+    /// 4. It waits until all handlers have finished and 250 ms have passed without a new service call. A node that has
+    ///    never received a call skips this step.
     ///
     /// Each wait for handlers (steps 1 and 4) is also capped at a handler's time limit. Delivery (step 2) spends at
     /// most one protocol period on keys, and does not wait for suspect or unreachable peers.

@@ -26,13 +26,13 @@ const QUIET: Duration = Duration::from_secs(30);
 pub struct Problem {
     /// A stable identifier for the kind of problem, in snake case, such as `maps_full`.
     pub kind: String,
-    /// The member or seed that the problem concerns. Absent if it concerns the node itself.
+    /// The member or seed that the problem concerns. `None` if the problem concerns the node itself.
     pub about: Option<String>,
-    /// The message and the remedy in one sentence.
+    /// The full description in one sentence: what is wrong, followed by the remedy if a remedy is known.
     pub text: String,
     /// What is wrong.
     pub message: String,
-    /// How to fix the problem, if a separate remedy is known.
+    /// How to fix the problem. `None` if there is no advice beyond the `message` field.
     pub remedy: Option<String>,
     /// See [`Problem::without_secrets`].
     #[serde(skip)]
@@ -128,8 +128,8 @@ impl Problem {
         "persistent_drain",
     ];
 
-    /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The kind is an identifier in
-    /// snake case, and the text says what is wrong. Add advice with [`Problem::with_remedy`].
+    /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The `kind` argument is an
+    /// identifier in snake case. The `text` argument says what is wrong. Add advice with [`Problem::with_remedy`].
     pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
         let text = text.into();
         Problem {
@@ -256,8 +256,8 @@ impl ReportedProblems {
     }
 }
 
-/// Reports one problem at a time: in the log, in [`Node::problems`](crate::Node::problems) and in the metrics. Dropping
-/// the reporter clears the problem.
+/// A handle through which the application reports one problem at a time. The problem appears in the log, in
+/// [`Node::problems`](crate::Node::problems) and in the metrics. Dropping the reporter clears the problem.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -276,8 +276,8 @@ impl ReportedProblems {
 pub struct ProblemReporter(Arc<Mutex<Option<Report>>>);
 
 impl ProblemReporter {
-    /// Sets the current problem, or clears it with `None`. The node logs when a problem of a new kind appears, and when
-    /// that problem is cleared.
+    /// Sets the current problem, or clears it with `None`. A problem is logged unless it replaces a problem of the same
+    /// kind. Clearing a problem is also logged.
     pub fn set(&self, problem: Option<Problem>) {
         match (self.replace(problem.clone(), None), problem) {
             (Some(old), Some(new)) if old.kind == new.kind => {}

@@ -39,7 +39,9 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns the handler's [`CallScope`]. Pass the scope to any other task that makes calls on behalf of the handler.
+    /// Returns the [`CallScope`] of this call's handler. The scope marks outgoing calls as nested, which means made on
+    /// behalf of a handler. Nested calls have a separate concurrency limit. If another task makes calls for the
+    /// handler, pass the scope to that task.
     pub fn scope(&self) -> CallScope {
         self.scope
     }
@@ -69,7 +71,8 @@ pub struct CallScope {
 }
 
 impl CallScope {
-    /// Runs `future`, and marks the calls that it makes as made on behalf of the handler.
+    /// Runs `future` on behalf of this scope's RPC handler. If `future` calls a service, the call counts as a nested
+    /// call made by the handler.
     pub fn run<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         SCOPE.scope(self, future)
     }

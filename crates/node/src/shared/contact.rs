@@ -15,14 +15,16 @@ pub struct Contact {
     pub load: Option<u8>,
     /// The uptime that the member last reported, in whole seconds.
     pub uptime: Option<Duration>,
-    /// Smoothed round-trip time of pings to the member. Available if the cluster uses
-    /// [`crate::config::Detector::Observers`] and this node is one of the observers that probe the member.
+    /// Smoothed round-trip time of pings to the member. Available only if the cluster uses
+    /// [`crate::config::Detector::Observers`] and this node is one of the member's observers (the peers assigned to
+    /// probe that member).
     pub round_trip: Option<Duration>,
-    /// Latency, jitter and loss of the link to the member. `None` unless this node is one of the observers that probe
-    /// the member.
+    /// Latency, jitter and loss of the link to the member. Available only if this node is one of the member's observers
+    /// (the peers assigned to probe that member).
     pub link: Option<LinkCondition>,
-    /// The suspicion level of the phi accrual failure detector, 0 to 100, for information only. `None` unless this node
-    /// is one of the observers that probe the member.
+    /// The member's suspicion level according to the phi accrual failure detector, from 0 to 100. The value is purely
+    /// informational. Available only if this node is one of the member's observers (the peers assigned to probe that
+    /// member).
     pub phi: Option<f32>,
     /// The member's early-warning score, from 0 (healthy) to 100. A score of 50 or more triggers
     /// [`crate::Event::Degrading`]. The score does not affect membership.

@@ -13,9 +13,11 @@ use crate::shared::{Shared, SharedEvent};
 
 /// A stream of cluster events. It starts with [`Event::Snapshot`].
 ///
-/// A slow reader does not slow the protocol. When its buffer is full (1,024 events by default), the oldest events are
-/// dropped and the stream yields [`Event::Gap`]. The effect of an event is visible in [`crate::Node::members`] before
-/// the event arrives. A snapshot may already reflect the first few events that follow it.
+/// A slow reader does not slow the protocol. When the reader's buffer is full (1,024 events by default), the oldest
+/// events are dropped and the stream yields [`Event::Gap`].
+///
+/// A change is visible in [`crate::Node::members`] before its event arrives. The first few events after a snapshot may
+/// report changes that are already in the snapshot.
 pub struct Events {
     shared: Arc<Shared>,
     started: bool,

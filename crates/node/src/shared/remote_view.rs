@@ -18,17 +18,18 @@ use crate::text::escape_controls;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RemoteView {
-    /// The member's name.
+    /// Name of the remote member that supplied this view.
     pub name: Name,
-    /// The hash of the live members in the remote member's view. Compare with
-    /// [`Members::view_id`](crate::Members::view_id).
+    /// A hash of the remote member's list of live members. If the hash equals this node's
+    /// [`Members::view_id`](crate::Members::view_id), both nodes see the same live members.
     pub view_id: u64,
     /// Whether the remote member has joined its cluster.
     pub joined: bool,
-    /// The remote member's member list, including failed members, sorted by name. State that is local to the remote
-    /// member, such as [`Member::is_recovering`], is not included.
+    /// All members that the remote member knows, including failed members, sorted by name. State that is local to the
+    /// remote member, such as [`Member::is_recovering`], is not included.
     pub members: Vec<Member>,
-    /// The remote member's links to the peers that it has recently heard from.
+    /// The state of the network links between the remote member and its peers. A peer is listed only if the remote
+    /// member has heard from it recently.
     pub links: Vec<RemoteLink>,
     /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is 0.1.2 or older.
     pub release: Option<String>,
@@ -43,15 +44,16 @@ struct Release {
     release: String,
 }
 
-/// The link between the member that supplied a [`RemoteView`] and one of its peers.
+/// A network link from a remote member to one of its peers, as reported in that member's [`RemoteView`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct RemoteLink {
-    /// The peer at the other end of the link.
+    /// The id of the peer. The link connects this peer to the remote member that supplied the view.
     pub member: MemberId,
-    /// Time since the remote member last heard from this peer.
+    /// Time since the remote member last heard from the peer on this link. The remote member is the member that was
+    /// asked for its view of the cluster.
     pub heard: Duration,
-    /// Quality of the link. `None` if the remote member does not ping this peer.
+    /// Quality of the link from the remote member to its peer. `None` if the remote member does not ping that peer.
     pub condition: Option<LinkCondition>,
 }
 

@@ -30,9 +30,9 @@ pub struct SharedMap {
 }
 
 impl Store {
-    /// Returns a handle to the shared map `name`. With a `lifetime`, each entry or tombstone expires that long after
-    /// its last write. With `None`, entries never expire. The lifetime is part of the map's identity, so all members
-    /// must pass the same value.
+    /// Returns a handle to the shared map with the given name. `lifetime` sets the time to live of each entry or
+    /// tombstone, counted from its last write. With `None`, entries never expire. A map is identified by both its name
+    /// and its lifetime, so all members must pass the same lifetime.
     pub fn map(&self, name: impl Into<Key>, lifetime: Option<Duration>) -> SharedMap {
         let seconds = lifetime.map_or(0, |lifetime| lifetime.as_secs().max(1));
         let lifetime_s = u32::try_from(seconds).unwrap_or(u32::MAX);
@@ -67,8 +67,8 @@ impl SharedMap {
         self.try_update(key, None, |_| Ok(Some(value.into()))).map(drop)
     }
 
-    /// Writes an entry with the timestamp `written` instead of the current time. Returns false and changes nothing if
-    /// the entry already has a later write.
+    /// Writes an entry with an explicit timestamp (the parameter `written`) instead of the current time. If the stored
+    /// entry has a newer timestamp, the method changes nothing and returns `Ok(false)`.
     ///
     /// # Errors
     /// The same as for [`SharedMap::put`]. Also fails if `written` is more than an hour in the future.
@@ -81,12 +81,13 @@ impl SharedMap {
         self.try_update(key, Some(written), |_| Ok(Some(value.into())))
     }
 
-    /// Replaces an entry with the result of `change`, which receives this node's current value, or `None` if there is
-    /// no entry. Returning `None` deletes the entry. The store is locked while `change` runs, so `change` must not
-    /// block or use the store.
+    /// Updates an entry with the closure `change`. The closure receives this node's copy of the value, or `None` if
+    /// there is no entry. It returns the new value, or `None` to delete the entry. The store is locked while the
+    /// closure runs, so the closure must neither block nor use the store.
     ///
     /// # Errors
-    /// The same as for [`SharedMap::put`].
+    /// Like [`SharedMap::put`], this method fails if the key, the value or the total size of the shared maps exceeds
+    /// its limit. It also fails if the node has stopped.
     pub fn update(
         &self,
         key: impl Into<Key>,

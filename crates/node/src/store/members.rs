@@ -20,21 +20,21 @@ pub struct MemberState {
     pub keys: Keys,
 }
 
-/// A change of the serving members: see [`Store::watch_serving`].
+/// A change to the members that are serving (ready for work). See [`Store::watch_serving`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ServingChange {
-    /// A member started serving.
+    /// A member is now serving (ready for work), and has all the keys that you passed to `Store::watch_serving`.
     Added(MemberState),
-    /// A serving member changed its keys, tags or address.
+    /// A member that is serving (ready for work) changed its keys, tags or address.
     Updated {
-        /// The member's state as the stream last reported it.
+        /// The member's previously reported state.
         previous: MemberState,
         /// The member's current state.
         current: MemberState,
     },
-    /// A member stopped serving, failed, left or restarted. Contains the state that the stream last reported for the
-    /// member.
+    /// A member failed, left, restarted, or stopped serving. Serving means ready for work. Contains the state that the
+    /// stream last reported for the member.
     Removed(MemberState),
 }
 
@@ -51,13 +51,13 @@ impl Store {
         self.inner.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()
     }
 
-    /// Returns a stream of changes to the members that are [serving](Member::is_serving) and have all `required` keys.
-    /// The stream starts with the current members. A slow reader skips intermediate states. Each check for changes
-    /// takes time proportional to the number of members.
+    /// Returns a stream that tracks which members are [serving](Member::is_serving) (able to receive work) and have
+    /// every key listed in `required`. The stream starts with the members that currently meet both conditions. A slow
+    /// reader skips intermediate states. Each check for changes takes time proportional to the number of members.
     ///
-    /// A member's keys arrive shortly after it joins. Keys set with
-    /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together, so listing one of those keys in
-    /// `required` waits for all of them.
+    /// A member's keys reach this node shortly after the member joins. All keys set with
+    /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together. To wait for all of a member's initial
+    /// keys, list any one initial key in `required`.
     pub fn watch_serving(&self, required: &[&str]) -> Changes<ServingChange> {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };

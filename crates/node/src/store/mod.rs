@@ -13,7 +13,8 @@
 //!
 //! A write returns at once, and usually reaches all live members within a few protocol periods. A disconnected member
 //! catches up when it returns. Writes fail after the node has stopped. Keys are kept in memory only, so a restarted
-//! member starts with no keys. Use tags for data that peers need as soon as they see the member, such as its role.
+//! member starts with no keys. If peers need a value as soon as they see a member, such as the member's role, use a tag
+//! instead of a key.
 //!
 //! Keys are not locks: two members can claim the same resource before either sees the other's claim.
 
@@ -146,7 +147,7 @@ impl Store {
         self.write(batch)
     }
 
-    /// Deletes one of this node's keys.
+    /// Deletes one of this node's keys. Returns the revision of this write.
     ///
     /// # Errors
     /// [`Error`] if the key is invalid or the node has stopped.
@@ -165,9 +166,9 @@ impl Store {
         self.write_keys(batch, |store, batch| store.write(now, batch))
     }
 
-    /// Compare-and-set: applies `batch` only if this node's `key` still has the `expected` revision, from
-    /// [`Store::get_with_revision`]. Pass `None` to require that the key does not exist. Returns the key's revision
-    /// after the write.
+    /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key` equals `expected`. Get
+    /// the revision from [`Store::get_with_revision`], or pass `None` to require that the key does not exist. Returns
+    /// the key's revision after the write, or `None` if the key does not exist then.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has a different revision, and the errors of [`Store::set`].
@@ -222,8 +223,8 @@ impl Store {
         all.map(|(member, key, value)| (member.clone(), key.clone(), value.clone())).collect()
     }
 
-    /// Returns a stream that yields all current keys that begin with `prefix`, and then each change to such keys. A
-    /// slow reader skips overwritten values, and never delays other readers.
+    /// Watches the keys that begin with `prefix`. The returned stream first yields all matching keys, and then each
+    /// change to a matching key. A slow reader skips overwritten values, and never delays other readers.
     pub fn watch(&self, prefix: &str) -> Changes {
         let mut watch = Watch::new(prefix);
         self.follow(move |store| watch.next(store))

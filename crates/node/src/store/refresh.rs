@@ -19,8 +19,8 @@ impl Store {
     /// those members completed before this call. Returns the names of the members that died or did not answer by the
     /// deadline.
     ///
-    /// This method opens a connection to each member, and does not refresh shared maps. It is not a lock: it skips
-    /// members that this node considers failed, although they may still be writing. Cancel safe.
+    /// This method opens a connection to each member. Shared maps are not refreshed. The barrier is not a lock. If this
+    /// node considers a member failed, the member is skipped, although it may still be writing. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
         let mut missing: BTreeSet<Name> =
             self.live_peers().iter().map(|it| it.name().clone()).collect();

@@ -6,7 +6,7 @@ use crate::store::{Changes, Store};
 
 impl Store {
     /// Publishes a message to all members that have subscribed to the topic. Returns immediately. Each member may
-    /// publish up to 64 messages in five seconds, so use this for notifications and not for bulk data.
+    /// publish up to 64 messages in five seconds, so use messages for notifications and not for bulk data.
     ///
     /// # Errors
     /// [`Error::TooFast`] if the rate limit is exceeded, and the errors of [`Store::set`]. Messages count towards the
@@ -17,9 +17,10 @@ impl Store {
         self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }
 
-    /// Subscribes to future messages on a topic. Each publisher's messages arrive once and in order. On a new node,
-    /// wait for [`Store::complete`] first, or the stream may include old messages. A received message stays readable
-    /// after its publisher fails, leaves or restarts.
+    /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order. If this node has just
+    /// started, wait for [`Store::complete`] before you subscribe. Otherwise, the stream may include old messages.
+    ///
+    /// Once a message has reached this node, you can read it even if the publisher fails, leaves or restarts.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
         let mut subscription = Subscription::new(&self.lock(), topic);
         self.follow(move |store| subscription.next(store))

@@ -17,8 +17,8 @@
 //! # }
 //! ```
 //!
-//! The same random seed gives the same events in the same order, on tokio's current-thread runtime with the paused
-//! clock. `docs/testing.md` has examples to copy.
+//! Tests are repeatable on tokio's current-thread runtime with the clock paused: the same random seed gives the same
+//! events in the same order. `docs/testing.md` has examples to copy.
 
 mod network;
 
@@ -56,7 +56,7 @@ const SEEDS_MAX: usize = 3;
 
 const PORT: u16 = 7_946;
 
-/// A cluster of nodes in memory. All of them stop when it is dropped.
+/// A cluster of nodes in memory. Dropping the cluster stops all of its nodes.
 #[derive(Debug)]
 pub struct Cluster {
     network: Network,
@@ -94,7 +94,8 @@ pub async fn freeze(node: &Node) -> Frozen {
 }
 
 impl Cluster {
-    /// Creates an empty cluster. `seed` seeds all random choices, so that a test is repeatable.
+    /// Creates an empty cluster. The `seed` argument initializes the random number generator that makes all random
+    /// choices, so a test is repeatable.
     pub fn new(seed: u64) -> Cluster {
         Cluster {
             network: Network::new(seed),
@@ -147,7 +148,7 @@ impl Cluster {
         node
     }
 
-    /// The node with this name. After a restart, this is the new node.
+    /// Returns the node with the given name. If the node has been restarted, returns the restarted node.
     ///
     /// # Panics
     /// If no node with this name was ever added.
@@ -155,7 +156,7 @@ impl Cluster {
         &self.host(name).node
     }
 
-    /// The running nodes, including frozen nodes, sorted by name.
+    /// The running nodes, sorted by name. Includes nodes that `Cluster::freeze` has paused.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.hosts.values().filter(|host| host.runs()).map(|host| &host.node)
     }
@@ -166,7 +167,7 @@ impl Cluster {
         self.node(name).shutdown().await;
     }
 
-    /// Stops a node until [`Cluster::thaw`], as a long garbage collection or `SIGSTOP` does.
+    /// Pauses a node until [`Cluster::thaw`] is called. This simulates a long garbage collection pause or `SIGSTOP`.
     pub async fn freeze(&mut self, name: &str) {
         // A frozen node reads no commands, so a second one could wait forever for room in its queue.
         if self.host(name).frozen.is_none() {
@@ -230,7 +231,7 @@ impl Cluster {
         self.change(from, to, |link| link.delay = delay);
     }
 
-    /// Ends all faults of the network: cuts, loss and delays.
+    /// Ends all simulated network faults: partitions, packet loss and delays.
     pub fn heal(&self) {
         self.network.heal();
     }
@@ -248,7 +249,8 @@ impl Cluster {
         assert!(timeout(PATIENCE, wait).await.is_ok(), "the condition did not hold within an hour");
     }
 
-    /// Waits until every running node sees exactly the running nodes as live.
+    /// Waits until the running nodes agree on the membership: each node's list of live members contains all running
+    /// nodes and no other nodes.
     ///
     /// # Panics
     /// If the nodes do not agree within an hour of simulated time.

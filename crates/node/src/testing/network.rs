@@ -62,7 +62,7 @@ pub(crate) struct Link {
     pub(crate) delay: Duration,
 }
 
-/// The transport of one node. Dropping it closes its port.
+/// One node's transport on an in-memory test network. Dropping the transport closes its simulated port.
 #[derive(Debug)]
 pub struct Memory {
     network: Network,
@@ -72,7 +72,8 @@ pub struct Memory {
 }
 
 impl Network {
-    /// A network without nodes. `seed` determines which datagrams get lost.
+    /// Creates an empty network. The random seed `seed` determines which datagrams are dropped when packet loss is
+    /// simulated.
     pub fn new(seed: u64) -> Network {
         Network(Arc::new(Mutex::new(State {
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),

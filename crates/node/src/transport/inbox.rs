@@ -35,8 +35,8 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// The number of items dropped because the queue was full, for
-    /// [`Transport::dropped`](crate::transport::Transport::dropped).
+    /// The number of items dropped because the queue was full. A custom transport should include this count in the
+    /// result of [`Transport::dropped`](crate::transport::Transport::dropped).
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
@@ -46,7 +46,7 @@ impl<T> Inbox<T> {
         self.queue().pop_front()
     }
 
-    /// Waits until there is an item. Cancel safe. Only one task may wait.
+    /// Waits until the queue contains an item. This method is cancel safe. Only one task may wait at a time.
     pub async fn ready(&self) {
         while self.queue().is_empty() {
             self.arrived.notified().await;

@@ -27,7 +27,7 @@ pub(crate) fn is_tcp_only(transport: &dyn Any) -> bool {
     transport.is::<Tcp>() || matches!(transport.downcast_ref(), Some(Sockets::Tcp(_)))
 }
 
-/// Carries datagrams and streams between this node and its peers. Peers are named by addresses.
+/// Carries datagrams and streams between this node and its peers. Peers are identified by their socket addresses.
 ///
 /// One task owns the transport. `readable` and `accept` must be cancel safe: the task waits for both at
 /// once, and drops the future that is not ready.
@@ -80,20 +80,23 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Opens a stream to a peer.
     ///
-    /// The future fails with [`io::ErrorKind::ConnectionRefused`] only if the peer's host is up and
-    /// nothing listens there. The failure detector takes that as a sign that the process is gone.
+    /// The future fails with [`io::ErrorKind::ConnectionRefused`] only if the peer's host is up and nothing listens on
+    /// the port. The failure detector treats this error as evidence that the peer's process has exited.
     fn connect(
         &self,
         to: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send + 'static;
 
-    /// Resolves to true if the peer's host rejects datagrams because nothing listens on the port. Otherwise the future
-    /// may stay pending. An implementation must send its test datagram from the socket that [`Transport::send`] uses,
-    /// because a firewall may reject packets from a new socket.
+    /// Tests whether the peer's datagram port is closed. The future resolves to true if the peer's host rejects
+    /// datagrams because nothing listens on the port. Otherwise the future may stay pending. An implementation must
+    /// send its test datagram from the socket that [`Transport::send`] uses, because a firewall may reject packets from
+    /// a new socket.
     ///
-    /// [Fast crash detection](crate::Builder::will) declares a member dead only if this returns true and
-    /// [`Transport::connect`] is then refused. A transport that sends datagrams over its connections should always
-    /// return true. The default returns false, which disables fast crash detection.
+    /// [Fast crash detection](crate::Builder::will) makes two checks before it declares a member dead. First, this
+    /// method must return true. Then the member's host must refuse a connection from [`Transport::connect`].
+    ///
+    /// If a transport sends datagrams over TCP or other connections, this method should always return true. The default
+    /// implementation returns false, which disables fast crash detection.
     fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
         std::future::ready(false)
     }

@@ -52,10 +52,11 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection for datagrams is closed after this time without one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A transport that uses only TCP. If one member of a cluster uses it, all members must.
+/// A transport that uses only TCP. If one member of a cluster uses this transport, all members must use it.
 ///
-/// If a datagram arrives on an inbound connection, its sender address identifies the connection, and is not the address
-/// that the peer listens on. The address is valid only for replies, and only while the connection is open.
+/// Datagrams also travel over TCP connections. If the peer opened the connection, a datagram's sender address
+/// identifies that connection and differs from the peer's listening address. Such a sender address is valid only for
+/// replies, and only while the connection is open.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,

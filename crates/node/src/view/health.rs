@@ -14,10 +14,11 @@ use crate::stats::Condition;
 pub struct HealthView {
     /// Name of the node.
     pub node: String,
-    /// Whether the node is part of its cluster. If not, the other fields say nothing about the cluster.
+    /// Whether the node has joined its cluster. If false, the other fields do not reflect the cluster's health.
     #[serde(default)]
     pub joined: bool,
-    /// `HEALTHY`, `DEGRADED`, `CRITICAL` or `FAILED`.
+    /// The cluster's health level, based on the fraction of members that are up: `HEALTHY`, `DEGRADED`, `CRITICAL` or
+    /// `FAILED`.
     pub level: String,
     /// Live members as a fraction of live plus failed members, 0 to 1: `present / (present + missing)`.
     pub share: f64,
@@ -25,7 +26,7 @@ pub struct HealthView {
     pub present: usize,
     /// Number of suspect members.
     pub suspect: usize,
-    /// Number of failed members that have neither returned nor been forgotten.
+    /// Number of failed members. A failed member counts until it returns or the cluster forgets it.
     pub missing: usize,
     /// The likely reason why some members are down: `members_failed`, `cut_off` (network partition) or `isolated` (this
     /// node receives nothing from any member). Null if no member is down.
@@ -36,9 +37,11 @@ pub struct HealthView {
     pub of: usize,
     /// The node's local health score (Lifeguard): 0 is healthy, higher is worse.
     pub local_health: u8,
-    /// The node's own early-warning score, from 0 (healthy) to 100.
+    /// The node's own early-warning score, from 0 (healthy) to 100 (worst). Poor links, late timers and high load raise
+    /// the score.
     pub warning: u8,
-    /// Names of the members whose early-warning score is at least 50 out of 100.
+    /// Names of the members whose health is degrading: their early-warning score is at least 50, on a scale from 0
+    /// (healthy) to 100 (worst).
     pub degrading: Vec<String>,
     /// The problems that the node has detected, with suggested remedies.
     #[serde(default)]
@@ -47,7 +50,8 @@ pub struct HealthView {
     pub contacts: Vec<ContactView>,
 }
 
-/// The load, early-warning score and link quality of one member, as a node knows them from direct contact.
+/// What a node has learned about one member from direct contact: load, link quality and early-warning score (a measure
+/// of degrading health).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ContactView {
@@ -57,7 +61,7 @@ pub struct ContactView {
     pub heard_s: f64,
     /// Load that the member reports, in percent. Null if the node has no load report from the member.
     pub load: Option<u8>,
-    /// The member's early-warning score, from 0 (healthy) to 100.
+    /// The member's early-warning score, which measures degrading health from 0 (healthy) to 100 (worst).
     pub warning: u8,
     /// Link quality. Null if the node has not pinged the member recently.
     pub link: Option<LinkView>,
@@ -73,7 +77,7 @@ pub struct LinkView {
     pub jitter_ms: f64,
     /// Fraction of recent pings that were not acknowledged in time, 0 to 1.
     pub loss: f32,
-    /// Number of pings that `loss` is measured over.
+    /// Number of recent pings used to calculate the `loss` field.
     pub samples: u32,
     /// Suspicion level of the phi accrual failure detector, 0 to 100.
     pub phi: f32,
@@ -127,7 +131,7 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 impl ContactView {
-    /// Contact data for each live member that `node` has recently heard from.
+    /// Returns the load, health and link quality of each live member that `node` has recently heard from.
     pub fn all(node: &Node, members: &Members) -> Vec<ContactView> {
         let (now, contacts) = (node.now(), node.contacts());
         let of = |member: &Member| {

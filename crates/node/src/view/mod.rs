@@ -1,5 +1,5 @@
-//! Serializable snapshots of a node's state. The `headcount` binary uses the same documents for its JSON output and
-//! HTTP API. Field names end in their unit, such as `_ms`. Later releases may add fields, but never remove any.
+//! Serializable snapshots of a node's state. The `headcount` binary uses these types for its JSON output and HTTP API.
+//! Field names end in their unit, such as `_ms`. Later releases may add fields, but never remove any.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -55,18 +55,19 @@ pub struct View {
     pub agree: usize,
     /// Number of peers that this node has recently heard from, whether or not they have the same view as this node.
     pub of: usize,
-    /// How recently this node must have heard from a peer for that peer to be included in the agreement counts, in
-    /// seconds.
+    /// The length of the comparison window, in seconds. This node compares member lists only with peers that it has
+    /// heard from within this window. The result is in the fields `View::agree` and `View::of`.
     pub window_s: f64,
     /// Number of members that are alive or suspect.
     pub live: usize,
     /// Number of members that failed and have not returned. They may be alive behind a network partition, with a
     /// different view.
     pub failed_lately: usize,
-    /// An upper bound, with 95 % confidence, on the fraction of members whose view differs from this node's. Null
-    /// unless this node has the same view as all peers that it has recently heard from.
+    /// An upper bound, with 95 % confidence, on the fraction of members whose member list differs from this node's. The
+    /// bound is based on a sample: the peers that this node has recently heard from. The bound is set only if all
+    /// sampled peers have the same member list as this node. Otherwise it is null.
     pub differing_at_most: Option<f64>,
-    /// The result of a census, which asks every live member for its view. Null unless a census was requested.
+    /// The result of a census, which asks every live member for its view. Absent unless a census was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub census: Option<CensusView>,
     /// All members, sorted by name. Failed members stay in the list until the cluster forgets them.
@@ -79,21 +80,21 @@ pub struct View {
     pub problems: Vec<Problem>,
 }
 
-/// The result of a census, which asks every live member for its view.
+/// The result of a census. In a census, this node compares member lists with every live member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CensusView {
-    /// Number of members that have the same view as the node that ran the census, including that node.
+    /// Number of members that have the same membership view as this node. The count includes this node.
     pub agree: usize,
     /// Number of members whose view differs from this node's view.
     pub differ: usize,
-    /// Number of distinct views among the members that disagree with this node.
+    /// Number of distinct membership views that the members reported, excluding this node's view.
     pub other_views: usize,
-    /// Number of members that did not answer.
+    /// Number of members that did not answer this node's request for their membership view.
     pub silent: usize,
-    /// Names of up to 16 members whose view differs from this node's view.
+    /// Names of up to 16 members that have a different member list than this node.
     pub differing: Vec<String>,
-    /// Names of up to 16 members that did not answer.
+    /// Names of up to 16 members that did not answer this node's request for their membership view.
     pub unheard: Vec<String>,
 }
 
@@ -127,32 +128,35 @@ pub struct MemberView {
     /// How long the member has had this status, in seconds.
     #[serde(default)]
     pub since_s: f64,
-    /// `starting`, `serving`, `draining` or `not_serving`.
+    /// Whether the member's application is ready for work: `starting`, `serving`, `draining` or `not_serving`.
     pub serving: String,
     /// The member's failure zone. Empty if it has none.
     pub zone: String,
     /// The member's generation, which increases when the member restarts or rejoins after a failure.
     pub generation: u64,
-    /// The SWIM incarnation number: how many suspicions the member has refuted in its current `generation`.
+    /// The SWIM incarnation number: how many suspicions the member has refuted in its current `generation`. A new
+    /// generation begins when the member restarts or rejoins after a failure.
     pub incarnation: u32,
     /// The member's tags.
     pub tags: BTreeMap<String, String>,
-    /// Why the member was suspected or declared failed. Null for any other status.
+    /// Why the member was suspected or declared failed. Null if the member's status is neither `suspect` nor `failed`.
     #[serde(default)]
     pub accusation: Option<AccusationView>,
-    /// Whether the member has just returned after a failure or repeated crashes, and should not be given work yet.
+    /// Whether the member has just returned after a failure or repeated crashes. If true, do not give the member work
+    /// yet.
     #[serde(default)]
     pub recovering: bool,
     /// The member has not been declared failed, but this node cannot reach it.
     #[serde(default)]
     pub unreachable: bool,
-    /// Whether UDP fails between this node and the member, so that they communicate only over TCP.
+    /// Whether UDP is failing between this node and the member. If true, they communicate only over TCP.
     #[serde(default)]
     pub datagrams_lost: bool,
-    /// Names of the peers that report that they cannot reach the member.
+    /// Names of the peers that report this member as unreachable.
     #[serde(default)]
     pub unreachable_from: Vec<String>,
-    /// In a name conflict, the IP address of the second process that is trying to use the same name as the member.
+    /// The IP address of another process that is trying to use this member's name. Present only during such a name
+    /// conflict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub namesake: Option<IpAddr>,
@@ -167,13 +171,15 @@ pub struct MemberView {
 pub struct ClaimView {
     /// Time since this status change, in seconds.
     pub ago_s: f64,
-    /// The new status: `suspect`, `failed`, or `alive` if the member refuted the suspicion or returned.
+    /// The new status: `suspect`, `failed` or `alive`. The value `alive` means that the member refuted a suspicion or
+    /// returned after a failure.
     pub status: String,
-    /// The member's generation at the time of this status change.
+    /// The generation number that the member had when its status changed. The generation increases each time the member
+    /// restarts, and each time it rejoins after a failure.
     pub generation: u64,
     /// The member's incarnation at the time of this status change.
     pub incarnation: u32,
-    /// Why the member was suspected or declared failed. Null for any other status.
+    /// Why the member was suspected or declared failed. Null unless the `status` field is `suspect` or `failed`.
     pub accusation: Option<AccusationView>,
 }
 
@@ -181,14 +187,16 @@ pub struct ClaimView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccusationView {
-    /// The name of the accusing member, or its id if this node does not know the name. Null if the accuser is unknown.
+    /// The name of the accuser: the member that raised the suspicion or declared the failure. If this node does not
+    /// know the name, the field holds the accuser's id. Null if the accuser is unknown.
     pub by: Option<String>,
-    /// The reason for the accusation: `silent` (no answer), `refused` (port closed) or `link` (packet loss). Null if
-    /// unknown.
+    /// Why the member was suspected or declared failed: `silent` (no answer), `refused` (port closed) or `link` (packet
+    /// loss). Null if unknown.
     pub reason: Option<String>,
-    /// Time from the member's last ack to the accusation, in seconds. Null if unknown.
+    /// Time from the member's last ack until the member was suspected or declared failed, in seconds. Null if unknown.
     pub last_ack_s: Option<f64>,
-    /// Members that confirmed the accusation, by name or id; at most four.
+    /// Names of up to four members that confirmed the suspicion or failure. If a name is unknown, the start of the
+    /// member's id appears instead.
     pub confirmed_by: Vec<String>,
 }
 
@@ -258,7 +266,7 @@ impl View {
 }
 
 impl MemberView {
-    /// The member of this name, as `node` sees it now.
+    /// Returns the named member as `node` currently sees it, or `None` if the member is unknown.
     pub fn of(node: &Node, name: &str) -> Option<MemberView> {
         let listing = node.listing();
         let member = listing.iter().find(|member| member.name().as_str() == name)?;
@@ -274,7 +282,7 @@ impl MemberView {
         about.map(|member| MemberView::new(member, &names, now)).collect()
     }
 
-    /// Labels for the conditions that apply to the member in addition to its status, such as being unreachable.
+    /// Returns labels to display next to the member's status, such as `unreachable`, `recovering` or `name conflict`.
     pub fn conditions(&self) -> Vec<&'static str> {
         [
             (self.recovering, "recovering"),
@@ -379,8 +387,8 @@ impl AccusationView {
     }
 }
 
-/// Formats a view id as 16 hexadecimal digits. A JSON number would lose bits in programs that parse
-/// numbers as floats.
+/// Formats a view id (the hash of a node's list of live members) as 16 hexadecimal digits. JSON output uses this string
+/// because a 64-bit number would lose precision in programs that parse numbers as floats.
 pub fn show_id(view_id: u64) -> String {
     format!("{view_id:016x}")
 }

@@ -5,7 +5,7 @@ use headcount_analytics::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The reliability of all members, from the history of one node.
+/// A report on the reliability of all members, based on the membership history recorded by one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ReportView {
@@ -17,7 +17,7 @@ pub struct ReportView {
     pub since_ms: Option<u64>,
     /// Total time for which the node has observed the cluster, in seconds.
     pub watched_s: f64,
-    /// Number of times that observation was interrupted because the node was stopped or isolated.
+    /// Number of periods in which the reporting node was stopped or isolated and could not observe the cluster.
     pub gaps: u64,
     /// Reliability totals for the whole cluster.
     pub cluster: ClusterReport,
@@ -37,10 +37,11 @@ pub struct ClusterReport {
     pub down: usize,
     /// Number of members that left.
     pub left: usize,
-    /// Number of members that appear in the history but have not been seen since the reporting node restarted.
+    /// Number of members that the reporting node knows only from its saved availability history. The node has not seen
+    /// these members since it restarted.
     pub unseen: usize,
-    /// Number of members in an ongoing outage. Excludes members that have been down so long that they are presumed
-    /// to be gone permanently.
+    /// Number of members in an ongoing outage. After a very long outage, a member is presumed to be gone permanently
+    /// and is no longer counted.
     pub outages_now: usize,
     /// Mean of the members' availabilities, 0 to 1.
     pub availability_mean: Option<f64>,
@@ -48,9 +49,9 @@ pub struct ClusterReport {
     pub availability_min: Option<f64>,
     /// Name of the member with the lowest availability.
     pub availability_min_member: Option<String>,
-    /// Number of members whose records were dropped because the history was full.
+    /// Number of members whose records were dropped because the node's history had reached its size limit.
     pub members_dropped: u64,
-    /// Events not recorded because the history was full.
+    /// Number of membership events that were not recorded because the node's history had reached its size limit.
     pub events_refused: u64,
     /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
     #[serde(flatten)]
@@ -72,7 +73,7 @@ pub struct MemberReport {
     /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
     #[serde(flatten)]
     pub figures: Figures,
-    /// The member's most recent events, if requested.
+    /// The member's most recent events. Empty unless the events were added with `ReportView::with_events`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<EventView>,
 }
@@ -97,7 +98,8 @@ pub struct EventView {
     pub at_ms: u64,
     /// The kind of event, such as `joined` or `failed`.
     pub event: String,
-    /// The instance id of the member's process, as 16 hexadecimal digits. Null if unknown.
+    /// The instance id: a random id that identifies one run of the member's process, as 16 hexadecimal digits. Null if
+    /// unknown.
     pub instance: Option<String>,
 }
 
@@ -121,23 +123,23 @@ pub struct Figures {
     pub suspicions: u64,
     /// Number of times that a member failed again within ten minutes of recovering.
     pub flaps: u64,
-    /// Uptime / (uptime + downtime).
+    /// Availability from 0 to 1, calculated as uptime / (uptime + downtime). Null if no time was observed.
     pub availability: Option<f64>,
     /// Mean time between failures, in seconds.
     pub mtbf_s: Option<f64>,
-    /// Number of failures on which `mtbf_s` is based.
+    /// Number of failures used to estimate the mean time between failures (`mtbf_s`).
     pub mtbf_samples: u64,
-    /// Confidence in `mtbf_s`: `none`, `low`, `medium` or `high`.
+    /// Confidence in the estimated mean time between failures (`mtbf_s`): `none`, `low`, `medium` or `high`.
     pub mtbf_confidence: String,
-    /// Lower bound of the 95 % confidence interval of `mtbf_s`.
+    /// Lower bound of the 95 % confidence interval of the mean time between failures (`mtbf_s`), in seconds.
     pub mtbf_at_least_s: Option<f64>,
-    /// Upper bound of the 95 % confidence interval of `mtbf_s`.
+    /// Upper bound of the 95 % confidence interval of the mean time between failures (`mtbf_s`), in seconds.
     pub mtbf_at_most_s: Option<f64>,
     /// Mean time to recovery, in seconds.
     pub mttr_s: Option<f64>,
-    /// Number of outages on which `mttr_s` is based.
+    /// Number of outages used to estimate the mean time to recovery (`mttr_s`).
     pub mttr_samples: u64,
-    /// Confidence in `mttr_s`: `none`, `low`, `medium` or `high`.
+    /// Confidence in the estimated mean time to recovery (`mttr_s`): `none`, `low`, `medium` or `high`.
     pub mttr_confidence: String,
     /// The longest outage, in seconds.
     pub longest_outage_s: Option<f64>,
@@ -150,7 +152,8 @@ pub struct Figures {
 }
 
 impl ReportView {
-    /// Converts the reliability report of `node` into its serializable form.
+    /// Converts a reliability report into its serializable form. The `node` argument is the name of the node that
+    /// produced the report.
     pub fn new(node: &str, report: &HistoryReport) -> ReportView {
         ReportView {
             node: node.to_owned(),
@@ -228,7 +231,8 @@ impl EventView {
 }
 
 impl Figures {
-    /// Computes the counts and estimates from the given totals.
+    /// Computes reliability figures, such as availability and mean time between failures, from the recorded totals of
+    /// uptime, downtime and failures.
     pub fn new(totals: &Totals) -> Figures {
         let Totals { failures, recoveries, restarts, suspicions, flaps, .. } = *totals;
         let (mtbf, mttr, frequency) = (totals.mtbf(), totals.mttr(), totals.frequency());

@@ -51,9 +51,10 @@ impl Batch {
 /// Identifies the write that gave a key its current value. Revisions are never reused, even after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRevision {
-    /// The instance id of the process that wrote the value.
+    /// The instance id of the process that wrote the value. An instance id is a random id that identifies one start of
+    /// a process.
     pub instance: Instance,
-    /// The revision of the write.
+    /// The sequence number of the write that gave the key its value. Each process numbers its own writes.
     pub revision: u64,
 }
 

@@ -12,15 +12,16 @@ pub const VOTERS_MAX: usize = 101;
 /// `docs/quorum.md`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Electorate {
-    /// All known members count: live members, and members that failed within the last 24 h and have not left. The
-    /// resulting verdict is only advisory, and `is_majority` is always false.
+    /// All live members and all recently failed members count towards the quorum. A failed member counts for
+    /// `Config::missing_ttl` (24 h by default). Members that have left do not count. The quorum status is only
+    /// advisory: `is_majority` always returns false.
     #[default]
     Learned,
     /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or left. Never run two
     /// processes with the same voter name at once.
     Voters(Vec<Name>),
-    /// The expected number of members, 1 to 101. A quorum is a majority of that number, whatever the members' names.
-    /// Never run more than the expected number of members at once.
+    /// The expected number of members, 1 to 101. A quorum is a majority of that number. Any member can count toward the
+    /// quorum. Never run more than the expected number of members at once.
     ExpectedSize(usize),
 }
 

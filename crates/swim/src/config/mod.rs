@@ -39,8 +39,8 @@ pub enum Detector {
     /// other observers whether they can still reach the member. The member is declared failed if no observer has
     /// received an ack within [`Config::detection_time`].
     ///
-    /// This detector is the fastest, and its detection time does not depend on the cluster size. A node that is
-    /// isolated, or whose own process has just stalled, does not suspect other members or declare them failed.
+    /// This detector is the fastest, and its detection time does not depend on the cluster size. If a node is isolated
+    /// or has just stalled, it neither suspects other members nor declares them failed.
     #[default]
     Observers,
 }
@@ -67,16 +67,16 @@ impl Detector {
 /// The anti-entropy method with which two nodes synchronize their member tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Exchange {
-    /// Sends the whole table if it fits into one datagram. Otherwise finds the differences by set reconciliation, and
-    /// falls back to sending whole tables over a stream if that fails.
+    /// Sends the whole member table if it fits into one datagram. Otherwise, the two nodes find the differences between
+    /// their tables by set reconciliation. If reconciliation fails, they send their whole tables over a stream.
     #[default]
     Auto,
-    /// Always sends the whole table: in a datagram if it fits, otherwise over a stream.
+    /// Always sends the whole member table: in a datagram if the table fits, otherwise over a stream.
     Full,
-    /// Always finds the differences by set reconciliation, using compact summaries (sketches). If reconciliation fails,
-    /// sends whole tables over a stream.
+    /// Always uses set reconciliation: two nodes compare compact summaries (sketches) of their member tables to find
+    /// the differences. If reconciliation fails, the nodes send their whole tables over a stream.
     Sketch,
-    /// Always sends whole tables over a stream.
+    /// Always sends the whole member table over a stream.
     Stream,
 }
 
@@ -101,30 +101,30 @@ impl Exchange {
     }
 }
 
-/// The configuration of the membership protocol. All members of a cluster should use the same values, and must use the
-/// same `cluster`.
+/// The configuration of the membership protocol. The `cluster` field must be the same on all members of a cluster. The
+/// other settings should also be the same.
 ///
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The id of this node's cluster. Messages from other clusters are dropped and counted.
     pub cluster: ClusterId,
-    /// The cluster's name, which is reported to nodes of other clusters that contact this node by mistake. May be
-    /// empty.
+    /// The cluster's name. If a node of another cluster contacts this node by mistake, the reply includes this name.
+    /// May be empty.
     pub cluster_name: String,
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
-    /// With [`Detector::Observers`], how long a member may be silent before it is declared failed. A member can pause
-    /// for this time minus one protocol period without being declared failed. Range: 4 to 30 protocol periods. Default:
-    /// 5 protocol periods.
+    /// How long a member may be silent before [`Detector::Observers`] declares it failed. A member's process can safely
+    /// pause for at most `detection_time` minus one protocol period. Range: 4 to 30 protocol periods. Default: 5
+    /// protocol periods.
     pub detection_time: Duration,
     /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member per period. Range:
     /// 10 ms to 60 s. Default: 1 s.
     pub period: Duration,
-    /// The upper limit of an adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
-    /// [`Config::period`]. The default equals [`Config::period`], which turns adaptation off. A larger value turns
-    /// adaptation on: the period grows towards this limit while links are healthy, and [`Config::probe_timeout`]
-    /// follows the round-trip time. The node then also sends pings twice on lossy links.
+    /// The upper limit of the adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
+    /// [`Config::period`]. By default the limit equals [`Config::period`], so the period is fixed. With a higher limit,
+    /// the period grows towards the limit while links are healthy. A higher limit also makes the node adapt
+    /// [`Config::probe_timeout`] to the round-trip time and send pings twice on lossy links.
     pub period_max: Duration,
     /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range: 1 ms to three
     /// quarters of the protocol period, which leaves time for the indirect probes. Default: half a protocol period.
@@ -134,25 +134,27 @@ pub struct Config {
     /// Scales the minimum suspicion timeout, which is `suspicion_alpha * max(1, log10 N)` protocol periods in a cluster
     /// of N members. Range: 1 to 100. Default: 5.
     pub suspicion_alpha: f64,
-    /// With the detector `lifeguard`, the timeout of an unconfirmed suspicion, as a multiple of the minimum suspicion
-    /// timeout. Range: 1 to 100. Default: 6.
+    /// The maximum suspicion timeout, as a multiple of the minimum suspicion timeout. The maximum is used until another
+    /// member confirms the suspicion. Applies to the detector `lifeguard`. Range: 1 to 100. Default: 6.
     pub suspicion_beta: f64,
-    /// With the detector `lifeguard`, the number of confirmations that reduces the suspicion timeout to its minimum.
-    /// Range: 0 to 16. Default: 3.
+    /// When this many other members have confirmed a suspicion, the suspicion timeout reaches its minimum. Applies to
+    /// the detector `lifeguard`. Range: 0 to 16. Default: 3.
     pub suspicion_confirmations: usize,
-    /// The maximum local health score. The detector `lifeguard` multiplies its timeouts by the current score plus one.
-    /// Range: 0 to 64. Default: 8.
+    /// The maximum of Lifeguard's local health score. A higher score means that this node is less healthy. The detector
+    /// `lifeguard` multiplies its timeouts by `score + 1`. Range: 0 to 64. Default: 8.
     pub local_health_max: u8,
     /// The time between gossip rounds. Range: 1 ms to one protocol period. Default: a fifth of a protocol period.
     pub gossip_interval: Duration,
     /// The fanout: each gossip round goes to this many random peers. 1 to 64, default 3.
     pub gossip_fanout: usize,
-    /// How long a failed member keeps lowering the cluster's health level. Range: from [`Config::detection_time`] to
-    /// one year. Default: 24 h.
+    /// How long a failed member counts as missing. Missing members lower the cluster's health level. Range: from
+    /// [`Config::detection_time`] to one year. Default: 24 h.
     pub missing_ttl: Duration,
-    /// The number of peers to which a node gossips each membership update, whatever the cluster size. Up to two of
-    /// these peers are the members that follow the node in id order, and the remaining peers are chosen at random.
-    /// Anti-entropy delivers any update that gossip fails to deliver. Range: 1 to 64. Default: 4.
+    /// The number of peers to which a node gossips each membership update, whatever the cluster size. A failure report
+    /// goes to two extra peers. Range: 1 to 64. Default: 4.
+    ///
+    /// The node sorts the live members by id and picks up to two peers that directly follow its own id. The remaining
+    /// peers are chosen at random. If gossip fails to deliver an update, anti-entropy delivers it.
     pub copies: u32,
     /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub exchange: Exchange,
@@ -160,15 +162,16 @@ pub struct Config {
     /// differences even if there is no other traffic. Range: one protocol period to one day. Default: 4 protocol
     /// periods.
     pub exchange_interval: Duration,
-    /// The time between attempts to reconnect to failed members and seeds. The node never stops trying. Range: one
-    /// protocol period to one day. Default: 3 protocol periods.
+    /// The time between attempts to reconnect to failed members and seeds. In larger clusters, each node tries less
+    /// often: the time is doubled at 16 peers, tripled at 24 peers, and so on. There is no limit on the number of
+    /// attempts. Range: one protocol period to one day. Default: 3 protocol periods.
     pub reconnect_interval: Duration,
     /// If a report of a member's failure is older than this, the node probes the member before it accepts the report.
     /// Range: 0 to one day. Default: 5 protocol periods.
     pub check_age: Duration,
-    /// Whether the node verifies a doubtful failure report by probing the reported member. A report is doubtful if it
-    /// is old or contradicts the node's own observations. Default true. If false, the two sides of a healed partition
-    /// declare each other dead.
+    /// Whether the node probes a member before accepting a doubtful report of that member's failure. A report is
+    /// doubtful if it is old or contradicts the node's own observations. Without these probes, the two sides of a
+    /// healed partition declare each other dead. Default: true.
     pub checks: bool,
     /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier. Intended for
     /// reproducing the results of the Lifeguard paper. Default `None`.

@@ -5,7 +5,8 @@ use headcount_state::MemberId;
 /// The result of a census, which asks every live member whether it sees the same members as this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
-    /// Number of members that have the same member list as this node. Includes this node if it is a member.
+    /// Number of members that have the same member list as this node. While this node is a member of the cluster, it
+    /// counts itself too.
     pub agree: usize,
     /// Number of members whose member list differs from this node's.
     pub differ: usize,
@@ -20,7 +21,8 @@ pub struct Census {
 }
 
 impl Census {
-    /// Number of members counted, including this node.
+    /// Number of members in the census, including this node and members that did not answer. A census asks every live
+    /// member for its membership view.
     pub fn members(&self) -> usize {
         self.agree + self.differ + self.silent
     }

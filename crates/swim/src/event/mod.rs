@@ -45,16 +45,16 @@ pub enum Event {
     Restarted(Member),
     /// Name conflict: a new process has taken over the name of a live member. Both processes may still be running.
     NameTaken {
-        /// The member record of the process that now has the name.
+        /// The member record of the new process, which took over a live member's name in a name conflict.
         member: Member,
-        /// The address of the process that previously had the name.
+        /// The member's address before a new process took over the member's name.
         from: SocketAddr,
     },
-    /// A member that rejoined after a failure has finished its waiting period, and may receive work again. See
-    /// [`Member::recovering_until`].
+    /// A member's recovery period has ended, so the member may receive application requests again. The recovery period
+    /// is a wait that begins when a member rejoins after a failure. See [`Member::recovering_until`].
     RecoveryEnded(Member),
-    /// This node cannot reach a live member, either because the link between the two is broken or because this node is
-    /// isolated. The member stays alive, but gets no work from this node.
+    /// This node cannot reach a live member. Either the link to the member is broken, or this node is isolated. The
+    /// member still counts as alive, but `Member::is_serving` returns false for it on this node.
     Unreachable(Member),
     /// A member that was unreachable from this node is reachable again.
     Reachable(Member),
@@ -69,10 +69,11 @@ pub enum Event {
     Isolated,
     /// This node is no longer isolated: it receives packets from other members again.
     Reconnected,
-    /// A network partition is likely: several members went silent at the same time, and their hosts did not refuse
-    /// connections, as they would after a process crash. A `Failed` event is also reported for each of these members.
+    /// A network partition is likely: several members went silent at the same time. A host refuses connections if only
+    /// the member's process has crashed. This node saw no refused connections. A `Failed` event is also reported for
+    /// each silent member.
     CutOff {
-        /// Number of members that went silent together.
+        /// Number of members that stopped responding at the same time, probably because of a network partition.
         lost: usize,
         /// Number of live members before the partition, including this node.
         of: usize,
@@ -82,20 +83,20 @@ pub enum Event {
     Healed {
         /// Number of members that are reachable again.
         returned: usize,
-        /// Number of members that were cut off and have not yet returned.
+        /// Number of members that became unreachable in the network partition and have not yet returned.
         missing: usize,
     },
     /// The health level of the cluster has changed.
     HealthChanged {
         /// The previous health level.
         from: HealthLevel,
-        /// The current health.
+        /// The cluster's current health, including the new health level.
         health: ClusterHealth,
     },
-    /// Early warning: a member, or this node, shows signs of degradation and may fail soon. Membership does not change.
-    /// The event is not repeated for the member until after [`Event::Steady`].
+    /// Early warning: a member (possibly this node) shows signs of degradation and may fail soon. Membership does not
+    /// change. The warning is reported once, and lasts until [`Event::Steady`] is reported for the same member.
     Degrading {
-        /// The member.
+        /// The member that shows signs of degradation.
         member: Member,
         /// The member's early-warning score, 50 to 100. Higher is worse.
         warning: u8,
@@ -105,10 +106,10 @@ pub enum Event {
     /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the two nodes may use
     /// different IP versions. The member stays alive over TCP. Both nodes report this event.
     DatagramsLost {
-        /// The member.
+        /// The member that is reachable by TCP but not by UDP.
         member: Member,
-        /// True if only the datagrams from this node to the member are lost. False if the loss affects the opposite
-        /// direction, or both.
+        /// True if datagrams are lost only from this node to the member. False if they are lost from the member to this
+        /// node, or in both directions.
         outgoing: bool,
     },
     /// This node's large datagrams are being lost, while its small datagrams arrive: the network's MTU is too small for
@@ -124,7 +125,8 @@ pub enum Event {
         /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// This node's member list differs from that of at least one peer that it has recently heard from.
+    /// This node and at least one peer have different member lists. The comparison covers only peers that this node has
+    /// recently heard from.
     Diverged {
         /// Number of peers that have the same member list as this node. Counts only peers that this node has recently
         /// heard from.
@@ -132,15 +134,15 @@ pub enum Event {
         /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// This node has lost a name conflict, and stays out of the cluster until the other process with its name has
-    /// ended. The event contains the member record of that process.
+    /// Another process uses this node's name and has won the name conflict. This node stays out of the cluster until
+    /// the winning process has ended. The event contains the winner's member record.
     Displaced(Member),
     /// Name conflict: a second process is trying to join under the name of a live member. The join cannot succeed while
     /// that member is running. A node reports this event on its first contact with the second process.
     NameWanted {
-        /// The live member that currently has the name.
+        /// The live member whose name a second process is trying to use.
         member: Member,
-        /// The IP address of the process that wants the name.
+        /// The IP address of the process that is trying to join under a live member's name.
         by: IpAddr,
     },
     /// This node has rejoined the cluster after losing a name conflict ([`Event::Displaced`]) or being evicted by an
@@ -148,10 +150,10 @@ pub enum Event {
     Returned,
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
-    /// This node still receives packets from a member that was declared failed. The member is either waiting to rejoin,
-    /// or unreachable at its advertised address. The event is reported only once per instance (process) of the member.
+    /// A member was declared failed, but this node still receives its packets. The member is either waiting to rejoin,
+    /// or unreachable at its advertised address. The event is reported only once for each run of the member's process.
     StillHeard {
-        /// The member.
+        /// The member that was declared failed but is still sending packets.
         member: Member,
         /// The source IP address of the member's datagrams.
         from: IpAddr,
@@ -161,17 +163,18 @@ pub enum Event {
     ClockDiffers {
         /// The difference between this node's clock and the peers' clocks.
         by: Duration,
-        /// Whether this node's clock is behind.
+        /// True if this node's clock is behind the clocks of most peers, and false if it is ahead.
         behind: bool,
     },
-    /// Fast crash detection has wrongly declared this node dead. The node continues with a new instance id, which peers
-    /// see as a restart, and turns fast crash detection off for itself.
+    /// Fast crash detection (`Builder::will`) has wrongly declared this node dead. The feature detects crashes by
+    /// watching for closed connections. This node turns the feature off for itself and keeps running. Peers see a
+    /// restart, because the node takes a new instance id (the random id of one process start).
     WillUsed,
-    /// No member can reach this node at its advertised address, although this node still receives their packets. Check
-    /// the advertised address and the firewall.
+    /// This node receives packets from other members, but no member can reach this node at its advertised address.
+    /// Check the advertised address and the firewall.
     ///
-    /// If this node is declared failed as a result, it delays rejoining until it receives a ping, for at most ten
-    /// minutes.
+    /// If this node is declared failed as a result, it waits for an incoming ping before rejoining. The wait lasts at
+    /// most ten minutes.
     NotReached {
         /// This node's advertised address.
         address: SocketAddr,
@@ -181,53 +184,53 @@ pub enum Event {
     BackingOff {
         /// Why this node was declared failed.
         reason: Reason,
-        /// How long this node's links must stay healthy before it rejoins.
+        /// How long this node's network links must stay healthy before the node rejoins the cluster.
         wait: Duration,
     },
     /// The cluster-wide failure detection parameters have changed. Also reported when this node joins and adopts the
     /// cluster's parameters.
     ParametersChanged {
-        /// The failure detector.
+        /// The failure detector that the cluster now uses.
         detector: Detector,
         /// How long a member may be silent before it is declared failed.
         detection_time: Duration,
-        /// The protocol period.
+        /// The protocol period after the change of the failure detector settings.
         period: Duration,
-        /// The member that changed the parameters. `None` if they were never changed, or if this node does not know
-        /// that member.
+        /// The member that changed the cluster's failure detection parameters. `None` if the parameters were never
+        /// changed, or if this node does not know that member.
         by: Option<Name>,
     },
-    /// This node's quorum verdict has changed, for example from majority to minority. Also reported when the number of
-    /// members rises above the expected cluster size, and when the number falls back to that size.
+    /// This node's quorum status (verdict) has changed, for example from majority to minority. The event also occurs
+    /// when the cluster grows beyond its expected size, and when it shrinks back to that size or below.
     QuorumChanged {
-        /// The current verdict.
+        /// This node's current quorum status, such as majority or minority.
         verdict: QuorumVerdict,
-        /// The vote counts on which the verdict is based.
+        /// The vote counts on which this node's quorum status is based.
         quorum: QuorumCount,
     },
     /// The result of an attempt to join through a seed.
     Seed {
-        /// The seed.
+        /// The address of the seed used in this join attempt.
         address: SocketAddr,
-        /// The number of live members that this node now knows, including itself, or the reason for
-        /// the failure.
+        /// On success, the number of live members that this node now knows, including itself. Otherwise, the reason why
+        /// the join failed.
         result: Result<usize, SeedError>,
     },
-    /// The result of a census.
+    /// The result of a census, in which this node asks every live member whether it has the same member list.
     Census(Census),
     /// This node's graceful leave is complete: enough peers have acknowledged it.
     Departed {
-        /// Number of peers that acknowledged.
+        /// Number of peers that acknowledged this node's graceful leave.
         acknowledged: usize,
     },
     /// An internal queue or table has reached 70 % of its capacity. The event is not repeated until usage has fallen
     /// below 50 %.
     NearlyFull {
-        /// The name of the queue or table.
+        /// The name of the internal queue or table that is nearly full.
         what: &'static str,
-        /// Number of entries.
+        /// Number of entries in the internal queue or table that is nearly full.
         len: usize,
-        /// Maximum number of entries.
+        /// Maximum number of entries that the nearly full queue or table can hold.
         bound: usize,
     },
 }
@@ -297,8 +300,8 @@ event_names! {
 }
 
 impl Event {
-    /// The member that the event is about, as it was when the event occurred. `None` if the event contains no such
-    /// member.
+    /// A snapshot of the affected member, taken when the event occurred. `None` if the event does not carry a `Member`
+    /// value.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Event::Joined(member)
@@ -347,7 +350,7 @@ pub enum SeedError {
     Rejected {
         /// The reason for the rejection, as a code.
         code: RefuseCode,
-        /// The reason as text.
+        /// Why the seed rejected the join, as text.
         detail: String,
     },
     /// This node cannot use the cluster's failure detection parameters.

@@ -20,7 +20,7 @@ const EPOCH_OF_TIME_MAX: u32 = u32::MAX - (EPOCH_STEP_MAX << 16);
 /// A ban reaches its member within this many periods.
 const BAN_PERIODS: u32 = 5;
 
-/// Why a member cannot be evicted. Nothing has changed.
+/// An error from evicting and banning a member. The failed request has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BanError {

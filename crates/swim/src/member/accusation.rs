@@ -2,21 +2,25 @@
 
 use headcount_state::{Evidence, MemberId, Status, Time};
 
-/// A status change in a member's failure history: a suspicion, a failure, or the member's refutation of either.
+/// One status change in a member's failure history. The change is either an accusation or a later outcome. An
+/// accusation means that the member was suspected or declared failed. An outcome is a refutation, a rejoin or a
+/// graceful leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    /// When the status changed, on this node's clock.
+    /// When the member's status changed, on this node's clock.
     pub at: Time,
-    /// The new status: `Suspect` or `Failed` for an accusation, `Alive` for a refutation or return, and `Left` for a
-    /// graceful leave.
+    /// The member's new status. `Suspect` or `Failed` means that a peer accused the member. `Alive` means that the
+    /// member refuted the accusation or rejoined. `Left` means that the member left gracefully.
     pub status: Status,
-    /// The member's generation at the time of this status change.
+    /// The member's generation number when its status changed. The generation increases each time the member restarts
+    /// or rejoins.
     pub generation: u64,
     /// The member's incarnation at the time of this status change.
     pub incarnation: u32,
-    /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown, or if this
-    /// entry is a refutation.
+    /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown. Also `None`
+    /// if this `Accusation` records a refutation by the member.
     pub accuser: Option<MemberId>,
-    /// The evidence for the accusation. `None` if the accuser gave none, or if this entry is a refutation.
+    /// The evidence for suspecting the member or declaring it failed. `None` if the accuser gave no evidence. Also
+    /// `None` if this `Accusation` records that the member is alive again.
     pub evidence: Option<Evidence>,
 }

@@ -127,7 +127,7 @@ impl Member {
     }
 
     /// Whether fast crash detection has proved that the member's process ended while its host stayed up. Detection
-    /// takes milliseconds, so this is briefly true even if the crashed process restarts at once.
+    /// takes only milliseconds. Even if the process restarts at once, this method returns true for a short time.
     pub fn is_proven_dead(&self) -> bool {
         self.observed.proven_dead
     }
@@ -139,8 +139,12 @@ impl Member {
         self.tags().contains_key("session")
     }
 
-    /// Whether this node may send work to the member: it is live, its application is ready, it is
-    /// not recovering, and this node can reach it.
+    /// Whether this node may send work to the member. True if all of these conditions hold:
+    ///
+    /// - The member is alive or suspect.
+    /// - The member's application is ready.
+    /// - The member is not in its recovery period, a wait after a failure or repeated crashes.
+    /// - This node can reach the member.
     pub fn is_serving(&self) -> bool {
         let ready = self.is_live() && self.serving() == Serving::Serving;
         ready && !self.is_recovering() && !self.is_unreachable()
@@ -152,22 +156,24 @@ impl Member {
         self.recovering_until().is_some()
     }
 
-    /// The end of the member's waiting period, on this node's clock. A member that rejoins after a failure receives no
-    /// work until then. `None` if the member is not waiting.
+    /// After a failure, a rejoining member may have to wait before it receives work. Returns the time at which this
+    /// wait ends, on this node's clock. Returns `None` if the member is not waiting.
     ///
-    /// The wait normally equals the detection time. It is at least 30 s if the member has crashed and restarted twice
-    /// within ten minutes. At most a tenth of the members wait at once (one member in a small cluster), so most members
-    /// receive work as soon as a partition heals.
+    /// If the member rejoins without restarting, the wait equals the failure detection time. If the member has crashed
+    /// and restarted twice within ten minutes, the wait is at least 30 s. A single restart causes no wait.
+    ///
+    /// At most a tenth of the members wait at the same time. In a small cluster, the limit is one member. Any further
+    /// members skip the wait, so most members receive work as soon as a partition heals.
     pub fn recovering_until(&self) -> Option<Time> {
         self.observed.recovering_until
     }
 
-    /// When flap damping ends for the member, on this node's clock. `None` if the member is not damped. Flap damping
-    /// keeps work away from a member that fails repeatedly.
+    /// The time at which flap damping ends for the member, on this node's clock. `None` if the member is not damped.
+    /// Flap damping keeps work away from a member that fails repeatedly.
     ///
-    /// After four outages within ten minutes, a member publishes [`Serving::Starting`] until it has run for three
-    /// minutes without an outage. Damping ends early if it would leave fewer than half of the member's pool serving.
-    /// The pool consists of the live members with the same tags and zone.
+    /// Damping starts after four outages within ten minutes, and ends after three minutes without an outage. A damped
+    /// member publishes [`Serving::Starting`]. Live members with the same tags and zone form a pool. If damping would
+    /// leave less than half of the pool serving, damping ends early.
     ///
     /// Only the damped member knows the exact end time. Other nodes estimate it from the recoveries that they observed.
     pub fn damped_until(&self) -> Option<Time> {
@@ -186,7 +192,7 @@ impl Member {
     /// - The member has not answered this node's pings for three times the detection time.
     /// - This node is isolated: all other members have been silent for the detection time.
     ///
-    /// The first two cases require the detector `observers`, and apply only to members that this node pings.
+    /// The first two cases require the `observers` failure detector, and apply only to members that this node pings.
     pub fn is_unreachable(&self) -> bool {
         self.is_live() && self.observed.unreachable
     }
@@ -197,7 +203,7 @@ impl Member {
         self.is_live() && self.observed.datagrams_lost
     }
 
-    /// The sorted ids of the peers that report this member as unreachable, although other peers can reach it.
+    /// The sorted ids of the peers that report this member as unreachable. Other peers can still reach the member.
     ///
     /// A peer reports a member as unreachable after 15 protocol periods without contact. Each peer reports at most
     /// eight members. All nodes return the same list unless more than 1,024 nodes send reports.
@@ -211,20 +217,21 @@ impl Member {
         self.observed.namesake
     }
 
-    /// The source IP address of packets that still arrive from a member that was declared failed. Such a member is
-    /// either waiting to rejoin, or unreachable at its advertised address. `None` for all other members.
+    /// If this member was declared failed but its packets still arrive, returns their source IP address. Such a member
+    /// is either waiting to rejoin, or unreachable at its advertised address. `None` for all other members.
     pub fn heard_from(&self) -> Option<IpAddr> {
         self.observed.heard_from
     }
 
-    /// The member's last eight suspicions, failures and refutations, oldest first. A node keeps this history for the
-    /// 1,024 most recently accused members.
+    /// The last eight events in which the member was suspected, was declared failed, or refuted such an accusation. The
+    /// oldest event comes first. A node keeps this history for the 1,024 most recently accused members.
     pub fn accusations(&self) -> &[Accusation] {
         self.observed.accusations.as_deref().unwrap_or_default()
     }
 
-    /// The member's generation and instance id. The pair changes when the member restarts, and may change when the
-    /// member rejoins after a failure.
+    /// The member's generation number and instance id (a random id of its process). Together they identify one
+    /// continuous stay in the cluster. The pair changes when the member restarts. It may also change when the member
+    /// rejoins after a failure.
     pub fn life(&self) -> Life {
         self.life
     }

@@ -69,12 +69,12 @@ impl Members {
         self.iter().filter(|member| member.is_serving())
     }
 
-    /// Live members whose tag `key` has this value.
+    /// Iterates over the live members that have the tag `key` set to `value`.
     pub fn with_tag<'a>(&'a self, key: &str, value: &str) -> impl Iterator<Item = &'a Member> {
         self.live().filter(move |member| member.tags().get(key).is_some_and(|v| v == value))
     }
 
-    /// The member of this name, in any status.
+    /// Looks up a member by name, whatever its status.
     pub fn get(&self, name: &str) -> Option<&Member> {
         let at = self.list.binary_search_by(|member| member.name().as_str().cmp(name)).ok()?;
         self.list.get(at)
@@ -95,14 +95,16 @@ impl Members {
         self.live
     }
 
-    /// A hash of the live members' names, generations, instance ids and addresses. Nodes with equal hashes see the same
-    /// live members. A suspicion does not change the hash.
+    /// A hash of the live members' names, addresses, generation numbers and instance ids. A restart gives a member a
+    /// new generation number and instance id. Nodes with equal hashes see the same live members. A suspicion does not
+    /// change the hash.
     pub fn view_id(&self) -> u64 {
         self.view_id
     }
 
     /// Counts the peers that this node has recently heard from, and how many of those peers have the same member list
-    /// as this node. Refreshed twice per protocol period. To ask every member, run a census.
+    /// as this node. Refreshed twice per protocol period. To compare member lists with every live member, use
+    /// `Node::census`.
     pub fn agreement(&self) -> Agreement {
         self.agreement
     }

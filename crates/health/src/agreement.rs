@@ -22,8 +22,8 @@ pub struct Agreement {
     /// Number of failed members. A failed member is counted until it rejoins, leaves, or is forgotten (by an operator
     /// or after a timeout). Failed members may be alive behind a partition, with a different member list.
     pub failed: usize,
-    /// The maximum age of the heartbeats that this node uses to compare member lists. The value is ten protocol periods
-    /// or this node's uptime, whichever is shorter.
+    /// This node compares its member list only with peers that sent a heartbeat within this time window. The window is
+    /// ten protocol periods or this node's uptime, whichever is shorter.
     pub window: Duration,
 }
 

@@ -61,7 +61,7 @@ pub enum MissingCause {
     /// to have ended.
     Failed,
     /// A network partition is likely, so the failed members may still be running. Most of them went silent at the same
-    /// time. After a process crash, their hosts would refuse connections, but this node saw no such refusals.
+    /// time. Process crashes are unlikely, because this node saw no refused connections.
     CutOff,
     /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
     /// unknown.
@@ -82,7 +82,7 @@ impl MissingCause {
 /// Cluster health as seen by one node.
 ///
 /// A failed member lowers the health until the member rejoins or leaves, or until `missing_ttl` has passed (24 hours by
-/// default). The member still counts as failed if its tombstone in the member table expires earlier.
+/// default). Until then, the member counts as failed even if it is no longer in the member table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the

@@ -17,12 +17,12 @@ use headcount_state::Time;
 /// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// All known members count as voters. During a network partition, each side may forget the other side's members and
-    /// then count itself as the majority. The quorum verdict is therefore only advisory, and `is_majority` is always
-    /// false.
+    /// All known members count as voters. This cannot prevent split brain: during a network partition, each side may
+    /// forget the other side's members. `Quorum::is_majority` is therefore always false. `Quorum::verdict` is only
+    /// advisory, and may report a majority on both sides.
     #[default]
     Learned,
-    /// A configured list of voters.
+    /// The voters are the members in a configured list of names.
     Voters,
     /// A configured cluster size. Every member counts as a voter.
     ExpectedSize,
@@ -49,12 +49,12 @@ pub enum QuorumVerdict {
     /// This node can reach some voters (members that count towards the quorum), but not a strict majority. If a
     /// partition splits the voters exactly in half, both sides are minorities.
     Minority,
-    /// A strict majority of the voters has answered.
+    /// More than half of the voters have recently answered this node's pings.
     Majority,
 }
 
 impl QuorumVerdict {
-    /// The verdict in lower case. The text is the same in all releases.
+    /// The variant's name in lower case, such as `majority`. The names never change between releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             QuorumVerdict::Lost => "lost",
@@ -89,7 +89,7 @@ pub struct QuorumCount {
     pub basis: Basis,
     /// Number of voters heard, including the node itself if it counts.
     pub heard: usize,
-    /// Number of voters.
+    /// Total number of voters, whether or not they answer.
     pub of: usize,
     /// Number of members known beyond the expected size; 0 with any other basis. If it is above 0,
     /// no node has a majority, because the operator's promise is broken.

@@ -185,8 +185,9 @@ impl Builder {
     /// new cluster start at once and must find each other before they begin work. A restarted node does not wait if its
     /// [state file](Builder::state_file) lists peers.
     ///
-    /// Default: 0. With 0 or 1, the node is ready as soon as it has found any other member. The value 1 also lets the
-    /// node start a new cluster alone in one special case: every seed is a host name that resolves to the node itself.
+    /// Default: 0. With 0 or 1, a joining node is ready as soon as it has found another member. The two values differ
+    /// only if the seeds are host names that all resolve to this node. In that case, 1 starts a new cluster, and 0
+    /// keeps waiting for another member.
     pub fn bootstrap_expect(mut self, members: usize) -> Builder {
         self.bootstrap_expect = members;
         self
@@ -195,8 +196,8 @@ impl Builder {
     /// Sets the ticket, a join token that contains encryption keys and seeds. The ticket's seeds are added to
     /// [`Builder::seeds`]. All nodes use the same ticket, including the first node. Keep it secret.
     ///
-    /// A node that other hosts can reach needs a ticket or an encryption key, unless [`Builder::plain`] turns
-    /// encryption off. A node on a loopback address needs none of these settings.
+    /// If other hosts can reach the node, set a ticket or an encryption key, or turn encryption off with
+    /// [`Builder::plain`]. On a loopback address, encryption is optional.
     pub fn ticket(mut self, text: impl Into<String>) -> Builder {
         self.keys.ticket = Some(Secret(text.into()));
         self
@@ -258,7 +259,7 @@ impl Builder {
         self
     }
 
-    /// The failure detector, the same on all members. Default: [`Detector::Observers`].
+    /// Sets the failure detector. All members must use the same detector. Default: [`Detector::Observers`].
     pub fn detector(mut self, detector: Detector) -> Builder {
         self.config.detector = detector;
         self
@@ -278,7 +279,7 @@ impl Builder {
     }
 
     /// Sets the protocol period (the probe interval): 10 ms to 60 s, default 1 s. Use the same value on all members.
-    /// This also rescales the intervals that depend on the period, and sets the detection time to five periods.
+    /// This also resets the intervals that depend on the period, and sets the failure detection time to five periods.
     pub fn period(mut self, period: Duration) -> Builder {
         self.config = self.config.with_period(period);
         self
@@ -350,17 +351,16 @@ impl Builder {
         self
     }
 
-    /// Sets a key in the [store](crate::store) before this node joins. Peers receive all keys that are set this way in
+    /// Writes a key to the [key-value store](crate::store) before this node joins. All initial keys reach each peer in
     /// one atomic batch. See [`Store::watch_serving`](crate::store::Store::watch_serving).
     pub fn initial_key(mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> Builder {
         self.initial_keys.batch.set(key, value);
         self
     }
 
-    /// Stores a number that identifies this process. The node writes the number to the key-value store under `key`,
-    /// [before it joins](Builder::initial_key). The number is the process's start time in Unix milliseconds, as decimal
-    /// text. It never changes while the process runs. In contrast, a member's generation number can increase when the
-    /// member rejoins.
+    /// Publishes a number that identifies this process: its start time in Unix milliseconds, as decimal text. The node
+    /// writes the number to the key-value store under `key`, [before it joins](Builder::initial_key). Unlike the
+    /// member's generation, this number never changes while the process runs.
     ///
     /// A restarted member stores a larger number. A [state file](Builder::state_file) guarantees this even if the clock
     /// was set back. For that guarantee, the previous process must have run for ten seconds or shut down cleanly.

@@ -68,13 +68,13 @@ pub enum NodeError {
          host that reaches {address} can read and change the member list"
     )]
     NoKey {
-        /// The address that the node would have advertised to other members if it had started.
+        /// The address that the node was about to advertise to other members.
         address: SocketAddr,
     },
     /// The operating system's random number generator failed.
     #[error("cannot get random numbers from the operating system: {0}")]
     Randomness(String),
-    /// This node knows no member of this name.
+    /// No member with the given name is known to this node.
     #[error("no member is called {0}")]
     UnknownMember(String),
     /// Another member does not answer.
@@ -124,8 +124,8 @@ pub enum CallError {
         /// Why the service call failed.
         failure: CallFailure,
     },
-    /// The called member closed the connection without giving a reason. The service's handler may have run. Members
-    /// that run an older release close the connection in three cases: an unknown service, a handler panic, or overload.
+    /// The called member closed the connection without giving a reason. The service's handler may have run. If the
+    /// member runs an older Headcount release, the cause may be an unknown service, a handler panic, or overload.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The name of the called member.

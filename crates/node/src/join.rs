@@ -25,7 +25,7 @@ pub struct JoinReport {
 pub struct SeedReport {
     /// The seed as passed to [`crate::Node::join`].
     pub seed: String,
-    /// The address tried; `None` if the seed has not been resolved.
+    /// The address that this node tried to join through. `None` if the seed's host name was not resolved.
     pub address: Option<SocketAddr>,
     /// The result of the attempt to join through this seed address.
     pub outcome: SeedOutcome,

@@ -225,9 +225,11 @@ impl Node {
     /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The stream first
     /// reports the current assignment, as a change from an empty assignment. The stream does not keep the node running.
     ///
-    /// If you read the stream slowly, several changes are merged into one. The old and new assignments may then have
-    /// the same members. If you fall too far behind, the stream [misses membership events](Event::Gap). The next change
-    /// then reports that every replica needs a new copy of its keys.
+    /// If you read the stream slowly, several changes are merged into one. For example, if a member leaves and returns,
+    /// you may get one change with the same members before and after.
+    ///
+    /// If you fall too far behind, the stream [misses membership events](Event::Gap) and cannot tell which replicas
+    /// kept their data. The next change then reports that every replica needs a new copy of its keys.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

@@ -33,7 +33,7 @@ impl QuorumSnapshot {
 ///
 /// Voters are the members that count toward the quorum. At most one side of a network partition has a majority of the
 /// voters. Each node pings the voters periodically, and holds a lease while a strict majority of them answers. The
-/// lease lasts for the detection time, counted from when the node sent those pings.
+/// lease starts when the node sends the pings, and lasts for the failure detection time.
 ///
 /// After a partition begins, [`Quorum::is_majority`] therefore turns false on the minority side within the detection
 /// time (5 s by default). On the majority side it stays true.
@@ -94,8 +94,10 @@ impl Quorum {
 
     /// Whether this node has a majority of the voters at the moment of this call. Answers from a majority give this
     /// node a lease, which lasts for the failure detection time (5 s by default). The result is false once the lease
-    /// has expired, even if the node's background task is stalled. Always false with [`Basis::Learned`], which cannot
-    /// guarantee a majority.
+    /// has expired, even if the node's background task is stalled.
+    ///
+    /// If no voter list or expected cluster size is configured ([`Basis::Learned`]), the result is always false,
+    /// because the node may not know all members.
     pub fn is_majority(&self) -> bool {
         self.snapshot.counted.is_majority(self.clock.now())
     }
@@ -112,9 +114,10 @@ impl Quorum {
         self.snapshot.counted.basis
     }
 
-    /// Number of voters that have answered this node within the failure detection time (5 s by default). If this node
-    /// is a voter, it also counts itself once it has been running for the detection time. If neither a list of voters
-    /// nor an expected cluster size is configured, the result is the number of live members.
+    /// Number of voters that have answered this node within the failure detection time (5 s by default). Voters are the
+    /// members that count toward the quorum. A voter includes itself once its uptime reaches the detection time.
+    ///
+    /// If neither voters nor an expected cluster size are configured, returns the number of live members.
     pub fn heard(&self) -> usize {
         self.snapshot.counted.heard
     }
@@ -129,8 +132,9 @@ impl Quorum {
         self.snapshot.counted.need()
     }
 
-    /// Number of known members in excess of the expected cluster size. While this number is above 0, no node has a
-    /// majority. Always 0 if no expected size is configured.
+    /// Number of known members in excess of the expected cluster size. Always 0 if no expected size is configured.
+    /// Extra members could give both sides of a partition a majority. As a safeguard, this node reports no majority
+    /// while the number is above 0.
     pub fn excess(&self) -> usize {
         self.snapshot.counted.excess
     }
@@ -146,8 +150,9 @@ impl Quorum {
 
     /// Names of the voters that have not answered this node within the failure detection time (5 s by default).
     ///
-    /// If this node is a voter, its own name is in the list until its uptime reaches the detection time. The list is
-    /// always empty unless voters or an expected cluster size are configured.
+    /// A newly started voter cannot vote until its uptime reaches the detection time. Until then, it can be listed even
+    /// if it answers. This also applies to this node. The list is always empty unless voters or an expected cluster
+    /// size are configured.
     pub fn silent(&self) -> &[String] {
         &self.snapshot.silent
     }

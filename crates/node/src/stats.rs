@@ -28,7 +28,7 @@ pub struct NodeStats {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CallStats {
-    /// Outgoing calls that had to wait for capacity, at this node or at the called member.
+    /// Outgoing calls that had to wait because this node or the called member had too many calls in flight.
     pub waited: u64,
     /// Outgoing calls that timed out or were cancelled while waiting for a free slot. A call must wait if this node or
     /// the called member has too many calls in flight.
@@ -132,10 +132,10 @@ pub struct Condition {
     /// This node's early-warning score, from 0 (healthy) to 100. Poor network links, timers that fire late and high
     /// load raise the score. The score does not affect membership.
     pub warning: u8,
-    /// Whether this node is unreachable at its advertised address. True if no member can reach that address, even
-    /// though this node still receives packets from other members.
+    /// True if no member can reach this node at its advertised address. The node still receives some packets, such as
+    /// replies to its own pings. The likely cause is a wrong advertised address or a firewall.
     pub not_reached: bool,
-    /// Whether this process's timers fire so late that the host is probably short of CPU.
+    /// Whether this process's timers are firing late. Late timers usually mean that the host is short of CPU.
     pub late: bool,
     /// Whether this node's large datagrams are lost while small datagrams arrive, which suggests an MTU problem.
     pub loses_large_datagrams: bool,

@@ -44,8 +44,7 @@ pub enum Status {
     Alive,
     /// The member did not answer probes. It can still refute the suspicion.
     Suspect,
-    /// The member was declared dead. It may rejoin with a higher generation number (a counter that every restart
-    /// raises).
+    /// The member was declared dead. It may rejoin, even without a restart. Rejoining raises its generation number.
     Failed,
     /// The member is no longer in the cluster, and the reason for its removal has not been kept. The member can rejoin
     /// only with a higher generation number (a counter that every restart raises).

@@ -8,7 +8,7 @@ use crate::id::MemberId;
 /// Why a member is suspected or declared dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// The member answered no probe.
+    /// The member did not answer any probe.
     Silent,
     /// The member's host refused a TCP connection: the host is up, but no process listens on the member's port.
     Refused,
@@ -105,8 +105,8 @@ fn prefix(id: MemberId) -> u32 {
 
 /// The evidence on which a member was suspected or declared failed.
 ///
-/// Gossip updates carry this evidence, but only their version decides which update takes precedence. If two updates
-/// about a member have the same version, a node keeps the evidence that arrived first.
+/// The evidence travels in gossip updates, but does not affect which update takes precedence. If two updates about a
+/// member have the same version, a node keeps the evidence that arrived first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
     /// Why the member was suspected or declared failed.

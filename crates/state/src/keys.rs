@@ -45,11 +45,11 @@ impl KeyIds {
     /// The maximum number of ids, including [`KeyId::PLAIN`].
     pub const MAX: usize = 7;
 
-    /// The key ids of a member without encryption: only [`KeyId::PLAIN`].
+    /// A list that contains only [`KeyId::PLAIN`]. A member has this list if it does not use encryption.
     pub const PLAIN: KeyIds = KeyIds { ids: [KeyId::PLAIN; KeyIds::MAX], len: 1 };
 
-    /// Creates a list from the given ids, without duplicates and truncated to [`KeyIds::MAX`] entries. Empty input
-    /// gives [`KeyIds::PLAIN`].
+    /// Creates a list from the given ids. Drops duplicates, and keeps at most [`KeyIds::MAX`] ids. If no ids are given,
+    /// returns [`KeyIds::PLAIN`], which means no encryption.
     pub fn new(ids: impl IntoIterator<Item = KeyId>) -> KeyIds {
         let mut all = KeyIds { len: 0, ..KeyIds::PLAIN };
         for id in ids {

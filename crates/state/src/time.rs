@@ -15,7 +15,7 @@ pub struct Time(u64);
 impl Time {
     /// The origin of the clock, from which all instants are measured.
     pub const ZERO: Time = Time(0);
-    /// The latest instant, for deadlines that never come.
+    /// The largest possible time. Use it to mean "no deadline".
     pub const MAX: Time = Time(u64::MAX);
 
     /// Creates a timestamp from a number of microseconds since the monotonic clock's zero point (`Time::ZERO`).

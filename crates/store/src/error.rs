@@ -7,7 +7,7 @@ pub enum Error {
     /// The key is empty or too long. Contains the key's length in bytes.
     #[error("the key has {0} bytes; use 1 to {max}", max = Limits::KEY_BYTES)]
     Key(usize),
-    /// The key has a control character.
+    /// The key contains a control character.
     #[error("the key has a control character; use printable text")]
     Control,
     /// The value is too long.
@@ -30,7 +30,7 @@ pub enum Error {
         "the shared maps would take {bytes} bytes, and at most {max} are allowed; delete some entries first"
     )]
     Shared {
-        /// The total size of all shared maps if the write had succeeded, in bytes.
+        /// The refused write would have raised the total size of all shared maps to this many bytes.
         bytes: usize,
         /// The maximum total size of all shared maps, in bytes.
         max: usize,
@@ -48,7 +48,7 @@ pub enum Error {
         "the keys of this member would take {bytes} bytes, and at most {max} are allowed; delete some first"
     )]
     Total {
-        /// The total size of this member's keys and values if the write had succeeded, in bytes.
+        /// The refused write would have raised the size of this member's keys and values to this many bytes.
         bytes: usize,
         /// The maximum total size of this member's keys and values, in bytes.
         max: usize,

@@ -28,7 +28,7 @@ pub enum Published {
         content: Bytes,
     },
     /// Some of a publisher's messages were missed, because the subscriber was too slow or this node was disconnected.
-    /// The missed messages may belong to any topic.
+    /// A publisher uses one message sequence for all topics, so the missed messages may belong to other topics.
     Missed {
         /// The member that published the missed messages.
         member: Name,

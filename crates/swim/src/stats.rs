@@ -22,9 +22,8 @@ pub struct Stats {
     pub foreign_rejected: u64,
     /// Messages dropped because they were malformed or damaged.
     pub malformed_rejected: u64,
-    /// Incoming membership updates that this node rejected, for example because the update was invalid or the member
-    /// table was full. If this node has no ban for a member, an update that marks the member as evicted is also
-    /// rejected.
+    /// Incoming membership updates that this node rejected. For example, the update was invalid, or the member table
+    /// was full. An update that marks a member as evicted is accepted only if this node knows of the operator's ban.
     pub claims_refused: u64,
     /// Membership updates sent in reply to outdated gossip.
     pub newer_claims_sent: u64,
@@ -41,8 +40,8 @@ pub struct Stats {
     /// Times that this node marked a member as failed immediately, with proof that the member's process had ended. The
     /// proof comes from fast crash detection: peers notice a crash when their connections to the member close.
     pub failures_proven: u64,
-    /// How often this node agreed to watch another member for fast crash detection. Each time, the member gave this
-    /// node a secret, called a *will*. If the member crashes, this node uses the secret as proof of the crash.
+    /// Times that this node agreed to watch another member for fast crash detection. A member gives each watcher a
+    /// secret, called a *will*. The watcher reveals the secret only after a crash, so peers accept it as proof.
     pub wills_taken: u64,
     /// Investigations that this node started after a member missed a ping. In an investigation, the node asks the
     /// member's other observers (the peers that probe the member) whether the member is alive. Counted only if the
@@ -91,7 +90,7 @@ pub struct Stats {
     /// Replies from which this node omitted member records, because it had not verified the requester's address.
     /// Anti-entropy delivers the records later.
     pub records_withheld: u64,
-    /// Datagrams sent over streams, because UDP did not reach their recipient.
+    /// Datagrams that this node sent over TCP, because the recipient could not be reached by UDP.
     pub datagrams_tunneled: u64,
     /// Datagrams that could not be tunneled over TCP, because no connection was available in time.
     pub tunnel_dropped: u64,

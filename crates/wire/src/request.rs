@@ -167,7 +167,7 @@ fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallFailure {
-    /// The member has no service of this name. The call had no effect.
+    /// The called member does not offer the requested service. The call had no effect.
     #[error("is unknown there; check its name, or try again when the member serves it")]
     UnknownService,
     /// The service panicked.

@@ -25,7 +25,7 @@ impl Node {
     ///
     /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler is cancelled
     /// at the time limit. A caller that gives up earlier does not cancel the handler. If this node calls its own
-    /// service, the limit is extended for as long as the caller waits.
+    /// service, the handler may run past the limit while the caller is still waiting.
     ///
     /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
     /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
@@ -74,8 +74,8 @@ impl Node {
     /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
     /// Cancel safe.
     ///
-    /// If too many calls are in flight, this call waits up to ten protocol periods for a free slot. `docs/embedding.md`
-    /// lists the concurrency limits.
+    /// If too many calls are in flight, this call waits for a free slot. The wait is limited to ten protocol periods or
+    /// five seconds, whichever is longer. `docs/embedding.md` lists the concurrency limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
@@ -103,8 +103,8 @@ impl Node {
     }
 
     /// Like [`Node::try_call`], but with a deadline for the whole call. If too many calls are in flight, the call first
-    /// waits for a free slot, and this wait counts towards the deadline. A long deadline does not extend the handler's
-    /// own time limit.
+    /// waits for a free slot, and this wait counts towards the deadline. The handler has a separate time limit (10 s by
+    /// default), which a longer deadline does not extend.
     ///
     /// # Errors
     /// If the deadline expires during the wait for a slot, the error is [`CallError::Overloaded`]. If the deadline

@@ -349,7 +349,7 @@ impl Node {
     ///
     /// A node without peers counts as caught up, so first wait for peers with [`Node::wait_for`].
     ///
-    /// Each call asks up to eight peers, and takes three seconds at most. Cancel safe.
+    /// To check the shared maps, each call contacts up to eight peers. A call takes three seconds at most. Cancel safe.
     pub async fn catching_up(&self) -> Option<String> {
         if !self.is_ready() {
             return Some("it has not joined its cluster".to_owned());
@@ -537,9 +537,9 @@ impl Node {
     /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
     /// Returns the names that were forgotten. Names of live members are ignored.
     ///
-    /// If any live member runs release 0.1.3 or older, each forgotten name is also banned from joining for a minute.
-    /// The cluster holds at most 64 bans. If there is no room for a ban, the call skips that name. Pass the skipped
-    /// names again later.
+    /// Releases up to 0.1.3 can forget a member only through a ban. If any live member runs such a release, each
+    /// forgotten name is also banned for a minute. The cluster holds at most 64 bans. If there is no room for a ban,
+    /// the call skips that name. Pass the skipped names again later.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -593,8 +593,8 @@ impl Node {
     /// 4. It waits until all handlers have finished and 250 ms have passed without a new service call. A node that has
     ///    never received a call skips this step.
     ///
-    /// Each wait for handlers (steps 1 and 4) is also capped at a handler's time limit. Delivery (step 2) spends at
-    /// most one protocol period on keys, and does not wait for suspect or unreachable peers.
+    /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most one protocol period
+    /// on keys, and does not wait for suspect or unreachable peers.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         let (Inner { shared, store, requester, .. }, start) =
             (&*self.inner, tokio::time::Instant::now());

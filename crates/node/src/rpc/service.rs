@@ -71,8 +71,8 @@ pub struct CallScope {
 }
 
 impl CallScope {
-    /// Runs `future` on behalf of this scope's RPC handler. If `future` calls a service, the call counts as a nested
-    /// call made by the handler.
+    /// Runs `future` and marks its RPC calls as nested, which means made on behalf of a running service handler.
+    /// Nested calls have a separate concurrency limit, which prevents deadlocks between handlers.
     pub fn run<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         SCOPE.scope(self, future)
     }

@@ -50,8 +50,7 @@ struct Release {
 pub struct RemoteLink {
     /// The id of the peer. The link connects this peer to the remote member that supplied the view.
     pub member: MemberId,
-    /// Time since the remote member last heard from the peer on this link. The remote member is the member that was
-    /// asked for its view of the cluster.
+    /// Time since the queried member last heard from its peer at the other end of this link.
     pub heard: Duration,
     /// Quality of the link from the remote member to its peer. `None` if the remote member does not ping that peer.
     pub condition: Option<LinkCondition>,

@@ -39,7 +39,7 @@ impl Store {
         SharedMap { store: self.clone(), name: MapName { name: name.into(), lifetime_s } }
     }
 
-    /// The shared maps that have entries.
+    /// Returns all shared maps that are not empty.
     pub fn maps(&self) -> Vec<SharedMap> {
         let store = self.lock();
         store.maps().map(|name| SharedMap { store: self.clone(), name: name.clone() }).collect()

@@ -45,7 +45,7 @@ impl Store {
         Some(MemberState::of(&self.inner.shared.member(name)?, &store))
     }
 
-    /// A consistent snapshot of all members, in any status, each with the keys that this node has received from it.
+    /// A consistent snapshot of all members, in any status, with this node's copy of each member's key-value pairs.
     pub fn snapshot(&self) -> Vec<MemberState> {
         let store = self.lock();
         self.inner.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()

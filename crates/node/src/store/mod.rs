@@ -210,7 +210,8 @@ impl Store {
         self.lock().get(member, key).cloned()
     }
 
-    /// The value of a live member's key, and its revision for [`Store::write_if`].
+    /// Returns the value and the revision of a live member's key. Pass the revision to [`Store::write_if`] for a
+    /// compare-and-set.
     pub fn get_with_revision(&self, member: &str, key: &str) -> Option<(Bytes, KeyRevision)> {
         let store = self.lock();
         Some((store.get(member, key)?.clone(), store.revision(MemberId::of(member), key)?))
@@ -239,8 +240,8 @@ impl Store {
     }
 
     /// Waits until this node has received all keys and shared maps of its peers. This usually takes a few round trips
-    /// after the join, and longer if there is much data. If all members have only just started, the wait ends ten
-    /// seconds after the join. Cancel safe.
+    /// after the join, and longer if there is much data. In a new cluster, no peer can confirm yet that the data is
+    /// complete, so the wait lasts until about ten seconds after the join. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.

@@ -19,8 +19,10 @@ impl Store {
     /// those members completed before this call. Returns the names of the members that died or did not answer by the
     /// deadline.
     ///
-    /// This method opens a connection to each member. Shared maps are not refreshed. The barrier is not a lock. If this
-    /// node considers a member failed, the member is skipped, although it may still be writing. Cancel safe.
+    /// The barrier is not a lock, and does not cover shared maps. It skips failed members, although they may still be
+    /// writing behind a network partition.
+    ///
+    /// This method opens a connection to each live member. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
         let mut missing: BTreeSet<Name> =
             self.live_peers().iter().map(|it| it.name().clone()).collect();

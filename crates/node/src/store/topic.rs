@@ -9,8 +9,8 @@ impl Store {
     /// publish up to 64 messages in five seconds, so use messages for notifications and not for bulk data.
     ///
     /// # Errors
-    /// [`Error::TooFast`] if the rate limit is exceeded, and the errors of [`Store::set`]. Messages count towards the
-    /// size limit of this node's keys.
+    /// [`Error::TooFast`] if the rate limit is exceeded. The errors of [`Store::set`] also apply: messages are stored
+    /// as keys, so they count towards the size limit of this node's keys.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         self.check_running()?;
         let now = self.inner.clock.now();

@@ -95,8 +95,9 @@ pub trait Transport: Send + Sync + 'static {
     /// [Fast crash detection](crate::Builder::will) makes two checks before it declares a member dead. First, this
     /// method must return true. Then the member's host must refuse a connection from [`Transport::connect`].
     ///
-    /// If a transport sends datagrams over TCP or other connections, this method should always return true. The default
-    /// implementation returns false, which disables fast crash detection.
+    /// If a transport sends datagrams over connections such as TCP, there is no datagram port to test. Always return
+    /// true in that case, so that the second check alone decides. The default implementation returns false, which
+    /// disables fast crash detection.
     fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
         std::future::ready(false)
     }

@@ -54,9 +54,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A transport that uses only TCP. If one member of a cluster uses this transport, all members must use it.
 ///
-/// Datagrams also travel over TCP connections. If the peer opened the connection, a datagram's sender address
-/// identifies that connection and differs from the peer's listening address. Such a sender address is valid only for
-/// replies, and only while the connection is open.
+/// Datagrams also travel over TCP connections. If a datagram arrives on an inbound connection, its sender address is
+/// not the peer's listening address. Use the sender address only for replies, and only while that connection is open.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,

@@ -12,7 +12,7 @@ use crate::stats::Condition;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HealthView {
-    /// Name of the node.
+    /// Name of the node that produced this snapshot.
     pub node: String,
     /// Whether the node has joined its cluster. If false, the other fields do not reflect the cluster's health.
     #[serde(default)]
@@ -33,7 +33,8 @@ pub struct HealthView {
     pub cause: Option<String>,
     /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from, whether or not they have the same view as this node.
+    /// Number of peers whose member lists this node has compared with its own, using their recent heartbeats. The
+    /// `agree` field says how many of these lists match.
     pub of: usize,
     /// The node's local health score (Lifeguard): 0 is healthy, higher is worse.
     pub local_health: u8,
@@ -84,7 +85,7 @@ pub struct LinkView {
 }
 
 impl HealthView {
-    /// The health that `node` sees now.
+    /// Returns the cluster's current health, as seen by `node`.
     pub fn of(node: &Node) -> HealthView {
         let (health, members) = (node.health(), node.members());
         let Condition { local_health, warning, ready, .. } = node.condition();

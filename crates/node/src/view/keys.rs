@@ -15,7 +15,7 @@ pub struct KeysView {
     pub keys: Vec<KeyView>,
 }
 
-/// How widely one encryption key is installed and used.
+/// The rollout status of one encryption key: how many members have the key, and how many encrypt with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyView {

@@ -41,7 +41,7 @@ pub use report::{ClusterReport, EventView, Figures, MemberReport, OutageView, Re
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct View {
-    /// Name of the node.
+    /// Name of the node that produced this snapshot.
     pub node: String,
     /// Name of the cluster. Empty if unknown.
     #[serde(default)]
@@ -49,11 +49,13 @@ pub struct View {
     /// Whether the node is part of its cluster. If not, `problems` says why, and the other fields may be out of date.
     #[serde(default)]
     pub joined: bool,
-    /// Hash of the live members, 16 hexadecimal digits. Equal views have equal ids.
+    /// A hash of the list of live members, as 16 hexadecimal digits. Nodes that see the same members have the same
+    /// hash.
     pub view_id: String,
     /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from, whether or not they have the same view as this node.
+    /// Number of peers that this node has recently heard from. The field `agree` counts how many of these peers see the
+    /// same live members as this node.
     pub of: usize,
     /// The length of the comparison window, in seconds. This node compares member lists only with peers that it has
     /// heard from within this window. The result is in the fields `View::agree` and `View::of`.
@@ -63,9 +65,9 @@ pub struct View {
     /// Number of members that failed and have not returned. They may be alive behind a network partition, with a
     /// different view.
     pub failed_lately: usize,
-    /// An upper bound, with 95 % confidence, on the fraction of members whose member list differs from this node's. The
-    /// bound is based on a sample: the peers that this node has recently heard from. The bound is set only if all
-    /// sampled peers have the same member list as this node. Otherwise it is null.
+    /// Estimates what fraction of the members have a different member list than this node. The value is an upper bound
+    /// with 95 % confidence. Recently heard peers serve as the sample. Null if the sample is empty, or if any sampled
+    /// peer has a different list.
     pub differing_at_most: Option<f64>,
     /// The result of a census, which asks every live member for its view. Absent unless a census was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -88,7 +90,7 @@ pub struct CensusView {
     pub agree: usize,
     /// Number of members whose view differs from this node's view.
     pub differ: usize,
-    /// Number of distinct membership views that the members reported, excluding this node's view.
+    /// How many different member lists the census found, not counting this node's own list.
     pub other_views: usize,
     /// Number of members that did not answer this node's request for their membership view.
     pub silent: usize,
@@ -146,7 +148,7 @@ pub struct MemberView {
     /// yet.
     #[serde(default)]
     pub recovering: bool,
-    /// The member has not been declared failed, but this node cannot reach it.
+    /// True if this node cannot reach the member, although the member has not been declared failed.
     #[serde(default)]
     pub unreachable: bool,
     /// Whether UDP is failing between this node and the member. If true, they communicate only over TCP.
@@ -169,7 +171,7 @@ pub struct MemberView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClaimView {
-    /// Time since this status change, in seconds.
+    /// How long ago the member's status changed, in seconds.
     pub ago_s: f64,
     /// The new status: `suspect`, `failed` or `alive`. The value `alive` means that the member refuted a suspicion or
     /// returned after a failure.
@@ -177,7 +179,7 @@ pub struct ClaimView {
     /// The generation number that the member had when its status changed. The generation increases each time the member
     /// restarts, and each time it rejoins after a failure.
     pub generation: u64,
-    /// The member's incarnation at the time of this status change.
+    /// The member's SWIM incarnation number when its status changed.
     pub incarnation: u32,
     /// Why the member was suspected or declared failed. Null unless the `status` field is `suspect` or `failed`.
     pub accusation: Option<AccusationView>,
@@ -187,8 +189,8 @@ pub struct ClaimView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccusationView {
-    /// The name of the accuser: the member that raised the suspicion or declared the failure. If this node does not
-    /// know the name, the field holds the accuser's id. Null if the accuser is unknown.
+    /// The name of the accuser: the member that raised the suspicion or declared the failure. If this node knows only
+    /// the accuser's id, the field holds the id. Null if this node knows neither the name nor the id.
     pub by: Option<String>,
     /// Why the member was suspected or declared failed: `silent` (no answer), `refused` (port closed) or `link` (packet
     /// loss). Null if unknown.

@@ -2,11 +2,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
 
-/// The quorum as one node sees it.
+/// One node's quorum status: whether the node can reach a majority of the voters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QuorumView {
-    /// Name of the node.
+    /// Name of the node that produced this snapshot.
     pub node: String,
     /// Whether the node can reach a majority of the voters: `majority`, `minority` or `lost`. The value `lost` means
     /// that no other voter has answered recently, or that the node is not a cluster member.
@@ -20,7 +20,7 @@ pub struct QuorumView {
     /// Number of voters that answered the node's pings within the detection time. The detection time is how long a
     /// member may be silent before it is declared failed.
     pub heard: usize,
-    /// Number of voters.
+    /// Total number of voters, whether or not they answer.
     pub of: usize,
     /// Number of voters that form a majority.
     pub need: usize,
@@ -34,7 +34,7 @@ pub struct QuorumView {
 }
 
 impl QuorumView {
-    /// The quorum that `node` sees now.
+    /// Returns the current quorum status of `node`.
     pub fn of(node: &Node) -> QuorumView {
         let quorum = node.quorum();
         QuorumView {

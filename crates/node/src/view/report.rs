@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ReportView {
-    /// Name of the node that recorded the history.
+    /// Name of the node that produced this report.
     pub node: String,
     /// When the report was made, in Unix milliseconds.
     pub at_ms: u64,
-    /// When the node began to record history, in Unix milliseconds. Null if it has not begun.
+    /// When the reporting node began to record membership events, in Unix milliseconds. Null if recording has not
+    /// begun.
     pub since_ms: Option<u64>,
     /// Total time for which the node has observed the cluster, in seconds.
     pub watched_s: f64,
-    /// Number of periods in which the reporting node was stopped or isolated and could not observe the cluster.
+    /// Number of gaps in the recorded history. A gap occurs while the reporting node is stopped or isolated.
     pub gaps: u64,
     /// Reliability totals for the whole cluster.
     pub cluster: ClusterReport,
@@ -29,7 +30,7 @@ pub struct ReportView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterReport {
-    /// Number of members in the reporting node's history, in any state.
+    /// Number of members that the report covers, whatever their status.
     pub members: usize,
     /// Number of members that are up.
     pub up: usize,
@@ -53,7 +54,7 @@ pub struct ClusterReport {
     pub members_dropped: u64,
     /// Number of membership events that were not recorded because the node's history had reached its size limit.
     pub events_refused: u64,
-    /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
+    /// Reliability figures: failure counts, uptime, downtime, and estimates such as availability.
     #[serde(flatten)]
     pub figures: Figures,
 }
@@ -70,7 +71,7 @@ pub struct MemberReport {
     pub since_ms: u64,
     /// The member's ongoing outage, if any.
     pub outage: Option<OutageView>,
-    /// Failure counts, uptime and downtime, and the reliability estimates derived from them.
+    /// Reliability figures: failure counts, uptime, downtime, and estimates such as availability.
     #[serde(flatten)]
     pub figures: Figures,
     /// The member's most recent events. Empty unless the events were added with `ReportView::with_events`.
@@ -84,9 +85,9 @@ pub struct MemberReport {
 pub struct OutageView {
     /// When the outage began, in Unix milliseconds.
     pub since_ms: u64,
-    /// How long the node has observed the outage, in seconds.
+    /// For how many seconds the reporting node has observed this outage.
     pub seen_s: f64,
-    /// Whether the node saw the outage begin.
+    /// Whether the reporting node was observing the cluster when the outage began.
     pub witnessed: bool,
 }
 
@@ -103,11 +104,11 @@ pub struct EventView {
     pub instance: Option<String>,
 }
 
-/// Failure counts, uptime and downtime, and the reliability estimates derived from them.
+/// Reliability figures: failure counts, uptime, downtime, and estimates such as availability.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Figures {
-    /// Observed uptime plus downtime, in seconds.
+    /// The total observed time, in seconds: the sum of uptime and downtime.
     pub observed_s: f64,
     /// Observed uptime, in seconds.
     pub up_s: f64,

@@ -13,8 +13,9 @@ pub const VOTERS_MAX: usize = 101;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Electorate {
     /// All live members and all recently failed members count towards the quorum. A failed member counts for
-    /// `Config::missing_ttl` (24 h by default). Members that have left do not count. The quorum status is only
-    /// advisory: `is_majority` always returns false.
+    /// `Config::missing_ttl` (24 h by default). Members that have left do not count. This setting cannot prevent split
+    /// brain, because the sides of a long partition forget each other. `Quorum::is_majority` therefore always returns
+    /// false, and `Quorum::verdict` is only advisory.
     #[default]
     Learned,
     /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or left. Never run two

@@ -58,7 +58,7 @@ impl Detector {
         }
     }
 
-    /// The detector with this name.
+    /// Looks up a failure detector by name. Returns `None` if the name is unknown.
     pub fn from_name(name: &str) -> Option<Detector> {
         Detector::ALL.into_iter().find(|detector| detector.as_str() == name)
     }
@@ -153,8 +153,8 @@ pub struct Config {
     /// The number of peers to which a node gossips each membership update, whatever the cluster size. A failure report
     /// goes to two extra peers. Range: 1 to 64. Default: 4.
     ///
-    /// The node sorts the live members by id and picks up to two peers that directly follow its own id. The remaining
-    /// peers are chosen at random. If gossip fails to deliver an update, anti-entropy delivers it.
+    /// Up to two of these peers are the node's successors: the next live members in id order. The remaining peers are
+    /// chosen at random. If gossip fails to deliver an update, anti-entropy delivers it.
     pub copies: u32,
     /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
     pub exchange: Exchange,
@@ -186,8 +186,8 @@ pub struct Config {
     pub memberlist_retransmit: Option<u32>,
     /// The maximum size of a datagram in bytes, excluding IP and UDP headers. Range: 512 to 65,507. Default: 1,400.
     pub datagram_budget: usize,
-    /// Which members count towards a quorum. With the default, [`Electorate::Learned`], the node never reports a
-    /// majority.
+    /// Which members count towards a quorum. The default, [`Electorate::Learned`], counts all known members. This
+    /// default cannot prevent split brain, so it makes `Quorum::is_majority` always false.
     pub electorate: Electorate,
     /// The size limits and retention times of the member table.
     pub limits: Limits,
@@ -254,8 +254,9 @@ impl Config {
         }
     }
 
-    /// Sets the detection time, from 800 ms to 150 s. The protocol period becomes a fifth of the detection time,
-    /// clamped to between 200 ms and 5 s. Also resets every interval whose default depends on the protocol period.
+    /// Sets how long a member may be silent before it is declared failed, from 800 ms to 150 s. The protocol period
+    /// becomes a fifth of this time, clamped to between 200 ms and 5 s. Also resets every interval whose default
+    /// depends on the protocol period.
     pub fn with_detection_time(self, detection_time: Duration) -> Config {
         Config { detection_time, ..self.with_period(period_for(detection_time)) }
     }

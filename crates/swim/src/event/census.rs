@@ -10,9 +10,9 @@ pub struct Census {
     pub agree: usize,
     /// Number of members whose member list differs from this node's.
     pub differ: usize,
-    /// Number of distinct member lists among the members that disagree with this node.
+    /// How many different member lists the census found, not counting this node's own list.
     pub other_views: usize,
-    /// Number of members that did not answer, or joined too late to be asked.
+    /// Number of members that did not answer the census. Includes members that joined too late to be asked.
     pub silent: usize,
     /// The ids of up to 16 members whose member list differs from this node's, sorted.
     pub differing: Vec<MemberId>,

@@ -45,9 +45,9 @@ pub enum Event {
     Restarted(Member),
     /// Name conflict: a new process has taken over the name of a live member. Both processes may still be running.
     NameTaken {
-        /// The member record of the new process, which took over a live member's name in a name conflict.
+        /// The new process that took over a live member's name.
         member: Member,
-        /// The member's address before a new process took over the member's name.
+        /// The address of the member's previous process, which lost the name conflict.
         from: SocketAddr,
     },
     /// A member's recovery period has ended, so the member may receive application requests again. The recovery period
@@ -69,9 +69,9 @@ pub enum Event {
     Isolated,
     /// This node is no longer isolated: it receives packets from other members again.
     Reconnected,
-    /// A network partition is likely: several members went silent at the same time. A host refuses connections if only
-    /// the member's process has crashed. This node saw no refused connections. A `Failed` event is also reported for
-    /// each silent member.
+    /// A network partition is likely: several members went silent at the same time. Process crashes are unlikely,
+    /// because the members' hosts did not answer with "connection refused". A `Failed` event is also reported for each
+    /// silent member.
     CutOff {
         /// Number of members that stopped responding at the same time, probably because of a network partition.
         lost: usize,
@@ -140,9 +140,9 @@ pub enum Event {
     /// Name conflict: a second process is trying to join under the name of a live member. The join cannot succeed while
     /// that member is running. A node reports this event on its first contact with the second process.
     NameWanted {
-        /// The live member whose name a second process is trying to use.
+        /// The existing member in this name conflict.
         member: Member,
-        /// The IP address of the process that is trying to join under a live member's name.
+        /// The IP address of the second process, which is trying to join with a name that is already in use.
         by: IpAddr,
     },
     /// This node has rejoined the cluster after losing a name conflict ([`Event::Displaced`]) or being evicted by an
@@ -179,8 +179,8 @@ pub enum Event {
         /// This node's advertised address.
         address: SocketAddr,
     },
-    /// This node was declared failed and is waiting to rejoin. Either its links are losing packets, or no member can
-    /// reach the node. The node rejoins once its links have stayed healthy for the time given in `wait`.
+    /// This node was declared failed and is waiting to rejoin. Either its network links are losing packets, or no
+    /// member can reach it. The field `wait` says how long the links must stay healthy before the node rejoins.
     BackingOff {
         /// Why this node was declared failed.
         reason: Reason,
@@ -194,14 +194,14 @@ pub enum Event {
         detector: Detector,
         /// How long a member may be silent before it is declared failed.
         detection_time: Duration,
-        /// The protocol period after the change of the failure detector settings.
+        /// The protocol period that the cluster now uses.
         period: Duration,
         /// The member that changed the cluster's failure detection parameters. `None` if the parameters were never
         /// changed, or if this node does not know that member.
         by: Option<Name>,
     },
-    /// This node's quorum status (verdict) has changed, for example from majority to minority. The event also occurs
-    /// when the cluster grows beyond its expected size, and when it shrinks back to that size or below.
+    /// This node's quorum status has changed, for example from majority to minority. If an expected cluster size is
+    /// configured, the event also occurs when the cluster starts or stops exceeding that size.
     QuorumChanged {
         /// This node's current quorum status, such as majority or minority.
         verdict: QuorumVerdict,
@@ -228,9 +228,9 @@ pub enum Event {
     NearlyFull {
         /// The name of the internal queue or table that is nearly full.
         what: &'static str,
-        /// Number of entries in the internal queue or table that is nearly full.
+        /// The current number of entries in the internal queue or table.
         len: usize,
-        /// Maximum number of entries that the nearly full queue or table can hold.
+        /// The capacity of the internal queue or table, in entries.
         bound: usize,
     },
 }

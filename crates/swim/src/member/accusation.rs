@@ -15,10 +15,10 @@ pub struct Accusation {
     /// The member's generation number when its status changed. The generation increases each time the member restarts
     /// or rejoins.
     pub generation: u64,
-    /// The member's incarnation at the time of this status change.
+    /// The member's SWIM incarnation number when its status changed.
     pub incarnation: u32,
     /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown. Also `None`
-    /// if this `Accusation` records a refutation by the member.
+    /// if this `Accusation` records that the member is alive again.
     pub accuser: Option<MemberId>,
     /// The evidence for suspecting the member or declaring it failed. `None` if the accuser gave no evidence. Also
     /// `None` if this `Accusation` records that the member is alive again.

@@ -156,8 +156,8 @@ impl Member {
         self.recovering_until().is_some()
     }
 
-    /// After a failure, a rejoining member may have to wait before it receives work. Returns the time at which this
-    /// wait ends, on this node's clock. Returns `None` if the member is not waiting.
+    /// The time at which the member's recovery wait ends, on this node's clock. `None` if the member is not waiting.
+    /// The wait keeps work away from a member that has just rejoined and might fail again.
     ///
     /// If the member rejoins without restarting, the wait equals the failure detection time. If the member has crashed
     /// and restarted twice within ten minutes, the wait is at least 30 s. A single restart causes no wait.
@@ -172,8 +172,8 @@ impl Member {
     /// Flap damping keeps work away from a member that fails repeatedly.
     ///
     /// Damping starts after four outages within ten minutes, and ends after three minutes without an outage. A damped
-    /// member publishes [`Serving::Starting`]. Live members with the same tags and zone form a pool. If damping would
-    /// leave less than half of the pool serving, damping ends early.
+    /// member has the serving state [`Serving::Starting`]. Damping ends early if less than half of the member's pool
+    /// would be left serving. The pool consists of all live members with the same tags and zone.
     ///
     /// Only the damped member knows the exact end time. Other nodes estimate it from the recoveries that they observed.
     pub fn damped_until(&self) -> Option<Time> {
@@ -206,7 +206,7 @@ impl Member {
     /// The sorted ids of the peers that report this member as unreachable. Other peers can still reach the member.
     ///
     /// A peer reports a member as unreachable after 15 protocol periods without contact. Each peer reports at most
-    /// eight members. All nodes return the same list unless more than 1,024 nodes send reports.
+    /// eight members. A node keeps reports from at most 1,024 peers. Up to that limit, all nodes return the same list.
     pub fn unreachable_from(&self) -> &[MemberId] {
         &self.observed.reporters
     }

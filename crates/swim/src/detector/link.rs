@@ -26,6 +26,9 @@ const ARRIVALS: u16 = 100;
 /// A latency difference below the detection time divided by this means nothing: 10 ms of 5 s.
 const NEGLIGIBLE_FRACTION: u32 = 500;
 
+/// An ack that is this many times faster than the mean ends a slow phase.
+const RECOVERED_FACTOR: u32 = 8;
+
 /// One link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LinkRecord {
@@ -94,6 +97,15 @@ impl LinkRecord {
         }
         self.trend.answered(answer.took);
         answer.count(&mut self.meter);
+    }
+
+    /// Discards the measurements of a slow link if an ack `took` far less time. An observer pings a member only every
+    /// eight periods, so the mean would keep the timeouts long for minutes.
+    pub(super) fn end_slow_phase(&mut self, took: Duration, timing: &Timing) {
+        let is_fast = self.meter.round_trip().mean() > Some(took * RECOVERED_FACTOR);
+        if is_fast && self.timeout(timing) > timing.ceiling() {
+            self.meter = LinkMeter::default();
+        }
     }
 
     pub(super) fn unanswered(&mut self) {

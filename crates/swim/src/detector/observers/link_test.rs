@@ -269,10 +269,10 @@ impl FailureDetector {
             measurement.acked_late = measurement.acked_late.map(|count| count + 1);
             return;
         }
-        // The earlier pings were sent before this node knew that the link needs a tunnel, so they are sent again.
+        // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
         if by_tunnel && measurement.acked == 0 {
             measurement.unanswered.drain(..place);
-            measurement.sent -= place as u32;
+            measurement.acked_late = measurement.acked_late.map(|count| count + place as u32);
         }
         measurement.acked += 1;
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);

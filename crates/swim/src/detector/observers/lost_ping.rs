@@ -270,6 +270,9 @@ impl FailureDetector {
         if is_tunneled && took <= timeout {
             self.records.unanswered(id);
         }
+        if !by_stream {
+            self.records.entry(id).link.end_slow_phase(took, &self.timing);
+        }
         self.records.answered(id, Answer { sent, took, timeout, by_stream });
         let lost = self.records.link(id).datagrams_lost_in_a_row();
         if by_stream && lost > 0 {

@@ -60,8 +60,8 @@ pub enum MissingCause {
     /// The members that are down have probably crashed. Either they failed one at a time, or their processes are known
     /// to have ended.
     Failed,
-    /// A network partition is likely, so the failed members may still be running. Most of them went silent at the same
-    /// time. Process crashes are unlikely, because this node saw no refused connections.
+    /// The failed members may still be running behind a network partition. Two signs suggest a partition rather than
+    /// crashes: at least half of these members went silent at the same time, and this node saw no refused connections.
     CutOff,
     /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
     /// unknown.

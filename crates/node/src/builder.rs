@@ -358,12 +358,12 @@ impl Builder {
         self
     }
 
-    /// Publishes a number that identifies this process: its start time in Unix milliseconds, as decimal text. The node
-    /// writes the number to the key-value store under `key`, [before it joins](Builder::initial_key). Unlike the
-    /// member's generation, this number never changes while the process runs.
+    /// Publishes this process's start time, so that other members can detect a restart. [Before it
+    /// joins](Builder::initial_key), the node writes the time to the key-value store under `key`, in Unix milliseconds
+    /// as decimal text. The value never changes while the process runs, and increases with each restart.
     ///
-    /// A restarted member stores a larger number. A [state file](Builder::state_file) guarantees this even if the clock
-    /// was set back. For that guarantee, the previous process must have run for ten seconds or shut down cleanly.
+    /// If the clock was set back, the value increases only under two conditions: the node has a [state
+    /// file](Builder::state_file), and the previous process ran for ten seconds or shut down cleanly.
     pub fn process_number_key(mut self, key: impl Into<Key>) -> Builder {
         self.initial_keys.process_number = Some(key.into());
         self

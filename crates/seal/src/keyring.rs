@@ -50,7 +50,7 @@ pub enum KeyListError {
     /// The key list has no keys. Add a key, or add the word `plain` to allow unencrypted traffic.
     #[error("has no key; `headcount keygen` prints one")]
     Empty,
-    /// There are too many keys.
+    /// There are too many keys. Contains the number of keys in the list.
     #[error("has {0} keys, and at most {KEYS_MAX} are allowed; remove the oldest")]
     TooMany(usize),
     /// Two keys have the same id.

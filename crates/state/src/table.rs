@@ -36,8 +36,8 @@ pub struct Limits {
     /// After a member's tombstone expires, the node keeps a small record of the member in order to reject stale
     /// updates. This is the maximum number of these records. Default 65,536.
     pub graves: usize,
-    /// How long a node still rejects stale updates about a removed member. The time starts when the member's tombstone
-    /// expires. During this time, the node keeps only a small record of the member. Default 24 hours.
+    /// After a removed member's tombstone expires, the node keeps a smaller record in order to reject stale updates.
+    /// This setting is how long the record is kept. Default 24 hours.
     pub grave_ttl: Duration,
     /// The maximum number of failed members that a node keeps trying to reconnect to. Default 1,024.
     pub roster: usize,

@@ -47,7 +47,7 @@ pub enum Event {
     NameTaken {
         /// The new process that took over a live member's name.
         member: Member,
-        /// The address of the member's previous process, which lost the name conflict.
+        /// The member's old address. Two processes claimed the member's name, and the process at this address lost.
         from: SocketAddr,
     },
     /// A member's recovery period has ended, so the member may receive application requests again. The recovery period

@@ -37,8 +37,8 @@ impl Agreement {
         self.heard > 0 && self.agree == self.heard
     }
 
-    /// Whether this comparison of member lists may cover only part of the cluster. True if any member counts as failed,
-    /// because that member could be alive behind a partition.
+    /// Whether this comparison of member lists may cover only part of the cluster. True if any member is marked as
+    /// failed. Such a member could still be running behind a network partition.
     pub fn is_partial(&self) -> bool {
         self.failed > 0
     }

@@ -57,8 +57,8 @@ impl fmt::Display for HealthLevel {
 /// The likely reason why some members are down, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
-    /// The members that are down have probably crashed. Either they failed one at a time, or their processes are known
-    /// to have ended.
+    /// The members that are down have probably crashed. A network partition is unlikely: they failed at different
+    /// times, or their processes are known to have ended.
     Failed,
     /// The failed members may still be running behind a network partition. Two signs suggest a partition rather than
     /// crashes: at least half of these members went silent at the same time, and this node saw no refused connections.
@@ -86,7 +86,7 @@ impl MissingCause {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the
-    /// rejoined members have stayed up for twice the failure detection time.
+    /// failed members have rejoined and stayed up for twice the failure detection time.
     pub level: HealthLevel,
     /// Number of members that are alive or suspect, this node included. The count is 1 while this node is isolated
     /// (receives no packets from any member).

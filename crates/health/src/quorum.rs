@@ -24,7 +24,7 @@ pub enum Basis {
     Learned,
     /// The voters are the members in a configured list of names.
     Voters,
-    /// A configured cluster size. Every member counts as a voter.
+    /// The majority is calculated from the configured cluster size. Every member counts as a voter.
     ExpectedSize,
 }
 

@@ -132,8 +132,8 @@ pub struct Condition {
     /// This node's early-warning score, from 0 (healthy) to 100. Poor network links, timers that fire late and high
     /// load raise the score. The score does not affect membership.
     pub warning: u8,
-    /// True if no member can reach this node at its advertised address. The node still receives some packets, such as
-    /// replies to its own pings. The likely cause is a wrong advertised address or a firewall.
+    /// True if this node gets replies to its own pings, but no member can initiate contact at this node's advertised
+    /// address. The likely cause is a wrong advertised address or a firewall.
     pub not_reached: bool,
     /// Whether this process's timers are firing late. Late timers usually mean that the host is short of CPU.
     pub late: bool,

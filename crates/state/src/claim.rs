@@ -47,13 +47,12 @@ pub enum Status {
     /// The member was declared dead. It may rejoin, even without a restart. Rejoining raises its generation number.
     Failed,
     /// The member is no longer in the cluster, and the reason for its removal has not been kept. The member can rejoin
-    /// only with a higher generation number (a counter that every restart raises).
+    /// only with a higher generation number, for example after a restart.
     Closed,
-    /// The member left gracefully. It can rejoin only with a higher generation number (a counter that every restart
-    /// raises).
+    /// The member left gracefully. It can rejoin only with a higher generation number, for example after a restart.
     Left,
     /// An operator evicted the member. After the eviction expires, the member can rejoin with a higher generation
-    /// number (a counter that every restart raises).
+    /// number, for example after a restart.
     Evicted,
 }
 

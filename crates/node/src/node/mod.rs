@@ -537,9 +537,9 @@ impl Node {
     /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
     /// Returns the names that were forgotten. Names of live members are ignored.
     ///
-    /// Releases up to 0.1.3 can forget a member only through a ban. If any live member runs such a release, each
-    /// forgotten name is also banned for a minute. The cluster holds at most 64 bans. If there is no room for a ban,
-    /// the call skips that name. Pass the skipped names again later.
+    /// Headcount 0.1.3 and older can forget a member only by banning its name. If any live member runs such a version,
+    /// each forgotten name is also banned for a minute. The cluster holds at most 64 bans. If there is no room for a
+    /// ban, the call skips that name. Pass the skipped names again later.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].

@@ -26,7 +26,7 @@ pub struct MemberState {
 pub enum ServingChange {
     /// A member is now serving (ready for work), and has all the keys that you passed to `Store::watch_serving`.
     Added(MemberState),
-    /// A member that is serving (ready for work) changed its keys, tags or address.
+    /// A member that is serving (ready for work) changed its key-value entries, tags or address.
     Updated {
         /// The member's previously reported state.
         previous: MemberState,

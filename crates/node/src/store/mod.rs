@@ -168,7 +168,8 @@ impl Store {
 
     /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key` equals `expected`. Get
     /// the revision from [`Store::get_with_revision`], or pass `None` to require that the key does not exist. Returns
-    /// the key's revision after the write, or `None` if the key does not exist then.
+    /// the key's new revision. The result is `None` if the key is absent after the write, for example because `batch`
+    /// deleted it.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has a different revision, and the errors of [`Store::set`].

@@ -54,8 +54,8 @@ pub struct View {
     pub view_id: String,
     /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from. The field `agree` counts how many of these peers see the
-    /// same live members as this node.
+    /// Number of peers that this node has recently heard from. If 4 of 5 such peers see the same live members as this
+    /// node, the field `agree` is 4, and this field is 5.
     pub of: usize,
     /// The length of the comparison window, in seconds. This node compares member lists only with peers that it has
     /// heard from within this window. The result is in the fields `View::agree` and `View::of`.

@@ -11,8 +11,7 @@ pub struct QuorumView {
     /// Whether the node can reach a majority of the voters: `majority`, `minority` or `lost`. The value `lost` means
     /// that no other voter has answered recently, or that the node is not a cluster member.
     pub verdict: String,
-    /// Whether the node has quorum. Can be true only if a voter list or an expected cluster size is configured. If
-    /// neither is configured, the `basis` field is `learned`.
+    /// Whether the node has quorum. Always false unless a voter list or an expected cluster size is configured.
     pub majority: bool,
     /// How the voters are defined: `voters` (a configured list of names), `expected_size` (a configured cluster size,
     /// where every member votes) or `learned` (all members that the node knows).

@@ -353,7 +353,8 @@ pub enum SeedError {
         /// Why the seed rejected the join, as text.
         detail: String,
     },
-    /// This node cannot use the cluster's failure detection parameters.
+    /// A joining node adopts the cluster's failure detection parameters, but this node does not support their values.
+    /// Contains the reason.
     #[error("{0}")]
     Parameters(String),
     /// The process at the address is not a node of this cluster.

@@ -17,10 +17,10 @@ pub struct Accusation {
     pub generation: u64,
     /// The member's SWIM incarnation number when its status changed.
     pub incarnation: u32,
-    /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown. Also `None`
-    /// if this `Accusation` records that the member is alive again.
+    /// The id of the peer that suspected the member or declared it failed. `None` if that peer is unknown. This type
+    /// also records a member's recovery, in which case the field is always `None`.
     pub accuser: Option<MemberId>,
-    /// The evidence for suspecting the member or declaring it failed. `None` if the accuser gave no evidence. Also
-    /// `None` if this `Accusation` records that the member is alive again.
+    /// The evidence for suspecting the member or declaring it failed. `None` if the accuser gave no evidence. This type
+    /// also records a member's recovery, in which case the field is always `None`.
     pub evidence: Option<Evidence>,
 }

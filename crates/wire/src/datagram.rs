@@ -337,6 +337,9 @@ impl Body {
                 refused: query.refused,
                 link_test: query.link_test,
             },
+            ProtoBody::Store(message) if message.is_empty() => {
+                return Err(DecodeError::invalid("store"));
+            }
             ProtoBody::Store(message) => Body::Store(message.into()),
             ProtoBody::Opinion(opinion) => Body::Opinion {
                 nonce: opinion.nonce,

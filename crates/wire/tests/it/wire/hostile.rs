@@ -237,6 +237,12 @@ fn a_payload_without_heartbeat_or_body_is_invalid() {
 }
 
 #[test]
+fn an_empty_message_of_the_store_is_invalid() {
+    let empty = frame_of(&[&head()[..], &[13 << 3 | 2, 0]].concat());
+    assert_eq!(decode_datagram(CLUSTER, &empty), invalid("store"));
+}
+
+#[test]
 fn a_payload_that_is_not_protobuf_is_malformed() {
     let refused = decode_datagram(CLUSTER, &frame_of(&[0xff; 16]));
     assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");

@@ -5,12 +5,12 @@
 //!   failed, and no member reaches it (inbound.rs) ────────> waits until a ping arrives
 //!   failed for any other reason ──────────────────────────> refutes at once; damping.rs counts the outage
 //! ```
-//! While it waits it pings a random member twice a period, and neither observes nor accuses.
+//! While it waits it pings the members in turn, at least twice a period, and neither observes nor accuses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use headcount_state::{Reason, Status, Time, Update};
+use headcount_state::{MemberId, Reason, Status, Time, Update};
 
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::{Conclusion, FailureDetector};
@@ -31,6 +31,10 @@ const UNREACHED_WAIT_MAX: Duration = Duration::from_mins(10);
 /// A link is good while at most half of this many latest pings were lost.
 const PINGS: usize = 16;
 
+/// A waiting node sends at least this many pings in a detection time. So it tries each of 100 members soon enough for
+/// the guarantee of completeness.
+const PINGS_PER_DETECTION_TIME: u32 = 12;
+
 /// The wait of this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
@@ -42,13 +46,22 @@ pub(crate) struct Backoff {
     outcomes: VecDeque<bool>,
     good_since: Option<Time>,
     next_ping: Time,
+    last_pinged: Option<MemberId>,
 }
 
 impl Backoff {
     pub(crate) fn new(now: Time, reason: Reason, good_for: Duration) -> Backoff {
         let latest = now + if reason == Reason::Link { LOSSY_WAIT_MAX } else { UNREACHED_WAIT_MAX };
         let outcomes = VecDeque::new();
-        Backoff { reason, good_for, latest, outcomes, good_since: None, next_ping: now }
+        Backoff {
+            reason,
+            good_for,
+            latest,
+            outcomes,
+            good_since: None,
+            next_ping: now,
+            last_pinged: None,
+        }
     }
 
     /// When the wait ends if the link stays as it is.
@@ -110,11 +123,16 @@ impl FailureDetector {
             self.count_outage(cx);
             return self.conclude(Conclusion::Rejoin);
         }
-        backoff.next_ping = cx.now + cx.config.period / 2;
+        let interval = cx.config.detection_time / PINGS_PER_DETECTION_TIME;
+        backoff.next_ping = cx.now + interval.min(cx.config.period / 2);
+        // Members take turns. This node gets no gossip, so without TCP only its own pings can find a dead host.
+        let last = backoff.last_pinged.unwrap_or(cx.table.own_id());
+        let next = cx.table.live_after(last).chain([last]).find(|id| cx.table.is_peer(*id));
+        backoff.last_pinged = next;
         if is_unreached {
             self.ask_for_pings(cx, 1);
         }
-        if let Some(id) = cx.peers.exchange_partner(cx.rng) {
+        if let Some(id) = next {
             self.ping_subject(cx, id, Purpose::Backoff);
         }
     }

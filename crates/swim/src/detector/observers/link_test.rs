@@ -61,6 +61,8 @@ struct Measurement {
     /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
     /// datagram passes at all. `None` once one has.
     acked_late: Option<u32>,
+    /// How many of the unanswered pings are included in `acked_late`, because they preceded the tunnel.
+    before_tunnel: usize,
     /// Members that wait for the result.
     senders: Vec<QuerySender>,
     due: Time,
@@ -235,6 +237,7 @@ impl FailureDetector {
             acked: 0,
             unanswered: Vec::new(),
             acked_late: Some(0),
+            before_tunnel: 0,
             senders: Vec::new(),
             due: cx.now,
         };
@@ -271,7 +274,7 @@ impl FailureDetector {
         }
         // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
         if by_tunnel && measurement.acked == 0 {
-            measurement.unanswered.drain(..place);
+            measurement.before_tunnel = place;
             measurement.acked_late = measurement.acked_late.map(|count| count + place as u32);
         }
         measurement.acked += 1;
@@ -303,18 +306,18 @@ impl FailureDetector {
             measurement.due = cx.now + if last { half * 2 } else { half };
             return self.ping_subject(cx, subject, Purpose::LinkTest);
         }
+        let answered = measurement.acked + measurement.acked_late.unwrap_or(0);
+        let excused = measurement.acked_late.map_or(0, |_| measurement.before_tunnel);
         // A member that has stalled since the first unanswered ping will answer them all.
-        if let Some(first) = measurement.unanswered.first()
-            && measurement.acked * 2 < LINK_TEST_PINGS
+        if let Some(first) = measurement.unanswered.get(excused)
+            && answered * 2 < LINK_TEST_PINGS
             && cx.now < *first + self.timing.detection_time
         {
             measurement.due = *first + self.timing.detection_time;
             return;
         }
         let Some(measurement) = self.link_tests.measured.remove(&subject) else { return };
-        let loss = 1.0
-            - f64::from(measurement.acked + measurement.acked_late.unwrap_or(0))
-                / f64::from(LINK_TEST_PINGS);
+        let loss = 1.0 - f64::from(answered) / f64::from(LINK_TEST_PINGS);
         let own_loss = self.own.loss_to_others(subject);
         let bad = loss >= LOSS_BAD.max(own_loss + LOSS_BEYOND);
         let complete = measurement.sent == LINK_TEST_PINGS && self.may_accuse(cx);

@@ -171,9 +171,7 @@ impl Store {
 
     /// Keeps the keys of a process that the member table no longer names, in case it returns.
     fn keep(&mut self, id: MemberId, member: Member) {
-        if !member.needs_whole {
-            self.forgotten.add(member.owner(id), member.name, member.content);
-        }
+        self.forgotten.add(member.owner(id), member.name, member.content);
     }
 
     /// This process has another instance now: its machine was cloned, or resumed from an old copy. It keeps its keys.

@@ -11,7 +11,7 @@ use crate::util::id_map::IdMap;
 /// The key of the troubles in which a proxy refuses everything for a node.
 const CLOSED_PORTS: u64 = u64::MAX / 2;
 
-/// The key of the moments at which hosts got other addresses.
+/// The key of the times in which processes advertised an address that their host had lost.
 const ADDRESS_CHANGES: u64 = CLOSED_PORTS + 1;
 
 /// One process. Every start of a node makes a new one.
@@ -120,10 +120,10 @@ impl GroundTruth {
             .any(|it| it.node == node && it.to >= since)
     }
 
-    /// A host gets another address. Until its peers learn that, it looks dead.
-    pub(crate) fn address_changed(&mut self, at: Time, node: usize) {
-        self.troubles.entry(ADDRESS_CHANGES).or_default().push(Trouble { node, from: at, to: at });
-        self.changed(at);
+    /// Nothing listens at the address that a node advertises in this time, so the node looks dead.
+    pub(crate) fn address_lost(&mut self, node: usize, from: Time, to: Time) {
+        self.troubles.entry(ADDRESS_CHANGES).or_default().push(Trouble { node, from, to });
+        self.changed(from);
     }
 
     /// A fault ends. Returns the nodes that it affected.

@@ -64,8 +64,8 @@ impl Simulation {
         self.world.addresses.release(old);
         self.world.nodes[index].address = self.world.addresses.fresh(index);
         self.wills.address_lost(&mut self.world, index);
-        self.world.ground_truth.address_changed(self.world.now, index);
         let noticed = self.world.now + NOTICE_MAX.mul_f64(self.fault_rng.unit());
+        self.world.ground_truth.address_lost(index, self.world.now, noticed);
         self.world.queue.push(noticed, Action::NoticeAddress(index));
         true
     }
@@ -79,7 +79,7 @@ impl Simulation {
         if let Err(error) = running.engine.set_address(running.clock.local(now), node.address) {
             self.fault_log.had_no_effect(format!("node {index} cannot move: {error}"));
         }
-        self.world.ground_truth.address_changed(now, index);
+        self.world.ground_truth.changed(now);
         if let Some(checker) = &mut self.world.checkers.completeness {
             checker.disturbed(now);
         }

@@ -144,7 +144,8 @@ impl Sessions {
                 return Step::Frame(Frame::Ping { nonce, target: target.process });
             }
             Role::Tunnel { peer } if !hello_sent => {
-                return Step::Tunnel(carrier_ping(cx, peer), self.tunnels.take(cx, peer));
+                let datagrams = self.tunnels.take(cx, peer, session.address);
+                return Step::Tunnel(carrier_ping(cx, peer), datagrams);
             }
             Role::Fetch { peer, cursor } if !hello_sent => {
                 return Step::Fetch(carrier_ping(cx, peer), cursor);

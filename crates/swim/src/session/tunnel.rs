@@ -21,24 +21,27 @@ use crate::ground::streams::Role;
 /// At most this many open tunnels. With the probes, they stay below the number of streams that a driver opens.
 const TUNNELS_MAX: usize = 48;
 
-/// The open tunnels by peer, each with the datagrams that it has not sent yet and when they were packed.
+/// The open tunnels, each with the datagrams that it has not sent yet and when they were packed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tunnels {
-    waiting: BTreeMap<MemberId, Vec<(Time, Bytes)>>,
+    /// By peer and address, because a tunnel to an address that the peer has left hangs until its timeout.
+    waiting: BTreeMap<(MemberId, SocketAddr), Vec<(Time, Bytes)>>,
 }
 
 impl Tunnels {
     /// Queues a datagram for the peer, and opens a tunnel unless one is open.
     pub(crate) fn send(&mut self, cx: &mut Context<'_>, peer: MemberId, datagram: Bytes) {
         // The destination of the datagram is not used: it may be a forged source address.
-        let address = cx.table.address(peer).or(cx.routes.verified_address(peer));
-        let is_open = self.waiting.contains_key(&peer)
-            || address.is_some_and(|address| self.open(cx, peer, address));
+        let Some(address) = cx.table.address(peer).or(cx.routes.verified_address(peer)) else {
+            cx.stats.tunnel_dropped += 1;
+            return;
+        };
+        let is_open = self.waiting.contains_key(&(peer, address)) || self.open(cx, peer, address);
         let has_room = |waiting: &&mut Vec<(Time, Bytes)>| {
             let queued: usize = waiting.iter().map(|(_, datagram)| datagram.len()).sum();
             is_open && queued + datagram.len() <= TUNNEL_BYTES
         };
-        match self.waiting.get_mut(&peer).filter(has_room) {
+        match self.waiting.get_mut(&(peer, address)).filter(has_room) {
             Some(waiting) => waiting.push((cx.now, datagram)),
             None => cx.stats.tunnel_dropped += 1,
         }
@@ -46,8 +49,14 @@ impl Tunnels {
 
     /// The datagrams for a tunnel that has just connected. Those older than a period are dropped, because the ages
     /// that they state are no longer true.
-    pub(super) fn take(&mut self, cx: &mut Context<'_>, peer: MemberId) -> Vec<Bytes> {
-        let waiting = self.waiting.get_mut(&peer).map(std::mem::take).unwrap_or_default();
+    pub(super) fn take(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: MemberId,
+        address: SocketAddr,
+    ) -> Vec<Bytes> {
+        let waiting =
+            self.waiting.get_mut(&(peer, address)).map(std::mem::take).unwrap_or_default();
         let count = waiting.len();
         let fresh = waiting.into_iter().filter(|(at, _)| cx.now.since(*at) <= cx.config.period);
         let datagrams: Vec<Bytes> = fresh.map(|(_, datagram)| datagram).collect();
@@ -64,9 +73,9 @@ impl Tunnels {
         address: SocketAddr,
         answered: bool,
     ) {
-        let waiting = self.waiting.remove(&peer).unwrap_or_default();
+        let waiting = self.waiting.remove(&(peer, address)).unwrap_or_default();
         if answered && !waiting.is_empty() && self.open(cx, peer, address) {
-            self.waiting.insert(peer, waiting);
+            self.waiting.insert((peer, address), waiting);
         } else {
             cx.stats.tunnel_dropped += waiting.len() as u64;
         }
@@ -80,7 +89,7 @@ impl Tunnels {
             && cx.routes.admit_stream(cx.now, peer, address, cx.config.period)
             && cx.streams.connect(Role::Tunnel { peer }, address);
         if opened {
-            self.waiting.insert(peer, Vec::new());
+            self.waiting.insert((peer, address), Vec::new());
         }
         opened
     }

@@ -32,7 +32,8 @@ pub struct SharedMap {
 impl Store {
     /// Returns a handle to the shared map with the given name. `lifetime` sets the time to live of each entry or
     /// tombstone, counted from its last write. With `None`, entries never expire. A map is identified by both its name
-    /// and its lifetime, so all members must pass the same lifetime.
+    /// and its lifetime, so all members must pass the same lifetime. The lifetime is rounded down to whole seconds, and
+    /// is at least one second.
     pub fn map(&self, name: impl Into<Key>, lifetime: Option<Duration>) -> SharedMap {
         let seconds = lifetime.map_or(0, |lifetime| lifetime.as_secs().max(1));
         let lifetime_s = u32::try_from(seconds).unwrap_or(u32::MAX);

@@ -151,7 +151,7 @@ pub enum Event {
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
     /// A member was declared failed, but this node still receives its packets. The member is either waiting to rejoin,
-    /// or unreachable at its advertised address. The event is reported only once for each run of the member's process.
+    /// or unreachable at its advertised address. The event is not repeated while that process keeps sending.
     StillHeard {
         /// The member that was declared failed but is still sending packets.
         member: Member,

@@ -26,7 +26,7 @@ const ARRIVALS: u16 = 100;
 /// A latency difference below the detection time divided by this means nothing: 10 ms of 5 s.
 const NEGLIGIBLE_FRACTION: u32 = 500;
 
-/// An ack that is this many times faster than the mean ends a slow phase.
+/// Acks that are this many times faster than the mean end a slow phase.
 const RECOVERED_FACTOR: u32 = 8;
 
 /// One link.
@@ -36,6 +36,8 @@ pub(crate) struct LinkRecord {
     /// When frames of the peer arrived.
     arrivals: Phi,
     meter: LinkMeter,
+    /// Since when all acks have been far faster than the mean.
+    fast_since: Option<Time>,
     /// When the latest ping was sent that the peer answered. Other frames do not count, because a member
     /// that cannot receive still sends.
     pub(crate) acked: Option<Time>,
@@ -64,6 +66,7 @@ impl LinkRecord {
         let settings = PhiSettings { expected, samples: ARRIVALS, deviation_floor, pause };
         LinkRecord {
             meter: LinkMeter::default(),
+            fast_since: None,
             trend: Trend::default(),
             arrivals: Phi::new(settings),
             acked: None,
@@ -99,11 +102,14 @@ impl LinkRecord {
         answer.count(&mut self.meter);
     }
 
-    /// Discards the measurements of a slow link if an ack `took` far less time. An observer pings a member only every
-    /// eight periods, so the mean would keep the timeouts long for minutes.
-    pub(super) fn end_slow_phase(&mut self, took: Duration, timing: &Timing) {
+    /// Discards the measurements of a slow link once its acks have taken far less time for a detection time. An observer
+    /// pings a member only every eight periods, so the mean would keep the timeouts long for minutes. A single fast ack
+    /// is not enough, because it also occurs between repeated stalls.
+    pub(super) fn end_slow_phase(&mut self, now: Time, took: Duration, timing: &Timing) {
         let is_fast = self.meter.round_trip().mean() > Some(took * RECOVERED_FACTOR);
-        if is_fast && self.timeout(timing) > timing.ceiling() {
+        self.fast_since = self.fast_since.or(Some(now)).filter(|_| is_fast);
+        let has_lasted = self.fast_since.is_some_and(|at| now.since(at) >= timing.detection_time);
+        if has_lasted && self.timeout(timing) > timing.ceiling() {
             self.meter = LinkMeter::default();
         }
     }

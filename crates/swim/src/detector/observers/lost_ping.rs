@@ -271,7 +271,7 @@ impl FailureDetector {
             self.records.unanswered(id);
         }
         if !by_stream {
-            self.records.entry(id).link.end_slow_phase(took, &self.timing);
+            self.records.entry(id).link.end_slow_phase(cx.now, took, &self.timing);
         }
         self.records.answered(id, Answer { sent, took, timeout, by_stream });
         let lost = self.records.link(id).datagrams_lost_in_a_row();

@@ -27,6 +27,27 @@ fn an_attribute_change_does_not_refute_a_suspicion() {
 }
 
 #[test]
+fn only_older_attributes_of_the_live_process_are_reported_as_outdated() {
+    let current = life(2, 2);
+    let alive = |life, counter| {
+        with_attributes(full_update("a", life, 0, Status::Alive), attributes("a", life, counter))
+    };
+    for (status, offered, is_outdated) in [
+        (Status::Alive, alive(current, 2), true),
+        (Status::Alive, alive(current, 3), false),
+        (Status::Alive, alive(current, 4), false),
+        (Status::Alive, alive(life(1, 1), 2), false),
+        (Status::Failed, alive(current, 2), false),
+    ] {
+        let mut table = table();
+        merge(&mut table, &alive(current, 3));
+        merge(&mut table, &bare_update("a", current, 0, status));
+        let merged = table.merge(NOW, &offered, Trust::Accept);
+        assert_eq!(merged.attributes_outdated, is_outdated, "{status}, {offered:?}");
+    }
+}
+
+#[test]
 fn a_suspicion_does_not_hide_an_attribute_change() {
     let mut table = table();
     merge(&mut table, &full_update("a", life(1, 1), 0, Status::Alive));

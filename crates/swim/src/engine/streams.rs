@@ -317,6 +317,12 @@ impl Engine {
             self.end_join_with_older();
         }
         match self.sessions.end(&mut self.ground.at(now), id, error) {
+            Some(Ended::Joined { seed }) if !self.met_others && self.ground.table.is_member() => {
+                let detail =
+                    "the seed is not a member, and knows none; join through another".to_owned();
+                let result = Err(SeedError::Rejected { code: RefuseCode::Leaving, detail });
+                self.events.push_back(Event::Seed { address: seed, result });
+            }
             Some(Ended::Joined { seed }) => {
                 self.spread.catch_up_after_join(&mut self.ground.at(now));
                 let result = Ok(self.ground.table.live_len());

@@ -93,3 +93,15 @@ async fn if_two_sides_evict_each_other_both_bans_hold_until_they_are_lifted() {
     sleep(SETTLE).await;
     cluster.nodes().for_each(|node| assert_eq!(node.members().live_len(), 4, "{}", node.name()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_banned_seed_that_knows_no_members_does_not_make_a_newcomer_ready() {
+    let mut cluster = Cluster::new(0);
+    let seed = cluster.add("seed", |it| it).await;
+    seed.evict("seed", SECOND * 10, "").await.expect("there is room");
+    let newcomer = cluster.add("newcomer", |it| it).await;
+    sleep(SECOND).await;
+    assert_eq!((newcomer.members().live_len(), newcomer.is_ready()), (1, false));
+    sleep(SETTLE * 2).await;
+    assert_eq!((newcomer.members().live_len(), newcomer.is_ready()), (2, true), "after the ban");
+}

@@ -91,6 +91,7 @@ impl Engine {
             return;
         }
         self.facts.changes += 1;
+        let hash = self.facts.hash();
         let absent = self.recalled(now).filter(|it| self.ground.table.get(it.claim.id).is_none());
         for update in absent.collect::<Vec<Update>>() {
             let known = self.facts.members.claim(update.claim.id).map(|claim| claim.version);
@@ -102,6 +103,12 @@ impl Engine {
         }
         if is_accepted {
             self.facts.doubts.recalled = Vec::new();
+        }
+        // No gossip carries these facts, and a new epoch makes peers fetch them at their next ack. Older releases would
+        // take that epoch for a change of the bans.
+        if self.facts.hash() != hash && !older::is_any_live(&self.ground.table) {
+            let clocks = self.clocks(now);
+            self.facts.settings.raise_epoch(clocks, 1);
         }
     }
 

@@ -18,6 +18,9 @@ use super::{DAY, DAY_MS, LEAVE, Names, SECOND, SETTLE, bans, caught_up, missing}
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 
+/// More than the lines of any log.
+const LIVES_PER_DAY: usize = 1_000;
+
 /// The names that are banned, and the key of the parameters.
 const SETTINGS: [&str; 3] = ["x", "y", "detection time"];
 
@@ -68,7 +71,8 @@ struct World {
     marked: Names,
     /// Only hosts with a state file have one.
     files: BTreeMap<String, File>,
-    wrong_clock: Option<String>,
+    /// The host with a wrong clock, and by how many days that clock is ahead.
+    wrong_clock: Option<(String, i64)>,
 }
 
 impl World {
@@ -115,14 +119,26 @@ impl World {
         let file = file.unwrap_or_default();
         merge(&mut self.settings, file.settings);
         merge(&mut self.claims, file.returns_and_leaves);
-        self.lives.insert(host.to_owned(), self.log.len());
+        if !self.files.contains_key(host) {
+            self.lives.remove(host);
+        }
+        self.begin_life(host);
         self.running.insert(host.to_owned());
-        for name in &self.running {
+        for (name, life) in self.lives.iter_mut().filter(|it| self.running.contains(it.0)) {
             if let Some(claim) = self.claims.get_mut(name).filter(|claim| claim.1 != Status::Alive)
             {
-                *claim = (self.lives[name], Status::Alive);
+                *life = (claim.0 + 1).max(*life);
+                *claim = (*life, Status::Alive);
             }
         }
+    }
+
+    /// The host's clock numbers a life, unless the host remembers a larger number.
+    fn begin_life(&mut self, host: &str) {
+        let days = self.wrong_clock.as_ref().filter(|it| it.0 == host).map_or(0, |it| it.1);
+        let time = self.log.len() + usize::try_from(days).unwrap_or(0) * LIVES_PER_DAY;
+        let life = self.lives.entry(host.to_owned()).or_default();
+        *life = time.max(*life + 1);
     }
 
     fn missing(&self) -> Names {
@@ -250,8 +266,8 @@ impl World {
         sleep(SETTLE * 4).await;
         self.cluster.thaw(host);
         self.cluster.heal();
-        self.lives.insert(host.to_owned(), self.log.len());
-        self.claims.insert(host.to_owned(), (self.log.len(), Status::Alive));
+        self.begin_life(host);
+        self.claims.insert(host.to_owned(), (self.lives[host], Status::Alive));
     }
 
     /// A member with a new name comes and goes. Its file is from a cluster of its own, and must change nothing.
@@ -287,11 +303,11 @@ impl World {
         let days = *[-3_650, -2, 2, 1_000].choose(&mut self.rng).expect("not empty");
         self.log.push(format!("the clock of {host} is {days} days ahead"));
         self.cluster.set_clock(host, days * DAY_MS);
-        self.wrong_clock = Some(host.to_owned());
+        self.wrong_clock = Some((host.to_owned(), days));
     }
 
     async fn correct_clock(&mut self) {
-        if let Some(host) = self.wrong_clock.take() {
+        if let Some((host, _)) = self.wrong_clock.take() {
             self.log.push(format!("the clock of {host} is right"));
             self.cluster.set_clock(&host, 0);
             self.settle().await;
@@ -360,7 +376,8 @@ impl World {
 
 #[tokio::test(start_paused = true)]
 async fn what_survives_random_restarts_and_wrong_clocks_is_what_the_manual_says() {
-    for seed in 0..if crate::thorough() { 40 } else { 8 } {
+    // In seed 20, only one returning file knows of a missing member.
+    for seed in (0..40).filter(|seed| crate::thorough() || matches!(seed, 0..8 | 20)) {
         let mut world = World::new(seed).await;
         for _ in 0..25 {
             world.step().await;

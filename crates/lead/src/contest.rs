@@ -71,6 +71,10 @@ impl Notice {
         let is_earlier = !is_own && notice.since_ms.max(notice.token.0) >= EARLIEST_MS;
         (notice.is_lease || is_earlier).then_some(notice)
     }
+
+    fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
 }
 
 /// An arbiter, and the members that compete for its seats.
@@ -122,7 +126,6 @@ impl<A: Arbiter> Contest<A> {
         let mut has_waited = false;
         if own_notice(&self.node, group).is_none() {
             has_waited = self.let_others_go_first(group, lease).await;
-            // A member without room for this key could not announce that it leads, so it must not get the seat.
             self.stand(claim, fitness)?;
         }
         let before = leader(&self.node, group);
@@ -163,10 +166,16 @@ impl<A: Arbiter> Contest<A> {
         }
     }
 
-    /// Tells all members that this one is a candidate.
+    /// Tells all members that this one is a candidate. Fails without room for a leader's notice: two such candidates
+    /// could take the lease in turn, and keep it from all others.
     fn stand(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
         let (key, time) = (candidate_key(&claim.group), claim.lease * CANDIDATE_LEASES);
-        match self.node.store().set_for(key, fitness.to_string(), time) {
+        let (store, mut announcement) = (self.node.store(), Batch::default());
+        let longest = Notice { token: Token(u64::MAX), since_ms: unix_ms(), is_lease: true };
+        announcement.delete(key.as_str());
+        announcement.set(leader_key(&claim.group), longest.to_json());
+        let has_room = store.check_write(announcement);
+        match has_room.and_then(|()| store.set_for(key, fitness.to_string(), time)) {
             Ok(_) => {
                 self.problem.set(None);
                 Ok(())
@@ -192,7 +201,7 @@ impl<A: Arbiter> Contest<A> {
         let before = own_notice(&self.node, group).filter(|it| it.token == token);
         let since_ms = before.map_or_else(unix_ms, |it| it.since_ms);
         let notice = Notice { token, since_ms, is_lease: true };
-        batch.set_for(leader_key(group), serde_json::to_string(&notice).unwrap_or_default(), lease);
+        batch.set_for(leader_key(group), notice.to_json(), lease);
         if let Err(error) = store.write(batch) {
             // Nobody could follow this leader. Its service may already be promoted, so only the holder may release
             // the seat. A candidate that does not lead yet stops asking, and its lease expires.

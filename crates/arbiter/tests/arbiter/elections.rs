@@ -199,6 +199,29 @@ async fn a_member_that_cannot_announce_itself_lets_another_lead() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_with_room_only_for_their_candidacy_let_a_less_fit_one_lead() {
+    let (cluster, _disk, elections) = start().await;
+    for (name, elections) in VOTERS.iter().zip(&elections).take(2) {
+        cluster.node(name).store().set("candidate/g", "9").unwrap();
+        crate::stack::fill_store(cluster.node(name));
+        let group = elections.group("g").lease(LEASE).fitness(|| 9);
+        tokio::spawn(async move { group.campaign().await });
+    }
+    sleep(LEASE * 3 / 2).await;
+    let least_fit = elections[2].group("g").lease(LEASE);
+    timeout(LEASE * 15, least_fit.campaign()).await.expect("n0 and n1 take the lease in turn");
+
+    for _ in 0..10 {
+        let problems = cluster.node("n0").problems();
+        assert!(problems.iter().any(|it| it.kind == "cannot_lead"), "{problems:?}");
+        sleep(LEASE / 2).await;
+    }
+    cluster.node("n0").store().delete("f1").unwrap();
+    sleep(LEASE * 2).await;
+    assert_eq!(leader(cluster.node("n3"), "g").unwrap().member, "n0");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_cannot_announce_itself_keeps_its_lease_until_it_has_stopped() {
     let (cluster, _disk, elections) = start().await;
     let seat = elections[0].group("g").lease(LEASE).campaign().await;

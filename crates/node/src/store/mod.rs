@@ -166,6 +166,12 @@ impl Store {
         self.write_keys(batch, |store, batch| store.write(now, batch))
     }
 
+    /// Fails if the batch would exceed a limit, and changes nothing.
+    #[doc(hidden)]
+    pub fn check_write(&self, batch: Batch) -> Result<(), Error> {
+        self.lock().check_write(self.inner.clock.now(), batch)
+    }
+
     /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key` equals `expected`. Get
     /// the revision from [`Store::get_with_revision`], or pass `None` to require that the key does not exist. Returns
     /// the key's new revision. The result is `None` if the key is absent after the write, for example because `batch`

@@ -92,6 +92,12 @@ impl Store {
         self.write_batch(now, batch, false)
     }
 
+    /// Fails if [`Store::write`] would, and changes nothing.
+    #[doc(hidden)]
+    pub fn check_write(&self, now: Time, mut batch: Batch) -> Result<(), Error> {
+        self.make_room(now, &mut batch, false)
+    }
+
     fn write_batch(&mut self, now: Time, mut batch: Batch, is_message: bool) -> Result<u64, Error> {
         self.make_room(now, &mut batch, is_message)?;
         let mut changes = Vec::with_capacity(batch.changes.len());

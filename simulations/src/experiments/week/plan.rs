@@ -34,7 +34,7 @@ pub(super) enum Act {
 pub(super) fn steps(week: &Week) -> Vec<PlannedAction> {
     let mut steps: Vec<PlannedAction> =
         (1..=week.members).flat_map(|node| of_node(week, node)).collect();
-    debug_assert!(steps.iter().all(|step| step.node != OBSERVER));
+    assert!(steps.iter().all(|step| step.node != OBSERVER));
     steps.sort_by_key(|step| (step.at, step.node));
     steps
 }

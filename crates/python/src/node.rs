@@ -24,7 +24,7 @@ use crate::source::{Source, Value};
 use crate::store::Store;
 use crate::{bind, service};
 
-/// How long the name of a forgotten member is banned, as by `headcount forget`: long enough for all members to notice.
+/// How long the name of a forgotten member is banned: long enough for all members to notice.
 const FORGET_BAN: Duration = Duration::from_secs(60);
 
 #[pyclass(frozen, module = "headcount._native")]

@@ -205,7 +205,7 @@ async fn members_with_room_only_for_their_candidacy_let_a_less_fit_one_lead() {
         cluster.node(name).store().set("candidate/g", "9").unwrap();
         crate::stack::fill_store(cluster.node(name));
         let group = elections.group("g").lease(LEASE).fitness(|| 9);
-        tokio::spawn(async move { group.campaign().await });
+        tokio::spawn(async move { group.campaign().await.lost().await });
     }
     sleep(LEASE * 3 / 2).await;
     let least_fit = elections[2].group("g").lease(LEASE);

@@ -119,6 +119,7 @@ fn the_documented_idle_traffic_is_the_measured_one() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_documented_detection_times_are_the_measured_ones() {
     let page = include_str!("../../../docs/measurements/detection.md");

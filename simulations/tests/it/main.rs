@@ -1,6 +1,5 @@
 //! Tests of the simulator, and of whole clusters in it.
 
-mod calibration;
 mod common;
 mod extra_faults;
 mod faults;

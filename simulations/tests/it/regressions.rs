@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use headcount_sim::{Expect, Fault, Regression, Report, Scenario, Simulation, Targets};
+use headcount_sim::{Class, Expect, Fault, Regression, Report, Scenario, Simulation, Targets};
 
 /// The report of the first seed with which a regression fails again.
 fn relapse(scenario: &Scenario) -> Option<Report> {
@@ -22,7 +22,10 @@ fn fixed_bugs_stay_fixed() {
         let scenario = Scenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(Some(scenario.name.as_str()), file.file_stem().and_then(|name| name.to_str()));
         assert!(scenario.regression.is_some(), "{}: no [regression]", file.display());
-        if let Some(report) = relapse(&scenario) {
+        // CI sweeps the long regressions.
+        if scenario.class != Class::Long
+            && let Some(report) = relapse(&scenario)
+        {
             panic!("{report}");
         }
     }

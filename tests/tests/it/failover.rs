@@ -407,7 +407,8 @@ fn setting(name: &str) -> Option<u64> {
 fn a_service_has_one_primary_whatever_fails() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(now.as_secs());
-    let count = setting("HEADCOUNT_FAILOVER").unwrap_or(6);
+    let count =
+        setting("HEADCOUNT_FAILOVER").unwrap_or(if cfg!(feature = "system-tests") { 6 } else { 3 });
     let mut trials = Trials::start();
     let (mut failed, mut recoveries) = (Vec::new(), Vec::new());
     for seed in (seed..).take(count.try_into().expect("a number of trials")) {

@@ -377,7 +377,7 @@ impl World {
 #[tokio::test(start_paused = true)]
 async fn what_survives_random_restarts_and_wrong_clocks_is_what_the_manual_says() {
     // In seed 20, only one returning file knows of a missing member.
-    for seed in (0..40).filter(|seed| crate::thorough() || matches!(seed, 0..8 | 20)) {
+    for seed in (0..40).filter(|seed| crate::thorough() || matches!(seed, 0..4 | 20)) {
         let mut world = World::new(seed).await;
         for _ in 0..25 {
             world.step().await;

@@ -98,9 +98,12 @@ impl Engine {
             return;
         }
         self.follow_doubts(now);
+        let is_first = !self.has_met_peer();
         if self.facts.doubts.meet(now, is_established) {
             (self.facts.fetches.has_compared, self.facts.fetches.needs_parameters) = (false, true);
             self.drop_doubtful_facts(now);
+        } else if is_first {
+            self.miss_stored_failures(now, peer);
         }
     }
 

@@ -104,11 +104,24 @@ impl Engine {
         if is_accepted {
             self.facts.doubts.recalled = Vec::new();
         }
-        // No gossip carries these facts, and a new epoch makes peers fetch them at their next ack. Older releases would
-        // take that epoch for a change of the bans.
-        if self.facts.hash() != hash && !older::is_any_live(&self.ground.table) {
-            let clocks = self.clocks(now);
-            self.facts.settings.raise_epoch(clocks, 1);
+        if self.facts.hash() != hash {
+            self.facts.fetches.announce(&self.ground.at(now));
+        }
+    }
+
+    /// The first peer has restarted too, so the file is the best source. Members that were already missing get no time
+    /// to appear: the cluster would look healthy meanwhile.
+    pub(super) fn miss_stored_failures(&mut self, now: Time, peer: MemberId) {
+        let uptime = now.since(self.ground.started);
+        let failures = self.recalled(now).filter(|update| {
+            let Claim { id, version, .. } = update.claim;
+            let is_absent = id != peer && self.ground.table.get(id).is_none();
+            let is_latest = self.facts.members.claim(id).is_none_or(|it| it.version < version);
+            older::lists_missing(update) && update.age > uptime && is_absent && is_latest
+        });
+        for failure in failures.collect::<Vec<Update>>() {
+            self.miss(now, &failure);
+            self.facts.changes += 1;
         }
     }
 

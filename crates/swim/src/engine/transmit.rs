@@ -13,7 +13,6 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
-use crate::facts::fetch::carries_hash;
 use crate::ground::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
@@ -108,7 +107,8 @@ impl Engine {
         let budget = self.ground.config.datagram_budget;
         let mut datagram =
             DatagramBuilder::new(self.ground.config.cluster, budget, &heartbeat, body);
-        if matches!(body, Body::Ack { nonce, responder: None, .. } if carries_hash(*nonce))
+        if let Body::Ack { nonce, responder: None, .. } = body
+            && self.facts.fetches.carries_hash(now, *nonce)
             && !self.ground.config.as_memberlist()
         {
             datagram.add_facts_hash(self.facts.hash());

@@ -40,14 +40,22 @@ pub(crate) struct Fetches {
     last_epoch: u32,
     /// The beginning and the end of the latest series of changes from the member table.
     busy: (Time, Time),
-}
-
-/// Whether the ack with this random nonce carries the hash of the facts.
-pub(crate) fn carries_hash(nonce: u32) -> bool {
-    nonce.is_multiple_of(ACKS_PER_HASH)
+    /// Until then every ack carries the hash.
+    announces_until: Time,
 }
 
 impl Fetches {
+    /// Whether the ack with this random nonce carries the hash of the facts.
+    pub(crate) fn carries_hash(&self, now: Time, nonce: u32) -> bool {
+        now < self.announces_until || nonce.is_multiple_of(ACKS_PER_HASH)
+    }
+
+    /// A state file has added facts, which no gossip carries. A new epoch would spread them sooner, but an older member
+    /// would then give up its bans and parameters, even if it is down now.
+    pub(crate) fn announce(&mut self, cx: &Context<'_>) {
+        self.announces_until = cx.now + cx.config.period * BUSY_PERIODS;
+    }
+
     /// The member table has changed the facts.
     pub(crate) fn table_changed(&mut self, cx: &Context<'_>) {
         let began = if cx.now < self.busy.1 { self.busy.0 } else { cx.now };

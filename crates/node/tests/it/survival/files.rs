@@ -143,3 +143,44 @@ async fn two_thousand_missing_members_are_forgotten_within_seconds_and_without_b
         .nodes()
         .for_each(|node| assert_eq!((node.health().missing, bans(node)), (0, names([]))));
 }
+
+/// The member x fails. Later a, b and c crash together, and only a and b restart.
+async fn restart_after_a_failure() -> (Cluster, TempDir) {
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
+    for name in ["a", "b", "c", "x"] {
+        cluster.add(name, |it| file(&folder, name, it)).await;
+    }
+    sleep(SETTLE).await;
+    cluster.kill("x").await;
+    sleep(SETTLE).await;
+    for name in ["a", "b", "c"] {
+        cluster.kill(name).await;
+    }
+    for name in ["a", "b"] {
+        cluster.add(name, |it| file(&folder, name, it)).await;
+    }
+    (cluster, folder)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_was_missing_before_a_full_restart_is_missing_at_once() {
+    let (cluster, _folder) = restart_after_a_failure().await;
+    sleep(SECOND * 2).await;
+    cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["x"])));
+    assert_eq!(cluster.node("b").forget(&["x"]).await.expect("it runs").len(), 1);
+    sleep(SETTLE).await;
+    cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["c"])));
+}
+
+/// A member of an older release that returns later would give up its bans and parameters for a larger epoch.
+#[tokio::test(start_paused = true)]
+async fn the_missing_members_of_a_file_do_not_raise_the_epoch() {
+    let (cluster, folder) = restart_after_a_failure().await;
+    sleep(SETTLE).await;
+    for name in ["a", "b"] {
+        assert_eq!(missing(cluster.node(name)), names(["c", "x"]));
+        let text = std::fs::read(folder.path().join(name)).expect("a state file");
+        let state: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+        assert_eq!(state["epoch"], 0);
+    }
+}

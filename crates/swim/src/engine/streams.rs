@@ -107,7 +107,12 @@ impl Engine {
             Step::Close => return StreamStep::Close,
             Step::Chunk => {
                 let heartbeat = self.heartbeat(now, true);
-                let chunk = self.sessions.next_chunk(&mut self.ground.at(now), id, &heartbeat);
+                // An older joiner would bring a doubtful member of the state file back as a fact.
+                let (awaits, facts) = (self.awaits_restored_members(), &self.facts.members);
+                let is_doubtful =
+                    |id| awaits && facts.claim(id).is_none_or(|claim| claim.is_live());
+                let cx = &mut self.ground.at(now);
+                let chunk = self.sessions.next_chunk(cx, id, &heartbeat, is_doubtful);
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);
             }
             Step::Hello(hello) => {

@@ -13,6 +13,7 @@ mod net;
 mod networks;
 mod news;
 mod observers;
+mod older_releases;
 mod parameters;
 mod quorum;
 mod reach;

@@ -1,0 +1,54 @@
+//! What a joiner of release 0.1.3 receives.
+
+use std::time::Duration;
+
+use headcount_state::{MemberId, Name};
+use headcount_swim::StreamStep;
+use headcount_wire::{Frame, decode_frame, encode_frame};
+
+use crate::net::{Net, address, config, id, name};
+
+/// The members that node 0 sends to a joiner that supports only protocol version 1.
+fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
+    let (now, cluster) = (net.now, config().cluster);
+    let mut joiner_net = Net::new(joiner + 1, &config());
+    let engine = joiner_net.engine(joiner);
+    engine.join(now, address(0));
+    let opened = engine.poll_stream().expect("a join").id;
+    let seed = net.engine(0);
+    let accepted = seed.stream_accepted(now, address(joiner)).expect("room");
+    let mut members = Vec::new();
+    // The hellos, and then the tables.
+    for _ in 0..2 {
+        while let StreamStep::Send(bytes) = engine.stream_next(now, opened) {
+            let mut sent = decode_frame(cluster, &bytes[4..]).expect("a frame");
+            if let Frame::Hello(hello) = &mut sent.frame {
+                hello.protocol.max = 1;
+            }
+            seed.stream_frame(now, accepted, &encode_frame(cluster, &sent)[4..]);
+        }
+        while let StreamStep::Send(bytes) = seed.stream_next(now, accepted) {
+            engine.stream_frame(now, opened, &bytes[4..]);
+            let frame = decode_frame(cluster, &bytes[4..]).expect("a frame").frame;
+            if let Frame::Chunk { updates, .. } = frame {
+                members.extend(updates.iter().map(|update| update.claim.id));
+            }
+        }
+    }
+    assert!(members.contains(&id(0)), "the seed has sent no table");
+    members
+}
+
+#[test]
+fn a_missing_member_of_the_state_file_is_sent_only_once_it_is_a_fact() {
+    let mut net = Net::new(2, &config());
+    let missing = Name::new(&name(9)).expect("a name");
+    let age = Duration::from_secs(60);
+    net.engine(0).restore_member((missing, address(9), String::new(), age), None);
+    net.join(1, 0);
+    net.run(Duration::from_secs(1));
+    assert_eq!(net.engine(0).cluster_health().missing, 1);
+    assert!(!join_as_older(&mut net, 2).contains(&id(9)));
+    net.run(Duration::from_secs(10));
+    assert!(join_as_older(&mut net, 3).contains(&id(9)));
+}

@@ -108,9 +108,11 @@ impl Engine {
             Step::Chunk => {
                 let heartbeat = self.heartbeat(now, true);
                 // An older joiner would bring a doubtful member of the state file back as a fact.
-                let (awaits, facts) = (self.awaits_restored_members(), &self.facts.members);
-                let is_doubtful =
-                    |id| awaits && facts.claim(id).is_none_or(|claim| claim.is_live());
+                let (doubts, facts) = (&self.facts.doubts, &self.facts.members);
+                let is_doubtful = |id| {
+                    !doubts.recalled.is_empty()
+                        && facts.claim(id).is_none_or(|claim| claim.is_live())
+                };
                 let cx = &mut self.ground.at(now);
                 let chunk = self.sessions.next_chunk(cx, id, &heartbeat, is_doubtful);
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);

@@ -12,15 +12,17 @@ use crate::net::{Net, address, config, id, name};
 fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
     let (now, cluster) = (net.now, config().cluster);
     let mut joiner_net = Net::new(joiner + 1, &config());
+    // The joiner has just started. Otherwise it would count as established.
+    let start = joiner_net.now;
     let engine = joiner_net.engine(joiner);
-    engine.join(now, address(0));
+    engine.join(start, address(0));
     let opened = engine.poll_stream().expect("a join").id;
     let seed = net.engine(0);
     let accepted = seed.stream_accepted(now, address(joiner)).expect("room");
     let mut members = Vec::new();
     // The hellos, and then the tables.
     for _ in 0..2 {
-        while let StreamStep::Send(bytes) = engine.stream_next(now, opened) {
+        while let StreamStep::Send(bytes) = engine.stream_next(start, opened) {
             let mut sent = decode_frame(cluster, &bytes[4..]).expect("a frame");
             if let Frame::Hello(hello) = &mut sent.frame {
                 hello.protocol.max = 1;
@@ -28,7 +30,7 @@ fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
             seed.stream_frame(now, accepted, &encode_frame(cluster, &sent)[4..]);
         }
         while let StreamStep::Send(bytes) = seed.stream_next(now, accepted) {
-            engine.stream_frame(now, opened, &bytes[4..]);
+            engine.stream_frame(start, opened, &bytes[4..]);
             let frame = decode_frame(cluster, &bytes[4..]).expect("a frame").frame;
             if let Frame::Chunk { updates, .. } = frame {
                 members.extend(updates.iter().map(|update| update.claim.id));
@@ -51,4 +53,14 @@ fn a_missing_member_of_the_state_file_is_sent_only_once_it_is_a_fact() {
     assert!(!join_as_older(&mut net, 2).contains(&id(9)));
     net.run(Duration::from_secs(10));
     assert!(join_as_older(&mut net, 3).contains(&id(9)));
+}
+
+#[test]
+fn a_host_that_has_stayed_alone_does_not_send_the_members_of_its_state_file() {
+    let mut net = Net::new(1, &config());
+    let missing = Name::new(&name(9)).expect("a name");
+    net.engine(0).restore_member((missing, address(9), String::new(), Duration::ZERO), None);
+    net.run(config().detection_time * 4);
+    assert_eq!(net.engine(0).cluster_health().missing, 1);
+    assert!(!join_as_older(&mut net, 1).contains(&id(9)));
 }

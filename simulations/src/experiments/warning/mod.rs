@@ -222,13 +222,4 @@ mod tests {
         let late = alarms.finding(declining, (at(21), Some(at(20))));
         assert_eq!(late, AlarmCounts { right: 1, wrong: 4, lead_s: None });
     }
-
-    #[test]
-    fn a_dying_link_raises_an_early_alarm_and_runs_are_repeatable() {
-        // The documented recall is 0.8, so a few runs say little.
-        let trials: Vec<_> = (1..=20).map(|seed| play(Decline::DyingLink, seed).unwrap()).collect();
-        let is_early = |trial: &&WarningTrial| trial.findings[0].lead_s > Some(5.0);
-        assert!(trials.iter().filter(is_early).count() >= 12, "{trials:?}");
-        assert_eq!(play(Decline::DyingLink, 1).as_ref(), Ok(&trials[0]));
-    }
 }

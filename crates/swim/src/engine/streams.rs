@@ -107,14 +107,7 @@ impl Engine {
             Step::Close => return StreamStep::Close,
             Step::Chunk => {
                 let heartbeat = self.heartbeat(now, true);
-                // An older joiner would bring a doubtful member of the state file back as a fact.
-                let (doubts, facts) = (&self.facts.doubts, &self.facts.members);
-                let is_doubtful = |id| {
-                    !doubts.recalled.is_empty()
-                        && facts.claim(id).is_none_or(|claim| claim.is_live())
-                };
-                let cx = &mut self.ground.at(now);
-                let chunk = self.sessions.next_chunk(cx, id, &heartbeat, is_doubtful);
+                let chunk = self.sessions.next_chunk(&mut self.ground.at(now), id, &heartbeat);
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);
             }
             Step::Hello(hello) => {

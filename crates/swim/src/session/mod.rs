@@ -177,14 +177,12 @@ impl Sessions {
     }
 
     /// The next part of the table. After its end come the missing members, and the claims of which the peer has older
-    /// ones. These come last, so that the records before them stay in id order. `is_withheld` selects missing members
-    /// that are not sent.
+    /// ones. These come last, so that the records before them stay in id order.
     pub(crate) fn next_chunk(
         &mut self,
         cx: &mut Context<'_>,
         id: StreamId,
         heartbeat: &Heartbeat,
-        is_withheld: impl Fn(MemberId) -> bool,
     ) -> Option<Bytes> {
         let session = self.open.get_mut(&id)?;
         let mut chunk = ChunkBuilder::new(cx.config.cluster, CHUNK_BYTES, heartbeat);
@@ -197,9 +195,7 @@ impl Sessions {
             }
         }
         if let Sent::UpTo(cursor) = &mut session.missing_sent {
-            for id in
-                cx.lost.after(*cursor).filter(|id| Some(*id) != session.peer && !is_withheld(*id))
-            {
+            for id in cx.lost.after(*cursor).filter(|id| Some(*id) != session.peer) {
                 let kept = cx.lost.kept(id).map(|member| member.update(cx.now));
                 let update = kept.or_else(|| Some(cx.table.get(id)?.update(cx.now)));
                 if update.is_some_and(|update| !chunk.push(&update)) {

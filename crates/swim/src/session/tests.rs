@@ -47,10 +47,8 @@ impl End {
             | Step::Fetch(frame, _)
             | Step::Page(frame, _) => frame,
             Step::Chunk => {
-                let chunk = self
-                    .sessions
-                    .next_chunk(cx, self.stream, &heartbeat(0), |_| false)
-                    .expect("a chunk");
+                let chunk =
+                    self.sessions.next_chunk(cx, self.stream, &heartbeat(0)).expect("a chunk");
                 decode_frame(cx.config.cluster, &chunk[4..]).expect("a frame").frame
             }
         };

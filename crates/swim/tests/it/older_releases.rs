@@ -41,26 +41,23 @@ fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
     members
 }
 
+/// The joiner drops the missing members of its own file, and never asks for the list again.
 #[test]
-fn a_missing_member_of_the_state_file_is_sent_only_once_it_is_a_fact() {
-    let mut net = Net::new(2, &config());
+fn the_first_joiner_receives_the_missing_members_of_the_state_file() {
+    let mut net = Net::new(1, &config());
     let missing = Name::new(&name(9)).expect("a name");
     let age = Duration::from_secs(60);
     net.engine(0).restore_member((missing, address(9), String::new(), age), None);
-    net.join(1, 0);
-    net.run(Duration::from_secs(1));
-    assert_eq!(net.engine(0).cluster_health().missing, 1);
-    assert!(!join_as_older(&mut net, 2).contains(&id(9)));
-    net.run(Duration::from_secs(10));
-    assert!(join_as_older(&mut net, 3).contains(&id(9)));
+    net.run(Duration::from_secs(2));
+    assert!(join_as_older(&mut net, 1).contains(&id(9)));
 }
 
 #[test]
-fn a_host_that_has_stayed_alone_does_not_send_the_members_of_its_state_file() {
+fn a_host_that_has_stayed_alone_sends_the_members_that_have_not_returned() {
     let mut net = Net::new(1, &config());
     let missing = Name::new(&name(9)).expect("a name");
     net.engine(0).restore_member((missing, address(9), String::new(), Duration::ZERO), None);
     net.run(config().detection_time * 4);
     assert_eq!(net.engine(0).cluster_health().missing, 1);
-    assert!(!join_as_older(&mut net, 1).contains(&id(9)));
+    assert!(join_as_older(&mut net, 1).contains(&id(9)));
 }

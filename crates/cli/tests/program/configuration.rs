@@ -121,8 +121,11 @@ fn a_second_signal_ends_an_agent_that_still_leaves() {
     eventually("both are members", || a.members().len() == 2);
     // A stopped peer does not acknowledge, so that the agent waits for it.
     b.signal("STOP");
+    // The agent is stopped meanwhile. Otherwise it could give up that wait before the second signal is sent.
+    a.signal("STOP");
     a.signal("TERM");
     a.signal("INT");
+    a.signal("CONT");
     assert_eq!(a.process.wait(), Some(1));
 }
 

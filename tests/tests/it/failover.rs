@@ -90,7 +90,9 @@ impl Voters {
     fn answer(socket: &Path, index: usize) -> io::Result<bool> {
         let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(ANSWER_TIME))?;
-        let claim = r#"{"term": 1, "lease_ms": 60000}"#;
+        // The lease of the service, because the agent waits for the voters for a fifth of the lease. A new log also
+        // grants nothing until a whole lease has passed.
+        let claim = r#"{"term": 1, "lease_ms": 1000}"#;
         let path = format!("POST /v1/leaders/probe{index}/claim HTTP/1.1\r\nHost: localhost");
         write!(stream, "{path}\r\nContent-Length: {}\r\n\r\n{claim}", claim.len())?;
         let mut status = [0; 12];

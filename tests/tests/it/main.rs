@@ -1,7 +1,7 @@
 //! Real processes and sockets, end to end.
 
-// Some helpers serve only the tests of that feature.
-#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+// Some helpers serve only the tests of a higher tier.
+#![cfg_attr(not(feature = "release-tests"), allow(dead_code, unused_imports))]
 
 #[cfg(feature = "system-tests")]
 mod addresses;

@@ -18,6 +18,7 @@ fn a_failover_replays_all_wal_whatever_the_settings() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_failover_needs_no_ordinary_session() {
     with_hosts("a_failover_needs_no_ordinary_session", |group| {

@@ -21,6 +21,7 @@ fn an_asynchronous_switchover_loses_no_row() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn replicas_keep_slots_and_follow_lower_limits() {
     with_hosts("replicas_keep_slots_and_follow_lower_limits", |group| {

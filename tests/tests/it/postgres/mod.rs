@@ -2,7 +2,7 @@
 
 #[cfg(feature = "system-tests")]
 mod clients;
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 mod closed;
 #[cfg(feature = "system-tests")]
 mod failovers;

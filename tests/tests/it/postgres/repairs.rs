@@ -84,6 +84,7 @@ fn no_host_begins_a_second_database() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
     with_hosts("a_replica_gets_lost_wal_from_the_archive_or_copies", |group| {
@@ -137,6 +138,7 @@ fn a_replica_gets_lost_wal_from_the_archive_or_copies() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn replicas_take_higher_limits_and_replace_a_crashed_server() {
     with_hosts("replicas_take_higher_limits_and_replace_a_crashed_server", |group| {

@@ -16,7 +16,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -62,29 +63,33 @@ const HANG_STEPS: u64 = 12_000;
 const ANSWER_TIME: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
+/// With `ANSWER_TIME`, this is less than the half second without answers after which a leader steps down.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(150);
+
 /// A fence begins when a tenth of the lease is left.
 const START_MS: u64 = 100;
 
-/// Asks the voters through each agent in turn, for a seat that nobody else wants.
+/// Asks the voters through each agent, for a seat that nobody else wants.
 struct Voters {
-    /// How many answers in a row came in time to renew a lease of a second.
-    good: Arc<AtomicUsize>,
+    /// The index of the agent, whether the voters answered, and when.
+    answers: Receiver<(usize, bool, Instant)>,
+    /// For each agent, when the voters last answered. `None` after a failed request.
+    last_answers: [Option<Instant>; NAMES.len()],
 }
 
 impl Voters {
     fn watch(sockets: Vec<PathBuf>) -> Voters {
-        let good = Arc::new(AtomicUsize::new(0));
-        let voters = Arc::downgrade(&good);
-        thread::spawn(move || {
-            for (index, socket) in sockets.iter().enumerate().cycle() {
-                let Some(good) = voters.upgrade() else { return };
-                let is_good = Voters::answer(socket, index).is_ok_and(|answer| answer);
-                let before = good.load(Ordering::Relaxed);
-                good.store(if is_good { before + 1 } else { 0 }, Ordering::Relaxed);
-                thread::sleep(PROBE_INTERVAL);
-            }
-        });
-        Voters { good }
+        let (sender, answers) = mpsc::channel();
+        for (index, socket) in sockets.into_iter().enumerate() {
+            let sender = sender.clone();
+            let ask = move || Voters::answer(&socket, index).is_ok_and(|answer| answer);
+            thread::spawn(move || {
+                while sender.send((index, ask(), Instant::now())).is_ok() {
+                    thread::sleep(CLAIM_INTERVAL);
+                }
+            });
+        }
+        Voters { answers, last_answers: [None; NAMES.len()] }
     }
 
     fn answer(socket: &Path, index: usize) -> io::Result<bool> {
@@ -100,8 +105,18 @@ impl Voters {
         Ok(status.ends_with(b" 200"))
     }
 
-    fn are_sound(&self) -> bool {
-        self.good.load(Ordering::Relaxed) >= NAMES.len()
+    /// Whether the voters have answered through all agents since the last call, with no gap that could cost a lease.
+    /// A timeout alone would miss a stall that also stops the thread that asks.
+    fn are_sound(&mut self) -> bool {
+        let is_recent = |last: Option<Instant>, now: Instant| {
+            last.is_some_and(|last| now - last <= CLAIM_INTERVAL + ANSWER_TIME)
+        };
+        let mut had_gap = false;
+        for (index, has_answered, at) in self.answers.try_iter() {
+            had_gap |= !is_recent(self.last_answers[index], at);
+            self.last_answers[index] = has_answered.then_some(at);
+        }
+        !had_gap && self.last_answers.iter().all(|last| is_recent(*last, Instant::now()))
     }
 }
 
@@ -364,7 +379,7 @@ impl Trials {
             self.count_primaries(&mut outcome);
         }
         outcome.faults.push(format!("{} the faults end", self.step));
-        let voters =
+        let mut voters =
             Voters::watch(self.hosts.iter().map(|host| host.folder.join("agent.sock")).collect());
         let (mut sound_steps, begun) = (0, self.step);
         while sound_steps < RECOVERY_STEPS {

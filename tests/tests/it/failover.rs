@@ -61,13 +61,13 @@ const HANG_STEPS: u64 = 12_000;
 
 /// A leader renews four times in a lease.
 const ANSWER_TIME: Duration = Duration::from_millis(250);
-const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// With `ANSWER_TIME`, this is less than the half second without answers after which a leader steps down.
+/// A leader steps down after about half a second without answers. This interval plus `ANSWER_TIME` must be shorter.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A fence begins when a tenth of the lease is left.
 const START_MS: u64 = 100;
+const SHELL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Asks the voters through each agent, for a seat that nobody else wants.
 struct Voters {
@@ -140,7 +140,7 @@ impl Pace {
                 if millis(begun) > started + START_MS {
                     times[1].store(millis(begun), Ordering::Relaxed);
                 }
-                thread::sleep(PROBE_INTERVAL);
+                thread::sleep(SHELL_INTERVAL);
             }
         });
         Pace { begun, times }
@@ -150,7 +150,7 @@ impl Pace {
     fn is_slow(&self) -> bool {
         let [started, slow] = [0, 1].map(|index| self.times[index].load(Ordering::Relaxed));
         let now = millis(self.begun);
-        now > started + START_MS + PROBE_INTERVAL.as_millis() as u64
+        now > started + START_MS + SHELL_INTERVAL.as_millis() as u64
             || slow > 0 && now < slow + 1_000
     }
 }

@@ -11,8 +11,13 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The number and the commit of each release.
-const RELEASES: [(&str, &str); 4] =
-    [("0.1.0", "6174293"), ("0.1.1", "3fb17be"), ("0.1.2", "c4d05c6"), ("0.1.3", "67a0fbf")];
+const RELEASES: [(&str, &str); 5] = [
+    ("0.1.0", "6174293"),
+    ("0.1.1", "3fb17be"),
+    ("0.1.2", "c4d05c6"),
+    ("0.1.3", "67a0fbf"),
+    ("0.1.4", "8f4c51e"),
+];
 
 /// The first three are the voters. The last one leads a group.
 const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
@@ -288,9 +293,15 @@ fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
     }
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_3_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.3", 27_953);
+}
+
+#[test]
+fn a_running_cluster_of_0_1_4_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.4", 27_954);
 }
 
 /// Later releases report their health.

@@ -160,6 +160,19 @@ fn the_parameters_and_the_other_files_stored_by_0_1_3_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_facts_and_the_other_files_stored_by_0_1_4_are_read() {
+    let stored = Stored {
+        release: "0.1.4",
+        key_id: "92",
+        last_token: 1_798_522_911_267,
+        ban_until_ms: 3_376_402_922_427,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

@@ -1,5 +1,6 @@
 //! The bans and parameters of one node: its facts, the commands that add to them, and what is in force.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Name, Time};
@@ -209,13 +210,18 @@ impl Settings {
     pub(crate) fn merge(&mut self, clocks: Clocks, epoch: u32, message: &FactsMessage) {
         // Expiry must not count as a change.
         self.refresh(clocks);
-        let before = (std::mem::take(&mut self.bans), self.set);
+        let before = self.in_force();
         self.ordinary.merge(&message.facts);
         self.refresh(clocks);
-        let has_changed = (&before.0, before.1) != (&self.bans, self.set);
+        let has_changed = before != self.in_force();
         // A result that neither side had under the larger epoch needs a new one. Older members send no hash.
         let is_peers_result = epoch > self.epoch && [0, self.hash].contains(&message.settings_hash);
         self.epoch = self.epoch.max(epoch).saturating_add((has_changed && !is_peers_result).into());
+    }
+
+    /// The bans and parameters without their order and epoch, which differ between the hellos of older members.
+    fn in_force(&self) -> (BTreeSet<Ban>, Parameters) {
+        (self.bans.iter().cloned().collect(), Parameters { epoch: 0, ..self.parameters() })
     }
 
     pub(crate) fn restore(

@@ -55,6 +55,21 @@ fn older_parameters_win_only_with_a_larger_epoch() {
     }
 }
 
+/// Older members repeat the same settings under each new epoch, and in their own order.
+#[test]
+fn settings_that_differ_only_in_their_epoch_or_order_raise_no_epoch() {
+    let [mut a, mut b] = [(4, [1, 2]), (5, [2, 1])].map(|(epoch, banned)| {
+        let bans = banned.map(|place| ban(place, FOREVER)).to_vec();
+        let settings = older::settings(epoch, bans, Some(Parameters { epoch, ..parameters(7) }));
+        let mut node = Settings::new(parameters(5));
+        node.restore(at(0), 5, &settings, &Facts::default());
+        node
+    });
+    fetch(&mut a, at(0), &b);
+    fetch(&mut b, at(0), &a);
+    assert_eq!((a.hash(), a.epoch(), b.epoch()), (b.hash(), 5, 5));
+}
+
 #[test]
 fn only_a_list_that_is_too_long_is_cut_to_the_longest_bans() {
     let bans: Vec<Ban> = (0..65).map(|place| ban(place, place as u64)).collect();

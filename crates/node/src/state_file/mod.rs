@@ -174,8 +174,10 @@ impl Saved {
             let written = written.filter(|written| written.abs_diff(lost_ms) < NOISE_MS);
             SavedPeer::new(member, written.unwrap_or(lost_ms).max(1))
         });
-        // After a graceful leave, this node cannot know whether its peers fail or leave too.
-        let has_left = members.get(&self.name).is_some_and(|own| own.status() == Status::Left);
+        // After a graceful leave, this node cannot know whether its peers fail or leave too. But if they were all
+        // silent, they may have failed already.
+        let own = members.get(&self.name).filter(|own| own.status() == Status::Left);
+        let has_left = own.is_some_and(|own| had_contact_at_leave(own, members, shared));
         let live = members
             .others()
             .filter(|it| it.is_live() && !has_left && !members.is_session(it))
@@ -222,6 +224,16 @@ impl Saved {
         self.known.extend(lost);
         self.peers = self.known.iter().map(|peer| peer.address).collect();
     }
+}
+
+/// Whether a peer has acknowledged this node's leave, or has left at about the same time.
+fn had_contact_at_leave(own: &Member, members: &Members, shared: &Shared) -> bool {
+    let detection_time = shared.report.load().parameters.detection_time;
+    let has_left_too = |peer: &Member| {
+        peer.status() == Status::Left && own.since().since(peer.since()) < detection_time
+    };
+    shared.departed_acks() > 0
+        || members.others().any(|it| has_left_too(it) && !members.is_session(it))
 }
 
 /// Keeps the file up to date until the node has stopped.

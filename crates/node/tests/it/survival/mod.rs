@@ -6,6 +6,7 @@ mod maps;
 mod missing;
 mod model;
 mod settings;
+mod stops;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

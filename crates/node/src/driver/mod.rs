@@ -387,6 +387,8 @@ impl<T: Transport> Driver<T> {
                 );
                 let _ = reply.send(());
             }
+            Command::DoubtfulSettings(reply) => _ = reply.send(self.engine.doubtful_settings()),
+            Command::BorrowSettings(facts) => self.engine.borrow_doubtful_settings(now, &facts),
             Command::SetKeys(keys) => self.set_keys(now, &keys),
             Command::Census(reply) => {
                 self.census_replies.push(reply);

@@ -623,6 +623,13 @@ impl Node {
         Leave { acknowledged, complete, writes_delivered }
     }
 
+    /// Lets a new session apply the bans and parameters that its agent has from a state file and does not gossip.
+    #[doc(hidden)]
+    pub async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
+        let settings = agent.execute(Command::DoubtfulSettings).await?;
+        self.command(Command::BorrowSettings(settings)).await
+    }
+
     /// Waits until the node has stopped for any reason and its port is free. Cancel safe.
     pub async fn stopped(&self) {
         self.inner.shared.stopped().await;

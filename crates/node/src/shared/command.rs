@@ -7,6 +7,7 @@ use bytes::Bytes;
 use headcount_seal::KeyList;
 use headcount_state::{MemberId, Name, OwnAttributes};
 use headcount_swim::{BanError, Census, Detector, SeedError};
+use headcount_wire::Facts;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::stats::Parameters;
@@ -44,6 +45,10 @@ pub(crate) enum Command {
     Forget(Vec<Name>, oneshot::Sender<Vec<Name>>),
     /// Publish what the state file needs, and reply.
     PublishPersistent(oneshot::Sender<()>),
+    /// Reply with the doubtful bans and parameters.
+    DoubtfulSettings(oneshot::Sender<Facts>),
+    /// Apply the doubtful bans and parameters of this session's agent.
+    BorrowSettings(Facts),
     /// Replace the keys.
     SetKeys(KeyList),
     /// Ask every live member for its view.

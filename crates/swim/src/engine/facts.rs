@@ -4,11 +4,14 @@ use std::net::SocketAddr;
 
 use headcount_state::{Attributes, MemberId, Time};
 use headcount_wire::{Ban, Facts, FactsMessage, Heartbeat, Hello, Parameters};
+use rand::seq::IteratorRandom;
 
 use crate::engine::Engine;
+use crate::facts::members::Scope;
 use crate::facts::older;
 use crate::facts::settings::epoch_of;
-use crate::ground::hosts::is_other_host;
+use crate::facts::source::FactsSource;
+use crate::ground::hosts::{is_other_host, is_session, other_hosts};
 use crate::ground::streams::Role;
 
 /// The facts of a state file.
@@ -50,6 +53,25 @@ impl Engine {
         ordinary.members.iter().for_each(|update| self.merge_member_fact(now, update));
         self.facts.doubts.recalled.extend(doubtful.members);
         self.update_timers(now);
+    }
+
+    /// The doubtful bans and parameters, which this node applies but sends to no peer.
+    #[doc(hidden)]
+    pub fn doubtful_settings(&self) -> Facts {
+        self.facts.settings.doubtful().list()
+    }
+
+    /// Lets a new session apply the [doubtful settings](Engine::doubtful_settings) of its agent. The session never sends
+    /// them. If the agent accepts them, they reach the session as ordinary facts.
+    #[doc(hidden)]
+    pub fn borrow_doubtful_settings(&mut self, now: Time, settings: &Facts) {
+        self.wake(now);
+        if self.facts.doubts.borrow() {
+            let clocks = self.clocks(now);
+            self.facts.settings.borrow_doubtful(clocks, settings);
+            self.enforce_settings(now);
+            self.update_timers(now);
+        }
     }
 
     /// Describes the doubtful facts that this node has dropped, once.
@@ -100,7 +122,8 @@ impl Engine {
         self.follow_doubts(now);
         let is_first = !self.has_met_peer();
         if self.facts.doubts.meet(now, is_established) {
-            (self.facts.fetches.has_compared, self.facts.fetches.needs_parameters) = (false, true);
+            (self.facts.source, self.facts.fetches.needs_parameters) =
+                (FactsSource::default(), true);
             self.drop_doubtful_facts(now);
         } else if is_first {
             self.miss_stored_failures(now, peer);
@@ -128,51 +151,68 @@ impl Engine {
         self.miss_recalled(now);
     }
 
+    /// The hash of the facts for an ack to this peer.
+    pub(super) fn facts_hash_for(&self, peer: Option<MemberId>) -> u32 {
+        self.facts
+            .hash_of(peer.map_or(Scope::All, |peer| self.scope_of(peer)).min(self.own_scope()))
+    }
+
     /// A member has answered a ping of this node. `hash` is that of its facts, or 0.
     pub(super) fn compare_facts(&mut self, now: Time, heartbeat: &Heartbeat, hash: u32) {
         let peer = heartbeat.sender.id;
         let is_ahead = heartbeat.epoch > self.epoch() && heartbeat.epoch <= self.epoch_max(now);
-        if !is_ahead && hash == 0 && self.facts.fetches.has_compared {
+        if !is_ahead && hash == 0 && !self.facts.source.is_surpassed_by(now, heartbeat) {
             return;
         }
         let Some(address) = self.ground.table.peer_address(peer) else { return };
-        if older::is_older(&self.ground.table, peer) {
+        let is_older = older::is_older(&self.ground.table, peer);
+        if is_older {
             self.meet(now, peer, None, older::is_established(heartbeat));
-            return self.compare_with_older(now, peer, address, is_ahead);
         }
-        let is_first = !self.facts.fetches.has_compared && self.is_on_other_host(peer);
-        let (own, fetches, cx) =
-            (self.facts.hash(), &mut self.facts.fetches, &mut self.ground.at(now));
-        if is_ahead && fetches.follows_epoch(cx, heartbeat.epoch)
-            || is_first && fetches.may_retry(cx)
+        self.ask_better_source(now, heartbeat);
+        // Members of release 0.1.4 send the hash of all facts in any case.
+        let own = if hash == self.facts.hash() { hash } else { self.facts_hash_for(Some(peer)) };
+        let (fetches, cx) = (&mut self.facts.fetches, &mut self.ground.at(now));
+        if is_older && is_ahead {
+            // An older member sends its settings in a table exchange.
+            cx.open_exchange(peer, address);
+        } else if is_ahead && fetches.follows_epoch(cx, heartbeat.epoch)
             || fetches.follows_hash(cx, own, hash)
         {
             fetches.begin(cx, peer, address);
         }
     }
 
-    /// An older member sends its settings in a table exchange, and its missing members only at a join.
-    fn compare_with_older(
-        &mut self,
-        now: Time,
-        peer: MemberId,
-        address: SocketAddr,
-        is_ahead: bool,
-    ) {
-        let needs_join = !self.facts.fetches.has_compared
-            && self.is_on_other_host(peer)
-            && older::are_all_peers_older(&self.ground.table);
+    /// Asks the sender of a heartbeat for its facts, if it may know more than [their source](FactsSource).
+    fn ask_better_source(&mut self, now: Time, heartbeat: &Heartbeat) {
+        let (source, sender) = (&self.facts.source, heartbeat.sender.id);
+        if !source.is_surpassed_by(now, heartbeat)
+            || !self.facts.fetches.may_retry(&self.ground.at(now))
+        {
+            return;
+        }
+        let peer = match self.is_on_other_host(sender) {
+            true => Some(sender),
+            // An agent with many sessions may probe no other host.
+            false if !source.is_known() => {
+                other_hosts(&self.ground.table).choose(&mut self.ground.rng)
+            }
+            false => None,
+        };
+        let Some(peer) = peer else { return };
+        let Some(address) = self.ground.table.peer_address(peer) else { return };
         let cx = &mut self.ground.at(now);
-        if needs_join && self.facts.fetches.may_retry(cx) {
-            self.facts.fetches.begin_with_older(cx, peer, address);
-        } else if is_ahead {
-            cx.open_exchange(peer, address);
+        match older::is_older(cx.table, peer) {
+            true => self.facts.fetches.begin_with_older(cx, peer, address),
+            false => self.facts.fetches.begin(cx, peer, address),
         }
     }
 
-    /// A join has delivered a whole table. If all peers are older, there are no further facts to fetch.
-    pub(super) fn end_join_with_older(&mut self) {
-        self.facts.fetches.has_compared |= older::are_all_peers_older(&self.ground.table);
+    /// This node has merged all facts of the sender of a heartbeat.
+    pub(super) fn record_source(&mut self, now: Time, heartbeat: &Heartbeat) {
+        if self.is_on_other_host(heartbeat.sender.id) {
+            self.facts.source.record(now, heartbeat);
+        }
     }
 
     /// A peer has answered this node's hello.
@@ -214,17 +254,17 @@ impl Engine {
     pub(super) fn fetch_after_hello(
         &mut self,
         now: Time,
-        peer: MemberId,
+        heartbeat: &Heartbeat,
         address: SocketAddr,
         message: &FactsMessage,
         is_ahead: bool,
     ) {
-        let has_all =
-            message.cursor == 0 && [0, self.facts.members.hash()].contains(&message.members_hash);
+        let has_all = message.cursor == 0
+            && [0, self.facts.members.hash(Scope::All)].contains(&message.members_hash);
         if has_all {
-            self.facts.fetches.has_compared |= self.is_on_other_host(peer);
-        } else if is_ahead || !self.facts.fetches.has_compared {
-            self.facts.fetches.begin(&mut self.ground.at(now), peer, address);
+            self.record_source(now, heartbeat);
+        } else if is_ahead || self.facts.source.is_surpassed_by(now, heartbeat) {
+            self.facts.fetches.begin(&mut self.ground.at(now), heartbeat.sender.id, address);
         }
     }
 
@@ -237,18 +277,19 @@ impl Engine {
     ) -> FactsMessage {
         self.meet(now, peer, None, request.is_established);
         let parameters = Some(self.facts.settings.parameters_to_send());
-        FactsMessage { parameters, ..self.facts.answer(now, request) }
+        FactsMessage { parameters, ..self.facts.answer(now, request, self.scope_of(peer)) }
     }
 
     /// A peer has answered this node's fetch from `cursor` on.
     pub(super) fn receive_page(
         &mut self,
         now: Time,
-        peer: MemberId,
+        heartbeat: &Heartbeat,
         address: SocketAddr,
         cursor: u64,
         page: &FactsMessage,
     ) {
+        let peer = heartbeat.sender.id;
         let Some(theirs) = page.parameters else { return };
         self.meet(now, peer, None, page.is_established);
         self.ground.stats.parameters_refused +=
@@ -257,7 +298,7 @@ impl Engine {
         if page.cursor > cursor {
             self.ground.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
         } else {
-            self.facts.fetches.has_compared |= self.is_on_other_host(peer);
+            self.record_source(now, heartbeat);
         }
     }
 
@@ -284,6 +325,18 @@ impl Engine {
     /// A later epoch could never be replaced.
     fn epoch_max(&self, now: Time) -> u32 {
         epoch_of(self.ground.table.max_generation(now))
+    }
+
+    pub(super) fn own_scope(&self) -> Scope {
+        self.scope_of(self.ground.own.id)
+    }
+
+    fn scope_of(&self, id: MemberId) -> Scope {
+        let table = &self.ground.table;
+        match table.get(id).is_some_and(|record| is_session(table, record.attributes)) {
+            true => Scope::Failures,
+            false => Scope::All,
+        }
     }
 
     fn is_on_other_host(&self, id: MemberId) -> bool {

@@ -13,6 +13,7 @@ use headcount_state::{
 use headcount_wire::PROTOCOL;
 
 use crate::engine::Engine;
+use crate::facts::members::Scope;
 use crate::facts::older;
 use crate::ground::hosts::other_hosts;
 use crate::member::Member;
@@ -67,7 +68,7 @@ impl Engine {
     #[doc(hidden)]
     pub fn knows_missing_members(&self) -> bool {
         let is_alone = || other_hosts(&self.ground.table).next().is_none();
-        !self.awaits_restored_members() && (self.facts.fetches.has_compared || is_alone())
+        !self.awaits_restored_members() && (self.facts.source.is_known() || is_alone())
     }
 
     /// The doubtful claims of the state file, with their present ages.
@@ -163,7 +164,7 @@ impl Engine {
                 Update { claim: claim.with_status(Status::Left), ..record.bare_update(now) }
             }
         };
-        if self.facts.members.merge(now, &update) {
+        if self.keep_claim(now, &update) {
             self.facts.fetches.table_changed(&self.ground.at(now));
         } else if has_failed {
             // This node may have fetched the member's leave before it noticed the silence.
@@ -176,11 +177,19 @@ impl Engine {
         let is_admissible = update.claim.life().generation <= self.ground.table.max_generation(now);
         if is_admissible
             && update.age < self.ground.config.missing_ttl
-            && self.facts.members.merge(now, update)
+            && self.keep_claim(now, update)
         {
             self.facts.changes += 1;
             self.follow_member_fact(now, update.claim.id);
         }
+    }
+
+    /// Merges a claim if it is in this node's scope. Returns whether it is larger than the known one.
+    fn keep_claim(&mut self, now: Time, update: &Update) -> bool {
+        let is_in_scope = update.claim.status() == Status::Failed
+            || self.facts.members.claim(update.claim.id).is_some()
+            || self.own_scope() == Scope::All;
+        is_in_scope && self.facts.members.merge(now, update)
     }
 
     fn follow_member_fact(&mut self, now: Time, id: MemberId) {

@@ -12,6 +12,7 @@ use headcount_wire::{
 use crate::engine::Engine;
 use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
+use crate::facts::members::Scope;
 use crate::facts::older;
 use crate::ground::hosts::has_only_own_sessions;
 use crate::ground::pings::Via;
@@ -114,16 +115,21 @@ impl Engine {
                 let parameters = Some(self.facts.settings.parameters_to_send());
                 let bans = self.facts.settings.bans_to_send(self.clocks(now));
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
-                let purpose = if self.is_joining(id) { Purpose::Join } else { hello.purpose };
                 let facts = match self.ground.streams.get(id) {
-                    Some((Role::Serve, _)) => self.facts.answer(now, &FactsMessage::default()),
+                    Some((Role::Serve, _)) => {
+                        self.facts.answer(now, &FactsMessage::default(), Scope::All)
+                    }
                     _ => self.facts.summary(now),
                 };
-                let hello = Hello { purpose, parameters, bans, unix_ms, ..hello };
+                let hello = Hello { parameters, bans, unix_ms, ..hello };
                 return self.send_with_facts(now, Frame::Hello(hello), &facts);
             }
             Step::Fetch(ping, cursor) => {
-                return self.send_with_facts(now, ping, &self.facts.request(now, cursor));
+                return self.send_with_facts(
+                    now,
+                    ping,
+                    &self.facts.request(now, cursor, self.own_scope()),
+                );
             }
             Step::Page(ack, page) => return self.send_with_facts(now, ack, &page),
             Step::Tunnel(frame, datagrams) => {
@@ -202,7 +208,7 @@ impl Engine {
                 }
                 self.apply_from_stream(now, id, &hello.own);
                 if let Some(facts) = facts {
-                    self.fetch_after_hello(now, heartbeat.sender.id, address, facts, is_ahead);
+                    self.fetch_after_hello(now, &heartbeat, address, facts, is_ahead);
                 }
                 if newcomer {
                     self.detector.joined_with(&self.ground.at(now), &hello);
@@ -231,10 +237,14 @@ impl Engine {
                         }
                     }
                 }
-                if self.is_joining(id) || older::is_older(&self.ground.table, heartbeat.sender.id) {
+                let is_older = older::is_older(&self.ground.table, heartbeat.sender.id);
+                if self.is_joining(id) || is_older {
                     updates.retain(|update| !older::only_lists_missing(&self.ground.table, update));
                 }
                 self.apply_from_stream(now, id, &updates);
+                if is_older && self.is_joining(id) && self.sessions.has_received_all(id) {
+                    self.record_source(now, &heartbeat);
+                }
             }
             Received::Ping { not_me } => {
                 if let Some(request) = facts {
@@ -254,7 +264,7 @@ impl Engine {
             Received::Page(cursor) => {
                 self.end_session(now, id, None);
                 if let Some(page) = facts {
-                    self.receive_page(now, heartbeat.sender.id, address, cursor, page);
+                    self.receive_page(now, &heartbeat, address, cursor, page);
                 }
             }
             Received::Ack(ack) => {
@@ -267,12 +277,8 @@ impl Engine {
 
     /// Whether this node has asked for all that a newcomer needs on this stream.
     fn is_joining(&self, id: StreamId) -> bool {
-        match self.ground.streams.get(id) {
-            Some((Role::Exchange { peer, .. }, _)) => {
-                !self.facts.fetches.has_compared && older::is_older(&self.ground.table, peer)
-            }
-            stream => matches!(stream, Some((Role::Join { .. }, _))),
-        }
+        let role = self.ground.streams.get(id).map(|(role, _)| role);
+        matches!(role, Some(Role::Join { .. } | Role::Exchange { purpose: Purpose::Join, .. }))
     }
 
     /// A cluster keeps the generations and the epoch that it admitted while its clocks were far ahead. A newcomer admits
@@ -313,9 +319,6 @@ impl Engine {
 
     /// Ends a session. `error` is `None` if it did its job.
     fn end_session(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
-        if self.is_joining(id) && self.sessions.has_received_all(id) {
-            self.end_join_with_older();
-        }
         match self.sessions.end(&mut self.ground.at(now), id, error) {
             Some(Ended::Joined { seed }) if !self.met_others && self.ground.table.is_member() => {
                 let detail =

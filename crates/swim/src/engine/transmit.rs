@@ -111,7 +111,7 @@ impl Engine {
             && self.facts.fetches.carries_hash(now, *nonce)
             && !self.ground.config.as_memberlist()
         {
-            datagram.add_facts_hash(self.facts.hash());
+            datagram.add_facts_hash(self.facts_hash_for(outgoing.peer));
         }
         let proofs = &self.wills.proofs;
         let accusation = outgoing.peer.and_then(|peer| self.claim_about_recipient(now, peer));

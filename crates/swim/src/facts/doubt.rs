@@ -5,6 +5,8 @@
 //!     └───── meets another peer ── 3 s ──> accepted ── 2 s ──> established
 //! ```
 //! The two seconds let nodes that start together all accept their files before one of them is established.
+//!
+//! A session borrows the doubtful settings of its agent. It drops them in the same way, but only the agent accepts them.
 
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ pub(crate) struct Doubts {
     first_meeting: Option<Time>,
     has_met_established: bool,
     is_decided: bool,
+    is_borrowed: bool,
     /// The file's doubtful claims, with their ages at the start. A live member appears as a failure without age.
     pub(crate) recalled: Vec<Update>,
     /// Whether the recalled members have had their time to appear.
@@ -37,7 +40,15 @@ impl Doubts {
 
     /// True once, when the doubtful facts become ordinary.
     pub(crate) fn accepts(&mut self, now: Time) -> bool {
-        self.has_had_peer_for(now, ACCEPTED_AFTER) && !std::mem::replace(&mut self.is_decided, true)
+        !self.is_borrowed
+            && self.has_had_peer_for(now, ACCEPTED_AFTER)
+            && !std::mem::replace(&mut self.is_decided, true)
+    }
+
+    /// This node is a session, and its doubtful facts are those of its agent. Returns whether they still apply.
+    pub(crate) fn borrow(&mut self) -> bool {
+        self.is_borrowed = true;
+        !self.is_decided
     }
 
     pub(crate) fn is_decided(&self) -> bool {

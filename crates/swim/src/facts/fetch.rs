@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use headcount_state::{MemberId, Time};
+use headcount_wire::Purpose;
 
 use crate::ground::context::Context;
 use crate::ground::streams::Role;
@@ -27,8 +28,6 @@ const RUNNING_MAX: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
-    /// Whether this node has had all facts of a member on another host.
-    pub(crate) has_compared: bool,
     /// Whether an established cluster has found this node, which has not taken that cluster's parameters yet.
     pub(crate) needs_parameters: bool,
     last_began: Option<Time>,
@@ -100,15 +99,16 @@ impl Fetches {
         }
     }
 
-    /// Opens a table exchange that asks an older member for its missing members.
+    /// Opens a table exchange that asks an older member for its missing members, which it sends only to a joiner.
     pub(crate) fn begin_with_older(
         &mut self,
         cx: &mut Context<'_>,
         peer: MemberId,
         address: SocketAddr,
     ) {
-        (self.last_began, self.fruitless) = (Some(cx.now), self.fruitless.saturating_add(1));
-        cx.open_exchange(peer, address);
+        if !cx.leaving && cx.open_exchange_as(peer, address, Purpose::Join) {
+            (self.last_began, self.fruitless) = (Some(cx.now), self.fruitless.saturating_add(1));
+        }
     }
 
     pub(crate) fn end_backoff(&mut self) {

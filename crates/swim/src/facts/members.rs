@@ -14,6 +14,15 @@ pub(super) const CLAIMS_MAX: usize = 16_384;
 /// Claims are compared in this many groups, so that a fetch transfers little besides the differences.
 const BUCKETS: usize = 64;
 
+/// Which claims a node keeps. Two nodes compare their claims in the smaller of their scopes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    /// Failures, and the claims that have replaced them at this node. A session needs no other leaves: they serve only
+    /// to outrank the members of state files, and a session has no file.
+    Failures,
+    All,
+}
+
 /// The largest claim about each member that has failed or left, by the time of that event. A forgotten or banned
 /// member counts as left, which outranks its failure.
 #[derive(Clone, Debug)]
@@ -23,6 +32,8 @@ pub(crate) struct MemberFacts {
     others: DelayMap<MemberId, Claim>,
     /// For each bucket, the exclusive or of the hashes of its claims.
     buckets: [u32; BUCKETS],
+    /// The same for the failures alone.
+    failure_buckets: [u32; BUCKETS],
 }
 
 /// An update without its member id and age, which the map has.
@@ -59,6 +70,7 @@ impl Default for MemberFacts {
             failures: DelayMap::new(capacity),
             others: DelayMap::new(capacity),
             buckets: [0; BUCKETS],
+            failure_buckets: [0; BUCKETS],
         }
     }
 }
@@ -72,7 +84,7 @@ impl MemberFacts {
         let is_larger = Some(claim.version) > known;
         if is_larger || is_earlier {
             self.remove(claim.id);
-            self.buckets[bucket(claim.id)] ^= Facts::claim_hash(claim);
+            self.toggle_hash(claim);
             match claim.status() {
                 Status::Failed => {
                     self.failures.insert(claim.id, Box::new(Failure::of(update)), since)
@@ -95,14 +107,23 @@ impl MemberFacts {
     fn drop_oldest(&mut self, time: Time) -> bool {
         let other = self.others.pop_due(time).map(|(_, claim)| claim);
         let claim = other.or_else(|| self.failures.pop_due(time).map(|(id, it)| it.claim(id)));
-        claim.inspect(|claim| self.buckets[bucket(claim.id)] ^= Facts::claim_hash(*claim)).is_some()
+        claim.inspect(|claim| self.toggle_hash(*claim)).is_some()
     }
 
     fn remove(&mut self, id: MemberId) {
         if let Some(claim) =
             self.others.remove(id).or_else(|| Some(self.failures.remove(id)?.claim(id)))
         {
-            self.buckets[bucket(id)] ^= Facts::claim_hash(claim);
+            self.toggle_hash(claim);
+        }
+    }
+
+    /// Adds a claim to the hashes, or removes it from them.
+    fn toggle_hash(&mut self, claim: Claim) {
+        let (bucket, hash) = (bucket(claim.id), Facts::claim_hash(claim));
+        self.buckets[bucket] ^= hash;
+        if claim.status() == Status::Failed {
+            self.failure_buckets[bucket] ^= hash;
         }
     }
 
@@ -125,21 +146,29 @@ impl MemberFacts {
         self.others.iter().filter_map(move |(id, _)| self.get(now, id))
     }
 
-    /// The members in the buckets whose hashes differ from a peer's.
-    pub(super) fn differing(&self, theirs: &[u32]) -> impl Iterator<Item = MemberId> {
-        let ids =
-            self.failures.iter().map(|(id, _)| id).chain(self.others.iter().map(|(id, _)| id));
-        ids.filter(|id| {
-            theirs.get(bucket(*id)).is_some_and(|hash| *hash != self.buckets[bucket(*id)])
-        })
+    /// The members in the buckets whose hashes differ from those of a peer with this scope.
+    pub(super) fn differing(&self, theirs: &[u32], scope: Scope) -> impl Iterator<Item = MemberId> {
+        let their_hash = |id: MemberId| theirs.get(bucket(id)).copied();
+        // Sessions of release 0.1.4 send the hashes of all claims.
+        let differs = move |id: &MemberId| {
+            let own = [self.buckets(scope)[bucket(*id)], self.buckets[bucket(*id)]];
+            their_hash(*id).is_some_and(|hash| !own.contains(&hash))
+        };
+        let may_replace_failure =
+            move |id: &MemberId| scope == Scope::All || their_hash(*id) != Some(0);
+        let others = self.others.iter().map(|(id, _)| id).filter(may_replace_failure);
+        self.failures.iter().map(|(id, _)| id).chain(others).filter(differs)
     }
 
-    pub(super) fn buckets(&self) -> Vec<u32> {
-        self.buckets.to_vec()
+    pub(super) fn buckets(&self, scope: Scope) -> &[u32] {
+        match scope {
+            Scope::Failures => &self.failure_buckets,
+            Scope::All => &self.buckets,
+        }
     }
 
-    pub(crate) fn hash(&self) -> u32 {
-        self.buckets.iter().fold(0, |all, hash| all ^ hash)
+    pub(crate) fn hash(&self, scope: Scope) -> u32 {
+        self.buckets(scope).iter().fold(0, |all, hash| all ^ hash)
     }
 
     pub(super) fn heap_bytes(&self) -> usize {

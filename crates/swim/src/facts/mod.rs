@@ -17,6 +17,7 @@ pub(crate) mod older;
 pub(crate) mod parameters;
 mod setting_facts;
 pub(crate) mod settings;
+pub(crate) mod source;
 #[cfg(test)]
 mod tests;
 
@@ -29,8 +30,9 @@ use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
 use doubt::Doubts;
 use fetch::Fetches;
-use members::MemberFacts;
+use members::{MemberFacts, Scope};
 use settings::Settings;
+use source::FactsSource;
 
 /// A page ends after this many bytes. It fits a frame together with the largest hello.
 const PAGE_BYTES: usize = 32 * 1024;
@@ -44,6 +46,7 @@ pub(crate) struct ClusterFacts {
     pub(crate) settings: Settings,
     pub(crate) members: MemberFacts,
     pub(crate) doubts: Doubts,
+    pub(crate) source: FactsSource,
     pub(crate) fetches: Fetches,
     /// Counts the changes of missing members that the member table does not show.
     pub(crate) changes: u64,
@@ -55,6 +58,7 @@ impl ClusterFacts {
             settings: Settings::new(config.parameters()),
             members: MemberFacts::default(),
             doubts: Doubts::default(),
+            source: FactsSource::default(),
             fetches: Fetches::default(),
             changes: 0,
         }
@@ -63,12 +67,21 @@ impl ClusterFacts {
     /// This node has been given the members of a running cluster, so it asks nobody.
     pub(crate) fn set_established(&mut self, now: Time) {
         self.doubts.meet(now, true);
-        self.fetches.has_compared = true;
+        self.source = FactsSource::BEST;
     }
 
     /// A hash of the facts that are not doubtful. 0 if there are none.
     pub(crate) fn hash(&self) -> u32 {
-        self.settings.hash() ^ self.members.hash()
+        self.settings.hash() ^ self.members.hash(Scope::All)
+    }
+
+    /// The same for a scope. That of the failures is never 0, which peers would ignore: a session that still lists the
+    /// last failure must notice that it is forgotten.
+    pub(crate) fn hash_of(&self, scope: Scope) -> u32 {
+        match scope {
+            Scope::Failures => (self.settings.hash() ^ self.members.hash(scope)) | 1,
+            Scope::All => self.hash(),
+        }
     }
 
     /// This node's state, without any facts.
@@ -76,18 +89,18 @@ impl ClusterFacts {
         FactsMessage {
             is_established: self.doubts.is_established(now),
             settings_hash: self.settings.hash(),
-            members_hash: self.members.hash(),
+            members_hash: self.members.hash(Scope::All),
             ..FactsMessage::default()
         }
     }
 
     /// Asks for the facts that differ, from the member id `cursor` on.
-    pub(crate) fn request(&self, now: Time, cursor: u64) -> FactsMessage {
-        FactsMessage { buckets: self.members.buckets(), cursor, ..self.summary(now) }
+    pub(crate) fn request(&self, now: Time, cursor: u64, scope: Scope) -> FactsMessage {
+        FactsMessage { buckets: self.members.buckets(scope).to_vec(), cursor, ..self.summary(now) }
     }
 
-    /// One page of the facts that the caller may lack. A request without buckets gets no claims.
-    pub(crate) fn answer(&self, now: Time, request: &FactsMessage) -> FactsMessage {
+    /// One page of the facts that a caller with this scope may lack. A request without buckets gets no claims.
+    pub(crate) fn answer(&self, now: Time, request: &FactsMessage, scope: Scope) -> FactsMessage {
         let settings =
             (request.settings_hash != self.settings.hash()).then(|| self.settings.ordinary());
         let mut facts = match settings {
@@ -95,7 +108,7 @@ impl ClusterFacts {
             _ => Facts::default(),
         };
         let banned = settings.into_iter().flat_map(|settings| settings.bans.keys().copied());
-        let ids = banned.chain(self.members.differing(&request.buckets));
+        let ids = banned.chain(self.members.differing(&request.buckets, scope));
         let ids: BTreeSet<MemberId> = ids.filter(|id| id.as_u64() >= request.cursor).collect();
 
         let ban_bytes = |ban: &Ban| ban.name.as_str().len() + ban.reason.len() + BAN_OVERHEAD_BYTES;

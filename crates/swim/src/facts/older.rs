@@ -13,7 +13,6 @@ use headcount_wire::{
 };
 
 use crate::facts::doubt::ESTABLISHED_AFTER;
-use crate::ground::hosts::other_hosts;
 
 /// Older members forget a missing member only if it is banned. This is long enough for all of them to notice.
 pub(crate) const FORGET_BAN: Duration = Duration::from_secs(60);
@@ -102,12 +101,6 @@ pub(crate) fn is_older(table: &Table, id: MemberId) -> bool {
 
 pub(crate) fn is_any_live(table: &Table) -> bool {
     table.live().any(|record| record.attributes.protocol.max < FACTS_VERSION)
-}
-
-/// Whether there are members on other hosts, and all of them run an older release.
-pub(crate) fn are_all_peers_older(table: &Table) -> bool {
-    let mut peers = other_hosts(table).peekable();
-    peers.peek().is_some() && peers.all(|id| is_older(table, id))
 }
 
 /// The life of a member from an older state file, which has no claims. Every real claim supersedes it.

@@ -237,6 +237,12 @@ impl Settings {
         self.refresh(clocks);
     }
 
+    /// Adds the doubtful facts of this session's agent. A ban of the session itself outlasts its join.
+    pub(crate) fn borrow_doubtful(&mut self, clocks: Clocks, doubtful: &Facts) {
+        self.is_as_stored = false;
+        self.restore(clocks, 0, &Facts::default(), doubtful);
+    }
+
     /// Makes the doubtful facts ordinary.
     pub(crate) fn accept_doubtful(&mut self, clocks: Clocks) {
         if self.doubtful != SettingFacts::default() {

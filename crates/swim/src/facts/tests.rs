@@ -97,7 +97,7 @@ fn merged(lists: &[&Facts]) -> (Facts, u32) {
         list.members.iter().for_each(|update| _ = members.merge(START, update));
     }
     let claims = (0..3).filter_map(|place| members.get(START, id(place))).collect();
-    (Facts { members: claims, ..settings.list() }, members.hash())
+    (Facts { members: claims, ..settings.list() }, members.hash(Scope::All))
 }
 
 proptest! {
@@ -150,14 +150,18 @@ fn a_fetch_transfers_all_facts_in_pages_and_then_only_the_buckets_that_differ() 
     (0..2_000).for_each(|place| _ = from.members.merge(START, &claim(place, 0, Status::Failed, 0)));
     let mut cursor = Some(0);
     while let Some(first) = cursor {
-        let page = sent_with_largest_hello(&from.answer(START, &to.request(START, first)));
+        let page = sent_with_largest_hello(&from.answer(
+            START,
+            &to.request(START, first, Scope::All),
+            Scope::All,
+        ));
         to.settings.merge(at(0), 0, &page);
         page.facts.members.iter().for_each(|update| _ = to.members.merge(START, update));
         cursor = Some(page.cursor).filter(|next| *next > first);
     }
     assert_eq!(to.hash(), from.hash());
     from.members.merge(START, &claim(7, 0, Status::Left, 0));
-    let facts = from.answer(START, &to.request(START, 0)).facts;
+    let facts = from.answer(START, &to.request(START, 0, Scope::All), Scope::All).facts;
     assert!(facts.bans.is_empty() && (1..2_000 / 32).contains(&facts.members.len()));
 }
 
@@ -176,7 +180,7 @@ fn beyond_the_limits_the_oldest_facts_go_and_bans_and_failures_go_last() {
     }
     assert_eq!([0, 1, 2].map(|place| members.claim(id(place)).is_some()), [true, false, true]);
     members.expire(START, Duration::ZERO);
-    assert_eq!(members.hash(), 0);
+    assert_eq!(members.hash(Scope::All), 0);
 }
 
 #[test]

@@ -156,10 +156,20 @@ impl Context<'_> {
 
     /// Opens a stream for an exchange of whole tables, unless one with this peer is under way.
     pub(crate) fn open_exchange(&mut self, peer: MemberId, address: SocketAddr) {
-        let role = Role::Exchange { peer, table_len: self.table.len() };
-        if !self.streams.exchanges_with(peer) && self.streams.connect(role, address) {
-            self.stats.exchanges_stream += 1;
-        }
+        self.open_exchange_as(peer, address, headcount_wire::Purpose::Exchange);
+    }
+
+    /// The same with the purpose that the hello states. Returns whether a stream is opened.
+    pub(crate) fn open_exchange_as(
+        &mut self,
+        peer: MemberId,
+        address: SocketAddr,
+        purpose: headcount_wire::Purpose,
+    ) -> bool {
+        let role = Role::Exchange { peer, table_len: self.table.len(), purpose };
+        let opens = !self.streams.exchanges_with(peer) && self.streams.connect(role, address);
+        self.stats.exchanges_stream += u64::from(opens);
+        opens
     }
 }
 

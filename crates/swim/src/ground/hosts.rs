@@ -7,11 +7,17 @@ use headcount_state::{Attributes, MemberId, Summary, Table};
 use crate::ground::lost::LostMembers;
 use crate::member::agent_of;
 
+/// Whether a member is the session of a known agent.
+pub(crate) fn is_session(table: &Table, member: &Attributes) -> bool {
+    agent_of(member).is_some_and(|agent| table.get(MemberId::of(agent)).is_some())
+}
+
 /// Whether a member is neither this node, nor a session, nor the agent of which this node is a session.
 pub(crate) fn is_other_host(table: &Table, member: &Attributes) -> bool {
     let own = table.own_attributes();
-    let is_session = agent_of(member).is_some_and(|agent| table.get(MemberId::of(agent)).is_some());
-    member.name != own.name && !is_session && agent_of(own) != Some(member.name.as_str())
+    member.name != own.name
+        && !is_session(table, member)
+        && agent_of(own) != Some(member.name.as_str())
 }
 
 /// The live members for which [`is_other_host`] holds.

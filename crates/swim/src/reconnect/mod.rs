@@ -15,7 +15,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
-use headcount_wire::{Body, Target};
+use headcount_wire::{Body, Purpose, Target};
 use rand::RngExt;
 
 use crate::ground::context::{Context, own_record};
@@ -233,7 +233,8 @@ impl Reconnect {
 
 fn open_exchange(cx: &mut Context<'_>, address: SocketAddr) {
     // Any member may answer. Under this node's own id, a failure is held against none of them.
-    let role = Role::Exchange { peer: cx.own.id, table_len: cx.table.len() };
+    let role =
+        Role::Exchange { peer: cx.own.id, table_len: cx.table.len(), purpose: Purpose::Exchange };
     cx.stats.exchanges_stream += u64::from(cx.streams.connect(role, address));
 }
 

@@ -153,7 +153,8 @@ impl Sessions {
             Role::Probe { .. } | Role::Tunnel { .. } | Role::Fetch { .. } => return Step::Receive,
             Role::Serve if !session.hello_received => return Step::Receive,
             Role::Join { .. } => Purpose::Join,
-            Role::Exchange { .. } | Role::Serve => Purpose::Exchange,
+            Role::Exchange { purpose, .. } => purpose,
+            Role::Serve => Purpose::Exchange,
         };
         if !hello_sent {
             let points = &self.resume_points;

@@ -239,6 +239,7 @@ impl Sessions {
             builder = builder.load(load);
         }
         let node = builder.start().await?;
+        node.borrow_settings_of(agent).await?;
         let ttl = settings.ttl.unwrap_or(routes::DEFAULT_TTL);
         tracing::info!(session = id, address = %node.address(), ttl_s = ttl.as_secs_f64(), "session created");
         Ok(Live { node, ttl, expires: Instant::now() + ttl, published })

@@ -183,6 +183,31 @@ async fn restart_two_of_three_survivors(n3_comes_first: bool) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_that_restarted_together_ask_a_longer_running_peer_at_its_first_ack() {
+    for seed in 0..5 {
+        let (mut cluster, restarted) = (Cluster::new(seed), ["a", "b"]);
+        for name in ["a", "b", "stays"] {
+            cluster.add(name, short_tombstones).await;
+        }
+        lose(&mut cluster, 1).await;
+        cluster.cut(restarted, ["stays"]);
+        for name in restarted {
+            cluster.kill(name).await;
+        }
+        for name in restarted {
+            cluster.add(name, short_tombstones).await;
+        }
+        sleep(SETTLE).await;
+        assert_eq!(missing(cluster.node("a")), names([]));
+        cluster.heal();
+        cluster.until(|| cluster.nodes().all(|node| node.members().live_len() == 3)).await;
+        // A member probes its two peers in turn.
+        sleep(SECOND * 3).await;
+        cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["x0"]), "seed {seed}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lone_member_takes_no_list_from_the_seed_that_returns() {
     let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
     let state = folder.path().join("state");

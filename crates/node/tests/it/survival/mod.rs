@@ -5,6 +5,7 @@ mod files;
 mod maps;
 mod missing;
 mod model;
+mod sessions;
 mod settings;
 mod stops;
 

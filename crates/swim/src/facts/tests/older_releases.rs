@@ -25,18 +25,11 @@ fn table(versions: &[u32]) -> Table {
 
 #[test]
 fn older_members_are_known_by_their_protocol_version() {
-    for (versions, expected) in [
-        (&[][..], [false; 3]),
-        (&[2], [false; 3]),
-        (&[1], [true; 3]),
-        (&[2, 1], [false, true, false]),
-    ] {
+    for (versions, expected) in
+        [(&[][..], [false; 2]), (&[2], [false; 2]), (&[1], [true; 2]), (&[2, 1], [false, true])]
+    {
         let table = table(versions);
-        let found = [
-            older::is_older(&table, id(1)),
-            older::is_any_live(&table),
-            older::are_all_peers_older(&table),
-        ];
+        let found = [older::is_older(&table, id(1)), older::is_any_live(&table)];
         assert_eq!(found, expected, "{versions:?}");
     }
 }

@@ -44,6 +44,8 @@ mod proxies;
 #[cfg(feature = "system-tests")]
 mod redis;
 mod released;
+#[cfg(feature = "system-tests")]
+mod rolling_upgrade;
 #[cfg(feature = "release-tests")]
 mod soak;
 mod testing_guide;

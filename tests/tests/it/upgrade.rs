@@ -152,7 +152,7 @@ impl Cluster {
 }
 
 /// Runs a command of the present release against an agent.
-fn run(agent: &Agent, arguments: &str) -> Output {
+pub(crate) fn run(agent: &Agent, arguments: &str) -> Output {
     let mut command = Command::new(program());
     command.args(arguments.split(' ')).args(["--agent", &agent.api()]);
     command.output().expect("the program runs")

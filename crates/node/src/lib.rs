@@ -87,6 +87,8 @@ pub mod inspector;
 pub mod join;
 pub mod keys;
 mod listing;
+#[doc(hidden)]
+pub mod lookup;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;

@@ -1,0 +1,146 @@
+//! Looks up host names with the system's resolver, which may be slow and cannot be cancelled.
+//!
+//! This module also serves the `headcount` program and the Python package. It is no stable interface.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use std::{process, thread};
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each search domain.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+type Answer = io::Result<Vec<SocketAddr>>;
+
+/// The callers of each running lookup, by process id and host name. A forked child lacks the threads of its parent.
+type Running = BTreeMap<(u32, String), Vec<Weak<Sender<Answer>>>>;
+
+static RUNNING: Mutex<Running> = Mutex::new(BTreeMap::new());
+
+/// Returns the addresses of `host:port`: at least one, in the resolver's order. An IP address needs no lookup.
+///
+/// A process runs at most one lookup for each host name, and all callers share its answer. A caller may stop waiting at
+/// any time. The lookup then continues, and delays neither the shutdown of the runtime nor the exit.
+///
+/// # Errors
+/// The port is missing, the name does not resolve, or the resolver has not answered within 60 s
+/// ([`ErrorKind::TimedOut`]).
+pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
+    lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())).await
+}
+
+async fn lookup_with(
+    address: &str,
+    resolver: impl FnOnce(&str) -> Answer + Send + 'static,
+) -> Answer {
+    if let Ok(address) = address.parse() {
+        return Ok(vec![address]);
+    }
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = parts.ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "no port"))?;
+    let (sender, receiver) = mpsc::channel();
+    // This is the only strong reference, so dropping this future ends the blocking task.
+    let sender = Arc::new(sender);
+    subscribe(host, Arc::downgrade(&sender), resolver)?;
+    // A blocking task keeps the paused clock of a test from jumping to the timeout.
+    let answer = timeout(TIMEOUT, spawn_blocking(move || receiver.recv())).await;
+    let silent = |_| io::Error::new(ErrorKind::TimedOut, "no answer from the name server");
+    let mut addresses = answer.map_err(silent)??.map_err(io::Error::other)??;
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    match addresses.is_empty() {
+        true => Err(io::Error::new(ErrorKind::NotFound, "the name has no address")),
+        false => Ok(addresses),
+    }
+}
+
+/// Adds a caller to the lookup of `host`, and starts the lookup unless it is running.
+fn subscribe(
+    host: &str,
+    caller: Weak<Sender<Answer>>,
+    resolver: impl FnOnce(&str) -> Answer + Send + 'static,
+) -> io::Result<()> {
+    let (key, mut lookups) = ((process::id(), host.to_owned()), running());
+    if !lookups.contains_key(&key) {
+        let key = key.clone();
+        // A runtime that shuts down waits for its blocking tasks, but not for this thread.
+        thread::Builder::new().name("headcount-dns".to_owned()).spawn(move || {
+            let answer = resolver(&key.1);
+            let callers = running().remove(&key).unwrap_or_default();
+            for caller in callers.iter().filter_map(Weak::upgrade) {
+                let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+                // The caller may have stopped waiting.
+                let _ = caller.send(answer.as_ref().cloned().map_err(copy));
+            }
+        })?;
+    }
+    let callers = lookups.entry(key).or_default();
+    callers.retain(|caller| caller.strong_count() > 0);
+    callers.push(caller);
+    Ok(())
+}
+
+fn running() -> MutexGuard<'static, Running> {
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::{Pin, pin};
+
+    use super::*;
+
+    /// A resolver that answers when the sender is dropped.
+    fn slow() -> (Sender<()>, impl FnOnce(&str) -> Answer + Send + 'static) {
+        let (release, released) = mpsc::channel();
+        (release, move |_: &str| {
+            let _ = released.recv();
+            Ok(vec![([10, 0, 0, 1], 0).into()])
+        })
+    }
+
+    fn fails(_: &str) -> Answer {
+        Err(io::Error::other("no such name"))
+    }
+
+    async fn begin(lookup: Pin<&mut impl Future<Output = Answer>>) {
+        tokio::select! {
+            biased;
+            answer = lookup => panic!("the resolver has not answered yet: {answer:?}"),
+            () = async {} => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn a_caller_gets_the_late_answer_to_the_lookup_of_an_earlier_caller() {
+        let (release, resolver) = slow();
+        begin(pin!(lookup_with("late.test:1", resolver))).await;
+        let mut second = pin!(lookup_with("late.test:2", fails));
+        begin(second.as_mut()).await;
+        assert!(lookup_with("other.test:1", fails).await.is_err(), "another name does not wait");
+        drop(release);
+        assert_eq!(second.await.expect("an answer"), [([10, 0, 0, 1], 2).into()]);
+        assert!(lookup_with("late.test:2", fails).await.is_err(), "answers are not cached");
+    }
+
+    #[test]
+    fn a_running_lookup_does_not_keep_the_runtime_from_shutting_down() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let (_release, resolver) = slow();
+        runtime.spawn(lookup_with("exit.test:1", resolver));
+        runtime.block_on(tokio::task::yield_now());
+        drop(runtime);
+        assert!(running().contains_key(&(process::id(), "exit.test".to_owned())));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_resolves_while_the_clock_is_paused() {
+        let found = lookup("localhost:7").await.expect("it resolves");
+        assert!(found.iter().all(|it| it.ip().is_loopback() && it.port() == 7), "{found:?}");
+    }
+}

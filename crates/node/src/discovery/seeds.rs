@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::lookup_host;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
 use crate::discovery::Source;
+use crate::lookup::lookup;
 use crate::problem::diagnosis::unresolved_seed;
 use crate::problem::{LogFields, Problem, ProblemReporter, ReportedProblems};
 use crate::transport::udp::canonical;
@@ -25,16 +26,16 @@ const ADDRESSES_MAX: usize = 1_024;
 /// Capacity of the queue of results for the driver.
 const RESULT_QUEUE_CAPACITY: usize = 4;
 
-/// At most this many DNS lookups at once.
-const LOOKUPS_MAX: usize = 8;
+/// At most this many DNS lookups at once. Each needs threads of its own.
+const LOOKUPS_MAX: usize = 64;
 
-/// Timeout of one DNS lookup.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A name without an address is reported once its lookup has taken this long. The lookup continues.
+const SLOW_LOOKUP: Duration = Duration::from_secs(5);
 
 /// A node that has joined looks up its seeds this often.
 const JOINED_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Results so far of one round of lookups.
+/// What is known about the seeds so far.
 #[derive(Debug)]
 pub(crate) struct ResolvedSeeds {
     /// The latest addresses of all seeds.
@@ -45,7 +46,7 @@ pub(crate) struct ResolvedSeeds {
     pub(crate) fresh: Vec<SocketAddr>,
     /// Why names do not resolve.
     pub(crate) unresolved: Vec<String>,
-    /// Whether this round has looked up every seed.
+    /// Whether every source and every name has answered or failed at least once.
     pub(crate) complete: bool,
 }
 
@@ -55,9 +56,7 @@ pub(crate) struct Seeds {
     /// The seeds that an application may replace.
     chosen: watch::Sender<Vec<String>>,
     found: mpsc::Receiver<ResolvedSeeds>,
-    resolver: JoinSet<()>,
-    /// Reports that a source has panicked.
-    stopped: ProblemReporter,
+    _resolver: JoinSet<()>,
 }
 
 /// Where the seeds of a node come from.
@@ -86,24 +85,43 @@ impl Seeds {
     pub(crate) fn start(
         settings: SeedSettings,
         interval: Duration,
-        has_peers: impl Fn() -> bool + Send + 'static,
+        has_peers: impl Fn() -> bool + Send + Sync + 'static,
         problems: &ReportedProblems,
+    ) -> Seeds {
+        let resolve = |seed: String| Box::pin(async move { resolve(&seed).await }) as Resolving;
+        Seeds::start_with(settings, interval, Arc::new(has_peers), problems, resolve)
+    }
+
+    fn start_with(
+        settings: SeedSettings,
+        interval: Duration,
+        has_peers: HasPeers,
+        problems: &ReportedProblems,
+        resolve: fn(String) -> Resolving,
     ) -> Seeds {
         let SeedSettings { chosen, fixed, old_peers, sources } = settings;
         let (sender, found) = mpsc::channel(RESULT_QUEUE_CAPACITY);
         let (chosen, current) = watch::channel(chosen);
-        let sources = sources.into_iter().map(|source| (source, problems.reporter())).collect();
         let task = Resolver {
             chosen: current,
             fixed,
             old_peers,
-            sources,
+            sources: sources.into_iter().map(|source| (source, problems.reporter())).collect(),
+            source_calls: JoinSet::new(),
+            source_panic: problems.reporter(),
             known: BTreeMap::new(),
+            resolve,
+            lookups: JoinSet::new(),
+            permits: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            has_peers,
+            interval,
+            pause: interval,
+            next_round: Instant::now(),
             found: sender,
         };
         let mut resolver = JoinSet::new();
-        resolver.spawn(task.run(interval, has_peers).in_current_span());
-        Seeds { chosen, found, resolver, stopped: problems.reporter() }
+        resolver.spawn(task.run().in_current_span());
+        Seeds { chosen, found, _resolver: resolver }
     }
 
     /// Replaces the chosen seeds. They are resolved at once.
@@ -113,110 +131,160 @@ impl Seeds {
 
     /// The next result; `None` if the task has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<ResolvedSeeds> {
-        let found = self.found.recv().await;
-        if found.is_none()
-            && let Some(Err(error)) = self.resolver.try_join_next()
-        {
-            let message = format!("this node has stopped looking for seeds: {error}");
-            self.stopped.set(Some(Problem::new("seed_source", message, "restart it")));
-        }
-        found
+        self.found.recv().await
     }
 }
 
 /// Resolves `seed`, given as `host:port`. The error is a message for people.
-pub(crate) async fn resolve(seed: &str) -> Result<Vec<SocketAddr>, String> {
-    let found = match tokio::time::timeout(LOOKUP_TIMEOUT, lookup_host(seed)).await {
-        Ok(Ok(found)) => found,
-        Ok(Err(error)) => return Err(format!("{seed:?} does not resolve: {error}")),
-        Err(_) => return Err(format!("{seed:?} does not resolve: no answer from the name server")),
-    };
-    let mut addresses: Vec<SocketAddr> = found.map(canonical).collect();
-    addresses.sort_unstable();
-    addresses.dedup();
-    match addresses.is_empty() {
-        true => Err(format!("{seed:?} resolves to no address")),
-        false => Ok(addresses),
-    }
+pub(crate) async fn resolve(seed: &str) -> Resolved {
+    let found =
+        lookup(seed).await.map_err(|error| format!("{seed:?} does not resolve: {error}"))?;
+    Ok(found.into_iter().map(canonical).collect::<BTreeSet<_>>().into_iter().collect())
 }
 
-/// The state of the resolver task.
+type Resolved = Result<Vec<SocketAddr>, String>;
+type Resolving = Pin<Box<dyn Future<Output = Resolved> + Send>>;
+type HasPeers = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// The state of the resolver task. Each source and each name has a task of its own, so that none delays another.
 struct Resolver {
     chosen: watch::Receiver<Vec<String>>,
     fixed: Vec<String>,
     old_peers: Vec<SocketAddr>,
+    /// Each source as it was after its last call.
     sources: Vec<(Source, ProblemReporter)>,
-    known: BTreeMap<String, Lookup>,
+    /// The next call of each source, with the index of the source.
+    source_calls: JoinSet<(usize, Source)>,
+    source_panic: ProblemReporter,
+    known: BTreeMap<String, Seed>,
+    resolve: fn(String) -> Resolving,
+    lookups: JoinSet<(String, Resolved)>,
+    permits: Arc<Semaphore>,
+    has_peers: HasPeers,
+    interval: Duration,
+    /// The time between the last round of lookups and `next_round`.
+    pause: Duration,
+    next_round: Instant,
     found: mpsc::Sender<ResolvedSeeds>,
 }
 
 impl Resolver {
-    async fn run(mut self, interval: Duration, has_peers: impl Fn() -> bool) {
-        let (mut pause, mut due) = (interval, Instant::now());
+    async fn run(mut self) {
+        (0..self.sources.len()).for_each(|index| self.follow_source(index));
         loop {
-            let mut seeds: BTreeSet<String> = self.fixed.iter().cloned().collect();
-            seeds.extend(self.chosen.borrow_and_update().iter().cloned());
-            for (source, reporter) in &self.sources {
-                seeds.extend(source.seeds.iter().cloned());
-                reporter.set(source.problem.clone());
-            }
-            let is_idle = seeds.is_empty() && self.sources.is_empty() && self.old_peers.is_empty();
-            let is_urgent = !has_peers() || !self.known.keys().eq(&seeds);
-            if is_urgent || due <= Instant::now() {
-                pause = if is_urgent { interval } else { (pause * 2).min(JOINED_INTERVAL) };
-                due = Instant::now() + pause;
-                self.resolve_all(seeds).await;
-            }
-            tokio::select! {
-                () = tokio::time::sleep(interval), if !is_idle => {}
-                changed = self.chosen.changed() => if changed.is_err() { return },
-            }
-            for (source, _) in &mut self.sources {
-                source.refresh().await;
+            self.start_round_if_due().await;
+            let is_idle =
+                self.known.is_empty() && self.sources.is_empty() && self.old_peers.is_empty();
+            let next_check = Instant::now() + self.interval;
+            loop {
+                tokio::select! {
+                    biased;
+                    changed = self.chosen.changed() => if changed.is_ok() { break } else { return },
+                    Some(done) = self.lookups.join_next() => self.take_lookups(done).await,
+                    Some(call) = self.source_calls.join_next() => if self.take_call(call) { break },
+                    () = sleep_until(next_check), if !is_idle => break,
+                }
             }
         }
     }
 
-    /// Resolves the seeds in parallel. A seed that fails to resolve keeps its previous addresses.
-    async fn resolve_all(&mut self, seeds: BTreeSet<String>) {
+    /// Reports the problem of a source, and schedules its next call.
+    fn follow_source(&mut self, index: usize) {
+        let (source, reporter) = &self.sources[index];
+        reporter.set(source.problem.clone());
+        let (mut source, has_peers) = (source.clone(), Arc::clone(&self.has_peers));
+        let interval = self.interval;
+        let call = async move {
+            source.ask_when_due(interval, &*has_peers).await;
+            (index, source)
+        };
+        self.source_calls.spawn(call.in_current_span());
+    }
+
+    /// Returns whether the call has brought news.
+    fn take_call(&mut self, call: Result<(usize, Source), JoinError>) -> bool {
+        match call {
+            Ok((index, source)) => {
+                let old = std::mem::replace(&mut self.sources[index].0, source);
+                self.follow_source(index);
+                let new = BTreeSet::from_iter(&self.sources[index].0.seeds);
+                !old.was_asked || BTreeSet::from_iter(&old.seeds) != new
+            }
+            Err(error) => {
+                let message = format!("this node has stopped asking a source of seeds: {error}");
+                let problem = Problem::new("seed_source", message, "restart the node");
+                self.source_panic.set(Some(problem));
+                false
+            }
+        }
+    }
+
+    /// Starts a lookup of each name that has none running.
+    async fn start_round_if_due(&mut self) {
+        let mut seeds: BTreeSet<String> = self.fixed.iter().cloned().collect();
+        seeds.extend(self.chosen.borrow_and_update().iter().cloned());
+        seeds.extend(self.sources.iter().flat_map(|(source, _)| source.seeds.clone()));
+        let is_urgent = !(self.has_peers)() || !self.known.keys().eq(&seeds);
+        if !is_urgent && Instant::now() < self.next_round {
+            return;
+        }
+        self.pause = if is_urgent { self.interval } else { (self.pause * 2).min(JOINED_INTERVAL) };
+        self.next_round = Instant::now() + self.pause;
+
         self.known.retain(|seed, _| seeds.contains(seed));
-        if seeds.is_empty() || !self.old_peers.is_empty() {
-            self.send(self.old_peers.clone(), seeds.is_empty()).await;
-        }
-        let permits = Arc::new(Semaphore::new(LOOKUPS_MAX));
-        let mut lookups = JoinSet::new();
-        for seed in seeds {
-            let permits = Arc::clone(&permits);
-            lookups.spawn(async move {
-                // Only names need a DNS lookup, so addresses do not wait for a permit. The
-                // semaphore is never closed.
-                let is_name = seed.parse::<SocketAddr>().is_err();
-                let _permit = if is_name { permits.acquire().await.ok() } else { None };
-                let result = resolve(&seed).await;
-                (seed, result)
-            });
-        }
-        while let Some(first) = lookups.join_next().await {
-            let mut fresh = Vec::new();
-            let mut next = Some(first);
-            while let Some(done) = next {
-                let Ok((seed, result)) = done else { break };
-                let lookup = self.known.entry(seed).or_default();
-                lookup.update(result);
-                fresh.extend_from_slice(&lookup.addresses);
-                next = lookups.try_join_next();
+        let (mut fresh, mut is_any_slow) = (self.old_peers.clone(), false);
+        for text in seeds {
+            let seed = self.known.entry(text.clone()).or_default();
+            if let Ok(address) = text.parse() {
+                seed.addresses = vec![canonical(address)];
+            } else if let Some((since, _)) = seed.lookup {
+                is_any_slow = true;
+                if seed.is_new() && since.elapsed() >= SLOW_LOOKUP {
+                    seed.update(Err(format!(
+                        "{text:?} does not resolve: no answer from the name server"
+                    )));
+                }
+            } else {
+                let (permits, resolve) = (Arc::clone(&self.permits), self.resolve);
+                let task = self.lookups.spawn(async move {
+                    // The semaphore is never closed.
+                    let _permit = permits.acquire().await;
+                    (text.clone(), resolve(text).await)
+                });
+                seed.lookup = Some((Instant::now(), task));
+                continue;
             }
-            self.send(fresh, lookups.is_empty()).await;
+            fresh.extend_from_slice(&seed.addresses);
+        }
+        // Otherwise the first answer is the first news.
+        if !fresh.is_empty() || is_any_slow || self.known.is_empty() {
+            self.send(fresh).await;
         }
     }
 
-    async fn send(&self, mut fresh: Vec<SocketAddr>, complete: bool) {
-        let all: BTreeSet<_> = self.known.values().flat_map(|lookup| &lookup.addresses).collect();
+    /// Takes the result of a lookup, and those of all others that have ended.
+    async fn take_lookups(&mut self, first: Result<(String, Resolved), JoinError>) {
+        let others = std::iter::from_fn(|| self.lookups.try_join_next());
+        let mut fresh = Vec::new();
+        for (text, result) in std::iter::once(first).chain(others).flatten() {
+            if let Some(seed) = self.known.get_mut(&text) {
+                seed.lookup = None;
+                seed.update(result);
+                fresh.extend_from_slice(&seed.addresses);
+            }
+        }
+        self.send(fresh).await;
+    }
+
+    async fn send(&self, mut fresh: Vec<SocketAddr>) {
+        let all: BTreeSet<_> = self.known.values().flat_map(|seed| &seed.addresses).collect();
         let configured = all.iter().map(|address| **address).take(ADDRESSES_MAX).collect();
         let all: BTreeSet<_> = all.into_iter().chain(&self.old_peers).collect();
         let all = all.into_iter().copied().take(ADDRESSES_MAX).collect();
         fresh.truncate(ADDRESSES_MAX);
-        let unresolved = self.known.values().filter_map(|lookup| lookup.error.clone()).collect();
+        let unresolved = self.known.values().filter_map(|seed| seed.error.clone()).collect();
+        let complete = self.sources.iter().all(|(source, _)| source.was_asked)
+            && !self.known.values().any(Seed::is_new);
         // This task ends with its receiver.
         let _ =
             self.found.send(ResolvedSeeds { all, configured, fresh, unresolved, complete }).await;
@@ -225,13 +293,20 @@ impl Resolver {
 
 /// The latest addresses of a seed, and why the last lookup failed.
 #[derive(Debug, Default)]
-struct Lookup {
+struct Seed {
     addresses: Vec<SocketAddr>,
     error: Option<String>,
+    /// The running lookup, and when it began.
+    lookup: Option<(Instant, AbortHandle)>,
 }
 
-impl Lookup {
-    fn update(&mut self, result: Result<Vec<SocketAddr>, String>) {
+impl Seed {
+    fn is_new(&self) -> bool {
+        self.addresses.is_empty() && self.error.is_none()
+    }
+
+    /// A seed that fails to resolve keeps its previous addresses.
+    fn update(&mut self, result: Resolved) {
         match result {
             Ok(addresses) => (self.addresses, self.error) = (addresses, None),
             Err(error) => {
@@ -246,11 +321,20 @@ impl Lookup {
     }
 }
 
+impl Drop for Seed {
+    fn drop(&mut self) {
+        if let Some((_, task)) = &self.lookup {
+            task.abort();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
+    use crate::discovery::{Discovery, Schedule};
 
     fn start(chosen: Vec<String>, fixed: Vec<String>, interval: Duration) -> Seeds {
         let settings = SeedSettings { chosen, fixed, ..Default::default() };
@@ -282,6 +366,84 @@ mod tests {
         assert_eq!(pauses(&mut seeds).await, [0, 3, 6, 12]);
         HAS_PEERS.store(false, Ordering::Relaxed);
         assert_eq!(pauses(&mut seeds).await, [3, 3]);
+    }
+
+    /// Resolves `SECONDS.test:PORT` to loopback after that time.
+    fn start_slow(settings: SeedSettings) -> Seeds {
+        let resolve = |seed: String| {
+            let (seconds, port) = seed.split_once(".test:").expect("a test name");
+            let (delay, port) = (seconds.parse().unwrap(), port.parse().unwrap());
+            Box::pin(async move {
+                tokio::time::sleep(Duration::from_secs(delay)).await;
+                Ok(vec![SocketAddr::from(([127, 0, 0, 1], port))])
+            }) as Resolving
+        };
+        let (interval, problems) = (Duration::from_secs(3), ReportedProblems::default());
+        Seeds::start_with(settings, interval, Arc::new(|| false), &problems, resolve)
+    }
+
+    /// The seconds at which the driver is told to try each port, within the next 13 s.
+    async fn tries(seeds: &mut Seeds) -> BTreeMap<u16, Vec<u64>> {
+        let (begun, mut tries) = (Instant::now(), BTreeMap::<_, Vec<_>>::new());
+        let end = begun + Duration::from_secs(13);
+        while let Ok(Some(found)) = tokio::time::timeout_at(end, seeds.next()).await {
+            for address in found.fresh {
+                tries.entry(address.port()).or_default().push(begun.elapsed().as_secs());
+            }
+        }
+        tries
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_name_is_reported_and_used_late_and_delays_no_other_seed() {
+        let chosen = ["11.test:1", "0.test:2", "127.0.0.1:3"].map(String::from).into();
+        let mut seeds = start_slow(SeedSettings { chosen, ..Default::default() });
+        let always = vec![0, 3, 6, 9, 12];
+        assert_eq!(
+            tries(&mut seeds).await,
+            [(1, vec![11]), (2, always.clone()), (3, always)].into()
+        );
+
+        let (chosen, begun) = (vec!["11.test:1".to_owned()], Instant::now());
+        let mut seeds = start_slow(SeedSettings { chosen, ..Default::default() });
+        while seeds.next().await.expect("it never ends").unresolved.is_empty() {}
+        assert_eq!(begun.elapsed().as_secs(), 6);
+        while !seeds.next().await.expect("it never ends").unresolved.is_empty() {}
+        assert_eq!(begun.elapsed().as_secs(), 11);
+    }
+
+    /// Lists a port after some seconds, or panics if the port is 0.
+    #[derive(Debug)]
+    struct Api(u64, u16);
+
+    impl Discovery for Api {
+        async fn find(&self) -> std::io::Result<Vec<String>> {
+            tokio::time::sleep(Duration::from_secs(self.0)).await;
+            assert_ne!(self.1, 0, "a faulty source");
+            Ok(vec![format!("127.0.0.1:{}", self.1)])
+        }
+
+        fn schedule(&self) -> Schedule {
+            Schedule::default().in_background(Duration::from_secs(60))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_source_that_hangs_or_panics_delays_no_other_source_or_seed() {
+        let sources = [Api(1_000, 1), Api(0, 0), Api(1, 2)].map(Source::new).into();
+        let chosen = vec!["127.0.0.1:3".to_owned()];
+        let mut seeds = start_slow(SeedSettings { chosen, sources, ..Default::default() });
+        let expected = [(2, vec![1, 4, 7, 10]), (3, vec![0, 1, 4, 7, 10])];
+        assert_eq!(tries(&mut seeds).await, expected.into());
+    }
+
+    /// Otherwise a node that is its own seed could start a cluster beside the one that the source lists.
+    #[tokio::test(start_paused = true)]
+    async fn the_seeds_are_incomplete_until_each_source_has_answered() {
+        let (sources, begun) = (vec![Source::new(Api(20, 1))], Instant::now());
+        let mut seeds = start_slow(SeedSettings { sources, ..Default::default() });
+        while !seeds.next().await.expect("it never ends").complete {}
+        assert_eq!(begun.elapsed().as_secs(), 20);
     }
 
     #[tokio::test]

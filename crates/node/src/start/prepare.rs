@@ -12,7 +12,7 @@ use crate::builder::Builder;
 use crate::clock::{Clock, WallClock};
 use crate::discovery::advertise::{self, Origin};
 use crate::discovery::seeds::SeedSettings;
-use crate::discovery::with_ports;
+use crate::discovery::{Source, with_ports};
 use crate::error::NodeError;
 use crate::history::OpenedHistory;
 use crate::state_file::{Saved, StateFile};
@@ -131,9 +131,7 @@ impl Builder {
     async fn find_seeds(&mut self, fixed: Vec<String>) -> Result<SeedSettings, NodeError> {
         let (chosen, fixed) = (with_ports(std::mem::take(&mut self.seeds))?, with_ports(fixed)?);
         let mut sources = std::mem::take(&mut self.sources);
-        for source in &mut sources {
-            source.refresh().await;
-        }
+        Source::ask_at_start(&mut sources).await;
         Ok(SeedSettings { chosen, fixed, sources, old_peers: Vec::new() })
     }
 

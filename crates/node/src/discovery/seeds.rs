@@ -38,11 +38,11 @@ const JOINED_INTERVAL: Duration = Duration::from_secs(60);
 /// What is known about the seeds so far.
 #[derive(Debug)]
 pub(crate) struct ResolvedSeeds {
-    /// The latest addresses of all seeds.
+    /// The latest addresses of all seeds, sorted.
     pub(crate) all: Vec<SocketAddr>,
     /// The same without the peers of the last run, unless a seed leads to them.
     pub(crate) configured: Vec<SocketAddr>,
-    /// The addresses resolved since the last result. The driver tries them now.
+    /// The addresses resolved since the last result. A node that has not joined tries them.
     pub(crate) fresh: Vec<SocketAddr>,
     /// Why names do not resolve.
     pub(crate) unresolved: Vec<String>,

@@ -1,14 +1,16 @@
 //! Join attempts under way, one per seed address, and the callers waiting for their outcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_swim::SeedError;
+use headcount_swim::{SeedError, StreamId, StreamOpen};
 use headcount_wire::RefuseCode;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
+use super::seed_search::SeedSearch;
+use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::diagnosis::{SeedProblems, failing_seed, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
 use crate::shared::command::SeedAnswer;
@@ -21,6 +23,9 @@ const LOG_TARGET: &str = "headcount::join_attempts";
 /// level only.
 const FAILING_MAX: usize = 1_024;
 
+/// The search keeps at most this many attempts open. Each needs a file descriptor.
+const ATTEMPTS_MAX: usize = 256;
+
 /// A seed counts as this node itself once this many connections in a row have led here. A load balancer with one other
 /// member behind it does that once in 256 times.
 const SELF_ANSWERS: u32 = 8;
@@ -32,6 +37,7 @@ pub(crate) struct JoinAttempts {
     /// An attempt without an answer ends after this time.
     attempt_timeout: Duration,
     open: BTreeMap<SocketAddr, Attempt>,
+    search: SeedSearch,
     /// The seeds that fail, and why. The first failure of each is logged.
     problems: SeedProblems,
     /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
@@ -63,6 +69,9 @@ struct Attempt {
     until: Instant,
     /// The seed has accepted the connection, so its table may be on the way.
     is_connected: bool,
+    stream: Option<StreamId>,
+    /// A frame has arrived, so the seed is a node and no other server.
+    is_answered: bool,
     waiting: Vec<UnboundedSender<SeedAnswer>>,
 }
 
@@ -71,11 +80,13 @@ impl JoinAttempts {
         bound: SocketAddr,
         advertised: SocketAddr,
         attempt_timeout: Duration,
+        random_seed: u64,
     ) -> JoinAttempts {
         JoinAttempts {
             own: [bound, advertised],
             attempt_timeout,
             open: BTreeMap::new(),
+            search: SeedSearch::new(random_seed),
             problems: SeedProblems::default(),
             reached_self: BTreeMap::new(),
             joined: false,
@@ -201,6 +212,35 @@ impl JoinAttempts {
         self.problems.only_self = alone;
     }
 
+    /// Lets the search try the fresh addresses, which include none of this node.
+    pub(crate) fn update_search(&mut self, mut seeds: ResolvedSeeds) {
+        seeds.fresh.retain(|seed| !self.open.contains_key(seed));
+        self.search.update(Instant::now(), &seeds);
+    }
+
+    /// When the search widens, if it is under way.
+    pub(crate) fn search_due(&self) -> Option<Instant> {
+        self.search.due()
+    }
+
+    /// Begins the next attempts of the search, and returns their addresses. `members` has those of the live members.
+    pub(crate) fn begin_next(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = SocketAddr>,
+    ) -> BTreeSet<SocketAddr> {
+        let is_answered = self.open.values().any(|attempt| attempt.is_answered);
+        let room = ATTEMPTS_MAX - self.extra_streams();
+        let mut seeds = self.search.take(now, room, is_answered, members);
+        seeds.retain(|seed| self.begin(*seed, None));
+        seeds
+    }
+
+    /// Attempts may open this many streams beyond the usual limit, so that silent seeds keep no other stream out.
+    pub(crate) fn extra_streams(&self) -> usize {
+        self.open.len().min(ATTEMPTS_MAX)
+    }
+
     /// Adds a caller to the attempt with `seed`. Returns true if the attempt is new, so that the
     /// engine must start it.
     pub(crate) fn begin(
@@ -217,11 +257,27 @@ impl JoinAttempts {
         let attempt = self.open.entry(seed).or_insert_with(|| Attempt {
             until,
             is_connected: false,
+            stream: None,
+            is_answered: false,
             waiting: Vec::new(),
         });
         attempt.waiting.retain(|waiting| !waiting.is_closed());
         attempt.waiting.extend(waiting);
         new
+    }
+
+    /// The engine wants a stream, which may be that of an attempt.
+    pub(crate) fn dialling(&mut self, open: StreamOpen) {
+        if let Some(attempt) = self.open.get_mut(&open.to) {
+            attempt.stream.get_or_insert(open.id);
+        }
+    }
+
+    /// A frame has arrived on this stream.
+    pub(crate) fn answered(&mut self, id: StreamId) {
+        self.open
+            .values_mut()
+            .for_each(|attempt| attempt.is_answered |= attempt.stream == Some(id));
     }
 
     /// A stream to this address has opened.
@@ -280,6 +336,7 @@ impl JoinAttempts {
             }
         }
         if let Some(attempt) = self.open.remove(&seed) {
+            self.search.attempt_ended(seed, result.is_ok());
             reply(attempt.waiting, seed, result);
         }
     }
@@ -321,7 +378,7 @@ mod tests {
     }
 
     fn join_attempts() -> JoinAttempts {
-        JoinAttempts::new(at("0.0.0.0:7"), at("10.0.0.1:7"), Duration::from_secs(5))
+        JoinAttempts::new(at("0.0.0.0:7"), at("10.0.0.1:7"), Duration::from_secs(5), 0)
     }
 
     #[tokio::test]

@@ -8,6 +8,7 @@ pub(crate) mod endpoint;
 pub(crate) mod event_log;
 pub(crate) mod join_attempts;
 pub(crate) mod publisher;
+mod seed_search;
 pub(crate) mod wills;
 
 use std::io;
@@ -181,7 +182,8 @@ impl<T: Transport> Driver<T> {
         let engine = self.engine.poll_timeout().map(|time| self.clock.instant(time));
         // A report usually comes with something else, so that the task does not wake for it alone.
         let report = self.next_report + report_interval(self.engine.config().period);
-        let due = [engine, self.publisher.due(), self.event_log.due()];
+        let search = self.join_attempts.search_due().filter(|_| !self.departure.started);
+        let due = [engine, search, self.publisher.due(), self.event_log.due()];
         due.into_iter().flatten().fold(report, Instant::min)
     }
 
@@ -283,6 +285,7 @@ impl<T: Transport> Driver<T> {
             StreamInput::Rejected { .. } => return self.endpoint.stats.streams_failed += 1,
             StreamInput::Next { id, reply } => (id, reply),
             StreamInput::Frame { id, frame, reply } => {
+                self.join_attempts.answered(id);
                 self.engine.stream_frame(now, id, &frame);
                 (id, reply)
             }
@@ -323,23 +326,31 @@ impl<T: Transport> Driver<T> {
         if self.departure.started {
             return;
         }
-        self.join_attempts.set_unresolved(resolved.unresolved);
+        self.join_attempts.set_unresolved(std::mem::take(&mut resolved.unresolved));
         if resolved.complete {
             self.join_attempts.retain_problems(&resolved.all);
             self.join_attempts.check_seeds(&resolved.configured);
         }
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
         self.address_watch.set_seeds(&resolved.all);
-        self.engine.set_seeds(resolved.all);
+        self.engine.set_seeds(resolved.all.clone());
         self.engine.set_configured_seeds(&resolved.configured);
         if self.publisher.is_ready() {
+            resolved.fresh.clear();
+        }
+        self.join_attempts.update_search(resolved);
+    }
+
+    /// Starts the join attempts that the search allows now.
+    fn search_seeds(&mut self, instant: Instant, now: Time) {
+        if self.join_attempts.search_due().is_none() || self.departure.started {
             return;
         }
-        for seed in resolved.fresh {
-            if !self.join_attempts.is_self(seed) && self.join_attempts.begin(seed, None) {
-                self.engine.join(self.clock.now(), seed);
-            }
+        let members = self.engine.table().live().map(|record| record.attributes.address);
+        for seed in self.join_attempts.begin_next(instant, members) {
+            self.engine.join(now, seed);
         }
+        self.open_streams(now);
     }
 
     fn handle_command(&mut self, command: Command) {
@@ -475,6 +486,7 @@ impl<T: Transport> Driver<T> {
             }
             self.handle_event(event);
         }
+        self.search_seeds(instant, now);
         self.event_log.flush_due(instant);
         if instant >= self.next_report {
             self.next_report = instant + report_interval(self.engine.config().period);
@@ -496,7 +508,9 @@ impl<T: Transport> Driver<T> {
     fn open_streams(&mut self, now: Time) {
         while let Some(open) = self.engine.poll_stream() {
             let keys = StreamKeys::of(self.sealing.sealer());
-            if !self.streams.open(open, keys, &self.endpoint.transport) {
+            self.join_attempts.dialling(open);
+            let extra = self.join_attempts.extra_streams();
+            if !self.streams.open(open, keys, &self.endpoint.transport, extra) {
                 self.endpoint.stats.streams_refused += 1;
                 self.engine.stream_closed(now, open.id, too_many_streams());
             }

@@ -168,7 +168,8 @@ impl Prepared {
     fn plan_join(&mut self, problems: &ReportedProblems) -> JoinAttempts {
         let period = self.engine.config().period;
         let limits = StreamLimits::for_period(period);
-        let mut attempts = JoinAttempts::new(self.bound, self.address, limits.dial + limits.total);
+        let (timeout, random_seed) = (limits.dial + limits.total, self.instance.as_u64());
+        let mut attempts = JoinAttempts::new(self.bound, self.address, timeout, random_seed);
         let is_self = |seed: &String| seed.parse().is_ok_and(|seed| attempts.is_self(seed));
         // A source may list others later.
         let has_no_seeds = self.seeds.sources.is_empty() && self.seeds.all().iter().all(is_self);

@@ -104,12 +104,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         self.inputs.recv().await
     }
 
-    /// Opens a stream to a peer. Returns false if too many are open.
+    /// Opens a stream to a peer. Returns false if too many are open: `extra` more than the usual limit.
     pub(crate) fn open<T: Transport<Stream = S>>(
         &mut self,
         open: StreamOpen,
         keys: StreamKeys,
         transport: &T,
+        extra: usize,
     ) -> bool {
         let (to_driver, limits) = (self.to_driver.clone(), self.limits);
         let (connect, began) = (self.dial(open.to, keys, transport), Instant::now());
@@ -128,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
             // Fails only if the driver has ended.
             let _ = to_driver.send(StreamInput::Dialled(Dialled { to: open.to, began, outcome }));
         };
-        spawn(&mut self.opened, STREAMS_MAX, run)
+        spawn(&mut self.opened, STREAMS_MAX + extra, run)
     }
 
     /// The time before which no connection should be accepted, unless an input comes first.

@@ -9,6 +9,7 @@ mod isolation;
 mod last_writes;
 mod latency;
 mod leave;
+mod many_seeds;
 mod member_keys;
 mod memory;
 mod networks;

@@ -1,0 +1,185 @@
+//! Chooses the seed addresses through which a node tries to join next, so that a join costs the same with 3 or 300.
+//!
+//! The search begins with a few random addresses, and replaces each attempt that ends. While no seed answers, it widens
+//! in waves. Once a seed has admitted the node, the search skips the addresses of members, which normally ends it. It
+//! still tries the other addresses, because nodes that start together may have formed separate clusters there.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
+use tokio::time::Instant;
+
+use crate::discovery::seeds::ResolvedSeeds;
+
+/// The attempts of the first wave.
+const FIRST_WAVE: usize = 3;
+
+/// Each wave is this many times larger than the one before. So the first four try 255 addresses.
+const WAVE_GROWTH: usize = 4;
+
+/// The time between two waves. A seed on the same continent answers sooner.
+const WAVE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The search ends when this many addresses that no member advertises have admitted the node. Behind NAT, or with
+/// two IP families, every address may lead to the same cluster without being a member's.
+const ALIASES_MAX: usize = 3;
+
+#[derive(Debug)]
+pub(super) struct SeedSearch {
+    /// The addresses that are still to be tried.
+    configured: BTreeSet<SocketAddr>,
+    /// The same for the peers of the last run.
+    remembered: BTreeSet<SocketAddr>,
+    /// A name or a source has not answered yet, so more configured addresses may come.
+    is_resolving: bool,
+    /// The addresses that have admitted this node during this search.
+    admitting: BTreeSet<SocketAddr>,
+    wave: usize,
+    wave_end: Instant,
+    /// The attempts that may begin before `wave_end`.
+    allowance: usize,
+    rng: Xoshiro256PlusPlus,
+}
+
+impl SeedSearch {
+    pub(super) fn new(random_seed: u64) -> SeedSearch {
+        SeedSearch {
+            configured: BTreeSet::new(),
+            remembered: BTreeSet::new(),
+            is_resolving: false,
+            admitting: BTreeSet::new(),
+            wave: FIRST_WAVE,
+            wave_end: Instant::now(),
+            allowance: 0,
+            rng: Xoshiro256PlusPlus::seed_from_u64(random_seed),
+        }
+    }
+
+    /// Adds the fresh addresses, and drops those that are no longer seeds.
+    pub(super) fn update(&mut self, now: Instant, seeds: &ResolvedSeeds) {
+        if self.due().is_none() && now >= self.wave_end && !seeds.fresh.is_empty() {
+            (self.wave, self.allowance) = (FIRST_WAVE, FIRST_WAVE);
+            self.wave_end = now + WAVE_INTERVAL;
+            self.admitting.clear();
+        }
+        let waiting = self.configured.iter().chain(&self.remembered).chain(&seeds.fresh);
+        (self.configured, self.remembered) = waiting
+            .filter(|address| seeds.all.binary_search(address).is_ok())
+            .partition(|address| seeds.configured.binary_search(address).is_ok());
+        self.is_resolving = !seeds.complete;
+    }
+
+    /// When the next wave begins. `None` if no address waits.
+    pub(super) fn due(&self) -> Option<Instant> {
+        (!self.configured.is_empty() || !self.remembered.is_empty()).then_some(self.wave_end)
+    }
+
+    pub(super) fn attempt_ended(&mut self, seed: SocketAddr, has_admitted: bool) {
+        self.allowance = (self.allowance + 1).min(self.wave);
+        if has_admitted && self.due().is_some() {
+            self.admitting.insert(seed);
+        }
+    }
+
+    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed has begun to answer an open attempt.
+    pub(super) fn take(
+        &mut self,
+        now: Instant,
+        room: usize,
+        is_answered: bool,
+        members: impl Iterator<Item = SocketAddr>,
+    ) -> BTreeSet<SocketAddr> {
+        if now >= self.wave_end {
+            self.wave_end = now + WAVE_INTERVAL;
+            if !is_answered {
+                self.wave = self.wave.saturating_mul(WAVE_GROWTH).min(usize::from(u16::MAX));
+                self.allowance = self.wave;
+            }
+        }
+        let (count, mut taken) = (self.allowance.min(room), BTreeSet::new());
+        if count > 0 && !self.admitting.is_empty() {
+            let members: BTreeSet<SocketAddr> = members.collect();
+            let is_over = self.admitting.difference(&members).count() >= ALIASES_MAX;
+            for waiting in [&mut self.configured, &mut self.remembered] {
+                waiting.retain(|address| !is_over && !members.contains(address));
+            }
+        }
+        let awaits_names = self.is_resolving && self.wave == FIRST_WAVE;
+        let remembered = (!awaits_names).then_some(&mut self.remembered);
+        for waiting in [Some(&mut self.configured), remembered].into_iter().flatten() {
+            while taken.len() < count && !waiting.is_empty() {
+                let next = waiting.iter().nth(self.rng.random_range(..waiting.len())).copied();
+                taken.extend(next.and_then(|next| waiting.take(&next)));
+            }
+        }
+        self.allowance -= taken.len();
+        taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::empty;
+    use std::ops::Range;
+
+    use super::*;
+
+    fn ports(ports: Range<u16>) -> Vec<SocketAddr> {
+        ports.map(|port| ([10, 0, 0, 1], port).into()).collect()
+    }
+
+    /// The ports below `configured` are configured, and the others are remembered.
+    fn seeds(all: u16, configured: u16, complete: bool) -> ResolvedSeeds {
+        let (all, configured) = (ports(0..all), ports(0..configured));
+        ResolvedSeeds { fresh: all.clone(), all, configured, unresolved: Vec::new(), complete }
+    }
+
+    fn begin(random_seed: u64, seeds: &ResolvedSeeds) -> (SeedSearch, Instant) {
+        let (mut search, now) = (SeedSearch::new(random_seed), Instant::now());
+        search.update(now, seeds);
+        (search, now)
+    }
+
+    #[test]
+    fn waves_grow_until_a_seed_answers() {
+        let (mut search, now) = begin(0, &seeds(300, 300, true));
+        let mut wave = |number: u32, is_answered| {
+            search.take(now + WAVE_INTERVAL * number, 100, is_answered, empty()).len()
+        };
+        let sizes = [wave(0, false), wave(1, false), wave(2, true), wave(3, false), wave(4, false)];
+        assert_eq!(sizes, [3, 12, 0, 48, 100]);
+    }
+
+    #[test]
+    fn nodes_begin_with_different_configured_seeds() {
+        let first = |random_seed| {
+            let (mut search, now) = begin(random_seed, &seeds(300, 20, true));
+            search.take(now, 100, false, empty())
+        };
+        let tried: BTreeSet<SocketAddr> = (0..100).flat_map(first).collect();
+        assert_eq!(Vec::from_iter(tried), ports(0..20));
+    }
+
+    #[test]
+    fn remembered_peers_wait_for_names_for_one_wave() {
+        let (mut search, now) = begin(0, &seeds(5, 0, false));
+        assert_eq!(search.take(now, 100, false, empty()).len(), 0);
+        assert_eq!(search.take(now + WAVE_INTERVAL, 100, false, empty()).len(), 5);
+    }
+
+    #[test]
+    fn addresses_that_admit_the_node_and_belong_to_no_member_end_the_search() {
+        let (mut search, now) = begin(0, &seeds(300, 300, true));
+        let (mut open, mut attempts) = (BTreeSet::new(), 0);
+        open.extend(search.take(now, 100, false, empty()));
+        while let Some(seed) = open.pop_first() {
+            attempts += 1;
+            search.attempt_ended(seed, true);
+            open.extend(search.take(now, 100, true, empty()));
+        }
+        assert_eq!((attempts, search.due()), (5, None));
+    }
+}

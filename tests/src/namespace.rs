@@ -79,6 +79,14 @@ impl Namespace {
         run("mount", &["-t", "tmpfs", "tmpfs", "/run"]).expect("root may mount");
     }
 
+    /// Replaces `/etc/resolv.conf`, for this test and the processes that it starts.
+    pub fn set_resolv_conf(&self, text: &str) {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        let path = file.path().to_string_lossy();
+        run("mount", &["--bind", &path, "/etc/resolv.conf"]).expect("root may mount");
+    }
+
     /// Drops all packets between two sets of loopback addresses, in both directions.
     pub fn partition(&self, left: &[&str], right: &[&str]) {
         let (left, right) = (left.join(", "), right.join(", "));

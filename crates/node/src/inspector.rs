@@ -3,6 +3,7 @@
 //! This module serves the `headcount` program and the Python package. It is no stable interface.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_seal::stream::Preamble;
@@ -14,10 +15,11 @@ use headcount_wire::{
 };
 use serde_json::Value;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::builder::Builder;
 use crate::error::NodeError;
+use crate::lookup::lookup;
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
 use crate::transport::connection::{
@@ -103,7 +105,7 @@ impl Inspector {
         Ok(Inspector { cluster, keys })
     }
 
-    /// Asks the node at `address` (`host:port`) what it knows. Cancel safe.
+    /// Asks the node at `address` (`host:port`) what it knows. The deadline includes the lookup. Cancel safe.
     ///
     /// # Errors
     /// See [`InspectError`].
@@ -112,10 +114,30 @@ impl Inspector {
         address: &str,
         deadline: Duration,
     ) -> Result<Inspection, InspectError> {
+        let begun = Instant::now();
+        let slow =
+            |_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer from the name server"));
+        let found = timeout(deadline, lookup(address)).await.unwrap_or_else(slow);
+        let left = deadline.saturating_sub(begun.elapsed());
+        match self.inspect_at(&found.map_err(InspectError::Io)?, left).await {
+            Err(InspectError::Silent(_)) => Err(InspectError::Silent(deadline)),
+            result => result,
+        }
+    }
+
+    /// As [`Inspector::inspect`], at the first of these addresses that accepts a connection.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn inspect_at(
+        &self,
+        addresses: &[SocketAddr],
+        deadline: Duration,
+    ) -> Result<Inspection, InspectError> {
         let mut too_late = InspectError::Silent(deadline);
         let reply = timeout(deadline, async {
             loop {
-                match self.ask(address).await {
+                match self.ask(addresses).await {
                     Err(InspectError::Busy) => too_late = InspectError::Busy,
                     reply => return reply,
                 }
@@ -126,11 +148,11 @@ impl Inspector {
         self.decode(&reply.map_err(|_| too_late)??)
     }
 
-    async fn ask(&self, address: &str) -> Result<Vec<u8>, InspectError> {
+    async fn ask(&self, addresses: &[SocketAddr]) -> Result<Vec<u8>, InspectError> {
         let mut header = RequestHeader::default();
         header.is_inspection = true;
         let request = encode_request_with(ClusterId::of(&self.cluster), &header, &Request::View);
-        let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(address)).collect();
+        let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(addresses)).collect();
         let exchange = async {
             let mut connection = Connection::open(&self.keys, attempts).await?;
             connection.write_all(&request).await?;
@@ -153,7 +175,7 @@ impl Inspector {
     fn explain(&self, error: ConnectionError) -> InspectError {
         match error {
             ConnectionError::Keys(keys) => InspectError::Keys(self.wrong_keys(keys)),
-            ConnectionError::OtherProtocol => InspectError::Closed(self.cluster.clone()),
+            ConnectionError::OtherProtocol => invalid("another protocol is spoken there"),
             ConnectionError::Io(error) => match error.kind() {
                 io::ErrorKind::ConnectionRefused => InspectError::Refused,
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
@@ -231,8 +253,8 @@ impl Inspector {
     }
 }
 
-async fn connect(address: &str) -> io::Result<TcpStream> {
-    TcpStream::connect(address).await.map(without_delay)
+async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    TcpStream::connect(addresses).await.map(without_delay)
 }
 
 fn invalid(error: impl ToString) -> InspectError {

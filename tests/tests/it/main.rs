@@ -46,6 +46,8 @@ mod redis;
 mod released;
 #[cfg(feature = "system-tests")]
 mod rolling_upgrade;
+#[cfg(feature = "system-tests")]
+mod slow_resolver;
 #[cfg(feature = "release-tests")]
 mod soak;
 mod testing_guide;

@@ -1,5 +1,7 @@
 //! Changes of the agent's member, of the cluster's parameters, and of who may be a member.
 
+use std::time::Duration;
+
 use std::collections::BTreeMap;
 
 use headcount::config::Parameters;
@@ -46,6 +48,9 @@ pub(crate) struct ServingView {
     /// `starting`, `serving`, `draining` or `not_serving`.
     pub(crate) serving: String,
 }
+
+/// How long `POST /v1/join` waits if a seed is a host name. Each name server that is down costs 5 s.
+pub(crate) const JOIN_BY_NAME_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Seeds to join through.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

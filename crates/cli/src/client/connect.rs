@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use headcount::lookup::lookup;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -69,10 +70,11 @@ impl AgentAddress {
         }
     }
 
-    async fn open(&self) -> io::Result<Box<dyn ByteStream>> {
+    /// `resolved` has the addresses of a TCP agent.
+    async fn open(&self, resolved: &[SocketAddr]) -> io::Result<Box<dyn ByteStream>> {
         let open = async {
             Ok::<Box<dyn ByteStream>, io::Error>(match self {
-                AgentAddress::Tcp(address) => Box::new(TcpStream::connect(address).await?),
+                AgentAddress::Tcp(_) => Box::new(TcpStream::connect(resolved).await?),
                 AgentAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
             })
         };
@@ -97,7 +99,11 @@ pub(crate) async fn connect(address: Option<&AgentAddress>) -> Result<AgentConne
     let Some(address) = address else {
         return find(default_paths(), DEFAULT_HTTP).await;
     };
-    match address.open().await {
+    let resolved = match address {
+        AgentAddress::Tcp(address) => resolve("agent", address).await?,
+        AgentAddress::Unix(_) => Vec::new(),
+    };
+    match address.open(&resolved).await {
         Ok(stream) => Ok(AgentConnection { stream, address: address.clone() }),
         Err(error) => {
             let problem = format!("no agent answers: {error}; {}", fix(error.kind()));
@@ -106,12 +112,23 @@ pub(crate) async fn connect(address: Option<&AgentAddress>) -> Result<AgentConne
     }
 }
 
+/// Looks up the address of an agent or a node. A slow resolver does not use up the deadline for the answer.
+///
+/// # Errors
+/// The name does not resolve.
+pub(super) async fn resolve(what: &str, address: &str) -> Result<Vec<SocketAddr>, Failure> {
+    lookup(address).await.map_err(|error| {
+        let remedy = "check the name and the name server, or pass an IP address";
+        Failure::NoAnswer(format!("{what} {address}: the name does not resolve: {error}; {remedy}"))
+    })
+}
+
 /// Connects to the first socket that this user can open, or else to the port `http`.
 async fn find(sockets: Vec<PathBuf>, http: SocketAddr) -> Result<AgentConnection, Failure> {
     let (mut tried, mut kind) = (Vec::new(), ErrorKind::NotFound);
     let port = AgentAddress::Tcp(http.to_string());
     for address in sockets.into_iter().map(AgentAddress::Unix).chain([port]) {
-        match address.open().await {
+        match address.open(&[http]).await {
             Ok(stream) => return Ok(AgentConnection { stream, address }),
             Err(error) => {
                 tried.push(format!("{address} ({error})"));

@@ -12,6 +12,7 @@ use headcount::{Builder, Node, Problem};
 use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
 use crate::client::DEADLINE;
+use crate::client::connect::resolve;
 use crate::failure::Failure;
 use crate::input;
 use crate::show::format::age;
@@ -114,7 +115,8 @@ impl NodeClient {
     /// # Errors
     /// The node does not answer, or accepts none of the keys.
     pub(super) async fn inspect(&self) -> Result<Inspection, Failure> {
-        let found = self.inspector.inspect(&self.address, DEADLINE).await;
+        let resolved = resolve("node", &self.address).await?;
+        let found = self.inspector.inspect_at(&resolved, DEADLINE).await;
         let mut found = found.map_err(|error| failure(&self.address, &error))?;
         if found.health.is_none() {
             found.view.problems = problems_of_table(&found.view);

@@ -9,7 +9,8 @@ use hyper::Method;
 
 use crate::api::LEAVE_DEADLINE;
 use crate::api::change::{
-    JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView, ServingView, TagChanges,
+    JOIN_BY_NAME_DEADLINE, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
+    ServingView, TagChanges,
 };
 use crate::api::checks::PersistentDrainView;
 use crate::client::{Agent, DEADLINE};
@@ -109,10 +110,10 @@ pub(crate) struct SetArgs {
 /// No agent answers, or no seed lets it in.
 pub(crate) async fn join(args: JoinArgs) -> Result<(), Failure> {
     let JoinArgs { agent, seeds } = args;
-    // The agent waits for its seeds as long as this program waits for agents.
     let request = JoinRequest { seeds };
-    let answer: JoinAnswer =
-        agent.send_for(Method::POST, "/v1/join", &request, 2 * DEADLINE).await?;
+    let answer: JoinAnswer = agent
+        .send_for(Method::POST, "/v1/join", &request, DEADLINE + JOIN_BY_NAME_DEADLINE)
+        .await?;
     let JoinAnswer { joined, members, seeds } = answer;
     say(&seeds.join("\n"))?;
     if !joined {

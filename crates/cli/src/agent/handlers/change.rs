@@ -1,6 +1,7 @@
 //! What clients may change: this agent's member, the cluster's parameters, and who may be a member.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use headcount::join::SeedReport;
 use super::App;
 use super::error::{JsonBody, Refusal};
 use crate::api::change::{
-    BanView, Evict, Forget, JoinAnswer, JoinRequest, LeaveAnswer, NewParameters, ParametersView,
-    ServingView, TagChanges, Unban,
+    BanView, Evict, Forget, JOIN_BY_NAME_DEADLINE, JoinAnswer, JoinRequest, LeaveAnswer,
+    NewParameters, ParametersView, ServingView, TagChanges, Unban,
 };
 use crate::api::error::Code;
 use crate::input;
 
-/// How long `POST /v1/join` waits for the seeds.
+/// How long `POST /v1/join` waits for seeds that are IP addresses.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
 
 type Tags = BTreeMap<String, String>;
@@ -125,7 +126,9 @@ pub(super) async fn join(
     if seeds.is_empty() {
         return Err(Refusal::invalid("seeds: the list is empty; name a member as host:port"));
     }
-    let report = app.node.join(&seeds, JOIN_DEADLINE).await;
+    let has_name = seeds.iter().any(|seed| seed.parse::<SocketAddr>().is_err());
+    let deadline = if has_name { JOIN_BY_NAME_DEADLINE } else { JOIN_DEADLINE };
+    let report = app.node.join(&seeds, deadline).await;
     let seeds = report.seeds.iter().map(SeedReport::to_string).collect();
     Ok(Json(JoinAnswer { joined: report.joined(), members: report.members(), seeds }))
 }

@@ -89,7 +89,9 @@ fn a_drain_says_that_a_restart_ends_it() {
 
 #[test]
 fn a_node_outside_its_cluster_says_why() {
-    let seed = Agent::start("a", &[]);
+    let (seed, keys) = (Agent::start("a", &[]), tempfile::NamedTempFile::new().expect("a file"));
+    fs::write(&keys, headcount(&["keygen"]).stdout).expect("written");
+    let keys = keys.path().to_str().expect("UTF-8");
     let cases = [
         (
             vec!["--cluster", "other", "--seed", &seed.gossip],
@@ -97,6 +99,7 @@ fn a_node_outside_its_cluster_says_why() {
             "the cluster \"headcount\"",
         ),
         (vec!["--seed", &seed.http], "seed_foreign", "not its HTTP port"),
+        (vec!["--key-file", keys, "--seed", &seed.http], "seed_foreign", "not its HTTP port"),
         (vec!["--seed", "127.0.0.1:1"], "seed_refused", "nothing listens there"),
     ];
     for (args, kind, text) in cases {

@@ -13,7 +13,7 @@ use tracing::Instrument;
 
 use crate::discovery::Source;
 use crate::lookup::lookup;
-use crate::problem::diagnosis::unresolved_seed;
+use crate::problem::seeds::{slow_seed, unresolved_seed};
 use crate::problem::{LogFields, Problem, ProblemReporter, ReportedProblems};
 use crate::transport::udp::canonical;
 
@@ -45,7 +45,7 @@ pub(crate) struct ResolvedSeeds {
     /// The addresses resolved since the last result. A node that has not joined tries them.
     pub(crate) fresh: Vec<SocketAddr>,
     /// Why names do not resolve.
-    pub(crate) unresolved: Vec<String>,
+    pub(crate) unresolved: Vec<Problem>,
     /// Whether every source and every name has answered or failed at least once.
     pub(crate) complete: bool,
 }
@@ -240,9 +240,7 @@ impl Resolver {
             } else if let Some((since, _)) = seed.lookup {
                 is_any_slow = true;
                 if seed.is_new() && since.elapsed() >= SLOW_LOOKUP {
-                    seed.update(Err(format!(
-                        "{text:?} does not resolve: no answer from the name server"
-                    )));
+                    seed.update(Err(slow_seed(&text)));
                 }
             } else {
                 let (permits, resolve) = (Arc::clone(&self.permits), self.resolve);
@@ -269,7 +267,7 @@ impl Resolver {
         for (text, result) in std::iter::once(first).chain(others).flatten() {
             if let Some(seed) = self.known.get_mut(&text) {
                 seed.lookup = None;
-                seed.update(result);
+                seed.update(result.map_err(|error| unresolved_seed(&text, &error)));
                 fresh.extend_from_slice(&seed.addresses);
             }
         }
@@ -295,7 +293,7 @@ impl Resolver {
 #[derive(Debug, Default)]
 struct Seed {
     addresses: Vec<SocketAddr>,
-    error: Option<String>,
+    error: Option<Problem>,
     /// The running lookup, and when it began.
     lookup: Option<(Instant, AbortHandle)>,
 }
@@ -306,12 +304,12 @@ impl Seed {
     }
 
     /// A seed that fails to resolve keeps its previous addresses.
-    fn update(&mut self, result: Resolved) {
+    fn update(&mut self, result: Result<Vec<SocketAddr>, Problem>) {
         match result {
             Ok(addresses) => (self.addresses, self.error) = (addresses, None),
             Err(error) => {
                 if self.error.is_none() {
-                    unresolved_seed(&error).log(LogFields::default());
+                    error.log(LogFields::default());
                 } else {
                     tracing::debug!(target: LOG_TARGET, "still cannot resolve a seed: {error}");
                 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::seed_search::SeedSearch;
 use crate::discovery::seeds::ResolvedSeeds;
-use crate::problem::diagnosis::{SeedProblems, failing_seed, seed_is_itself};
+use crate::problem::seeds::{SeedProblems, failing_seed, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
 use crate::shared::command::SeedAnswer;
 use crate::transport::udp::canonical;
@@ -145,7 +145,7 @@ impl JoinAttempts {
     }
 
     /// Takes the seeds whose names do not resolve.
-    pub(crate) fn set_unresolved(&mut self, unresolved: Vec<String>) {
+    pub(crate) fn set_unresolved(&mut self, unresolved: Vec<Problem>) {
         self.problems.unresolved = unresolved;
     }
 
@@ -168,6 +168,7 @@ impl JoinAttempts {
             self.joined = !awaits_table || since.elapsed() >= self.attempt_timeout;
         }
         self.complete |= live >= self.expected;
+        self.problems.too_few = (self.joined && !self.complete).then_some((live, self.expected));
         if let Some(alone) = self.alone.take_if(|_| live > 1) {
             alone.set(None);
         }
@@ -202,6 +203,8 @@ impl JoinAttempts {
         };
         let resolved = self.problems.unresolved.is_empty();
         let alone = !self.joined && resolved && !seeds.is_empty() && seeds.iter().all(is_self);
+        self.problems.none_listed =
+            resolved && seeds.is_empty() && !self.joined && self.old_peers_time.is_none();
         if alone && self.may_found {
             return self.has_no_other_seeds();
         }

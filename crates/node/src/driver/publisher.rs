@@ -12,7 +12,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 use crate::listing::Missing;
-use crate::problem::diagnosis::SeedProblems;
+use crate::problem::seeds::SeedProblems;
 use crate::quorum::QuorumSnapshot;
 use crate::shared::contact;
 use crate::shared::{DriverReport, Persistent, Shared, SharedEvent};

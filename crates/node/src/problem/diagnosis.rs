@@ -6,27 +6,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
-use headcount_swim::{Member, Members, SeedError};
+use headcount_swim::{Member, Members};
 
 use crate::listing::Listing;
 use crate::problem::Problem;
+use crate::problem::seeds::SeedProblems;
 use crate::quorum::{Basis, Quorum};
 use crate::stats::{Condition, Part};
 use crate::text;
-use crate::transport::connection::KeyMismatch;
 
 /// At most this many members are named one by one.
 const MEMBERS_MAX: usize = 16;
-
-/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
-const SEED_REMEDIES: [&str; 6] = [
-    "check the address, or start the seed",
-    "use another member as a seed",
-    "use the member's gossip port, not its HTTP port",
-    "use the same --cluster",
-    KeyMismatch::SAME_IDS,
-    KeyMismatch::OTHER_IDS,
-];
 
 /// Names that have quotes or blanks around them, probably by accident. They stay as they are, because other members
 /// know them so.
@@ -41,52 +31,6 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
         Problem::public("quoted_name", message, remedy)
     };
     quoted.map(problem).collect()
-}
-
-/// Why a node has not joined its cluster: the state of its seeds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SeedProblems {
-    /// The latest error of each seed.
-    pub(crate) failing: BTreeMap<SocketAddr, SeedError>,
-    /// Names that do not resolve, with the reason.
-    pub(crate) unresolved: Vec<String>,
-    /// All seeds are this node itself.
-    pub(crate) only_self: bool,
-}
-
-impl SeedProblems {
-    /// A node that has joined needs no seed that answers. A wrong name matters at its next start.
-    fn list(&self, is_joining: bool) -> Vec<Problem> {
-        let failing = self.failing.iter().map(|(seed, error)| failing_seed(*seed, error));
-        let failing = failing.chain(self.only_self.then(seed_is_itself)).filter(|_| is_joining);
-        failing.chain(self.unresolved.iter().map(|error| unresolved_seed(error))).collect()
-    }
-}
-
-pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
-    let kind = match error {
-        SeedError::Refused => "seed_refused",
-        SeedError::NoCommonKey(_) => "seed_without_common_key",
-        SeedError::Foreign(_) => "seed_foreign",
-        SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
-        _ => "seed_silent",
-    };
-    Problem::ending_in(kind, &error.to_string(), &SEED_REMEDIES).without_secrets().about(seed)
-}
-
-pub(crate) fn unresolved_seed(error: &str) -> Problem {
-    Problem::new(
-        "seed_unresolved",
-        format!("the seed {error}"),
-        "check the name and the name server. If the name is new, wait: name servers cache \
-         \"no such name\", in Kubernetes usually for 30 s",
-    )
-}
-
-pub(crate) fn seed_is_itself() -> Problem {
-    let message = "all seeds are this node itself";
-    let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
-    Problem::public("seed_is_itself", message, remedy)
 }
 
 /// What a node knows when it is asked for its problems.
@@ -116,7 +60,7 @@ impl Facts<'_> {
         problems.extend(self.of_process());
         problems.extend(self.of_standing());
         let is_joining = !self.condition.ready && self.condition.standing == Standing::Member;
-        problems.extend(self.seeds.list(is_joining));
+        problems.extend(self.seeds.list(is_joining, self.reported));
         problems.extend(self.of_host());
         problems.extend_from_slice(self.reported);
         problems.extend(self.parts.iter().filter_map(of_table));
@@ -204,6 +148,7 @@ impl Facts<'_> {
             let remedy = format!("advertise another address, or open the port for {protocols}");
             problems.push(Problem::public("not_reached", message, remedy));
         }
+        problems.extend(self.of_own_address().filter(|_| !not_reached));
         if isolated {
             let message = "this node has no contact with any other member";
             problems.push(Problem::public("isolated", message, "check its network"));
@@ -225,6 +170,22 @@ impl Facts<'_> {
             problems.push(Problem::public("clock", message, "correct the one that is wrong"));
         }
         problems
+    }
+
+    /// Some members report that they cannot reach this node.
+    fn of_own_address(&self) -> Option<Problem> {
+        let own = self.members.get(self.name.as_str())?;
+        let reporters = own.unreachable_from();
+        let first = self.members.iter().find(|member| reporters.contains(&member.id()))?.name();
+        let who = match reporters.len() {
+            1 => format!("the member {first} does"),
+            count => format!("{count} members, such as {first}, do"),
+        };
+        let message =
+            format!("{who} not reach this node at its advertised address {}", own.address());
+        let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
+                      between the hosts";
+        Some(Problem::public("partially_reachable", message, remedy))
     }
 
     /// Configured voters that match no member.
@@ -411,8 +372,10 @@ fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
 mod tests {
     use super::*;
     use headcount_state::Instance;
+    use headcount_swim::SeedError;
 
     use crate::driver::publisher::tests::engine;
+    use crate::problem::seeds::slow_seed;
 
     fn condition() -> Condition {
         Condition {
@@ -499,8 +462,8 @@ mod tests {
         let seed: SocketAddr = "127.0.0.1:9".parse().expect("an address");
         let seeds = SeedProblems {
             failing: [(seed, SeedError::Refused)].into(),
-            unresolved: vec!["\"x:1\" does not resolve".to_owned()],
-            only_self: false,
+            unresolved: vec![slow_seed("x:1")],
+            ..SeedProblems::default()
         };
         let found = problems(Condition { ready: false, ..condition() }, &seeds);
         let kinds: Vec<&str> = found.iter().map(|problem| problem.kind.as_str()).collect();

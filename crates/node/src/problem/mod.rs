@@ -2,6 +2,7 @@
 //! one step.
 
 pub(crate) mod diagnosis;
+pub(crate) mod seeds;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -126,6 +127,7 @@ impl Problem {
         "unknown_variables",
         "check_failing",
         "persistent_drain",
+        "too_few_members",
     ];
 
     /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The `kind` argument is an

@@ -11,7 +11,7 @@ use headcount_wire::{
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::rpc::capacity::Class;
-use crate::transport::connection::{Connection, ConnectionError};
+use crate::transport::connection::{CLOSED_EARLY, Connection, ConnectionError};
 
 /// A message is read in parts of this size, so that a false length reserves no memory.
 const PART_BYTES: usize = 64 * 1024;
@@ -143,10 +143,13 @@ where
 
 pub(crate) fn end_of_error(error: ConnectionError) -> StreamEnd {
     match error {
-        ConnectionError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            StreamEnd::Refused
-        }
-        ConnectionError::Io(error) => StreamEnd::Failed(error.to_string()),
+        ConnectionError::Io(error) => match error.kind() {
+            io::ErrorKind::ConnectionRefused => StreamEnd::Refused,
+            io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe => StreamEnd::Failed(CLOSED_EARLY.to_owned()),
+            _ => StreamEnd::Failed(error.to_string()),
+        },
         ConnectionError::OtherProtocol => StreamEnd::OtherProtocol,
         ConnectionError::Keys(keys) => StreamEnd::NoCommonKey(keys.to_string()),
     }
@@ -160,7 +163,8 @@ pub(crate) fn timed_out(what: &str, after: Duration) -> StreamEnd {
 pub(crate) fn describe(end: StreamEnd) -> String {
     match end {
         StreamEnd::Refused => "nothing listens at its address".to_owned(),
-        StreamEnd::Finished | StreamEnd::OtherProtocol => "it closed the connection".to_owned(),
+        StreamEnd::Finished => "it closed the connection".to_owned(),
+        StreamEnd::OtherProtocol => "another protocol is spoken at its address".to_owned(),
         StreamEnd::NoCommonKey(problem) | StreamEnd::Failed(problem) => problem,
     }
 }

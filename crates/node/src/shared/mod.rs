@@ -23,7 +23,7 @@ use self::contact::Contact;
 use crate::clock::{Clock, WallClock, WallSteps};
 use crate::listing::{Listing, Missing};
 use crate::problem::ReportedProblems;
-use crate::problem::diagnosis::SeedProblems;
+use crate::problem::seeds::SeedProblems;
 use crate::quorum::{Quorum, QuorumSnapshot};
 use crate::stats::{Condition, NodeStats, Parameters};
 

@@ -13,6 +13,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use headcount_seal::stream::Preamble;
@@ -32,7 +33,9 @@ use crate::rpc::client::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
 use crate::transport::Transport;
-use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
+use crate::transport::connection::{
+    Connection, ConnectionError, NOT_FINISHED, SENT_NOTHING, StreamKeys,
+};
 
 /// At most this many open streams in each direction.
 const STREAMS_MAX: usize = 128;
@@ -193,8 +196,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         let attempt = |_| Box::pin(transport.connect(to)) as Connecting<S>;
         let attempts: Vec<_> = keys.order().iter().map(attempt).collect();
         async move {
-            match timeout(limit, Connection::open(&keys, attempts)).await {
+            let is_connected = AtomicBool::new(false);
+            let attempts = attempts.into_iter().map(|attempt| async {
+                attempt.await.inspect(|_| is_connected.store(true, Ordering::Relaxed))
+            });
+            match timeout(limit, Connection::open(&keys, Vec::from_iter(attempts))).await {
                 Ok(connected) => connected.map_err(end_of_error),
+                Err(_) if is_connected.load(Ordering::Relaxed) => {
+                    Err(timed_out(SENT_NOTHING, limit))
+                }
                 Err(_) => Err(timed_out("the connection did not open", limit)),
             }
         }
@@ -288,9 +298,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
     /// Carries frames until the driver closes the stream. `first` is the timeout for the peer's
     /// first frame, `total` that for the whole stream.
     async fn run(mut self, mut stream: Connection<S>, first: Duration, total: Duration) -> Outcome {
-        let deadline = Instant::now() + total;
-        match timeout_at(deadline, self.carry_frames(&mut stream, first)).await {
-            Ok(Ok(largest_bytes)) => {
+        let (deadline, mut largest_bytes) = (Instant::now() + total, 0);
+        match timeout_at(deadline, self.carry_frames(&mut stream, first, &mut largest_bytes)).await
+        {
+            Ok(Ok(())) => {
                 self.end = None;
                 stream.close().await;
                 Outcome::Opened { largest_bytes }
@@ -301,19 +312,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
                 if has_timed_out { Outcome::Stalled } else { Outcome::Opened { largest_bytes: 0 } }
             }
             Err(_) => {
-                self.end_with(timed_out("the stream did not finish", total));
+                let what = if largest_bytes == 0 { SENT_NOTHING } else { NOT_FINISHED };
+                self.end_with(timed_out(what, total));
                 Outcome::Stalled
             }
         }
     }
 
-    /// Carries out steps until the driver closes the stream. Returns the size of the largest frame received.
+    /// Carries out steps until the driver closes the stream. `largest_bytes` follows the frames received.
     async fn carry_frames(
         &self,
         stream: &mut Connection<S>,
         first: Duration,
-    ) -> Result<usize, StreamEnd> {
-        let (mut is_first, mut largest_bytes) = (true, 0);
+        largest_bytes: &mut usize,
+    ) -> Result<(), StreamEnd> {
+        let mut is_first = true;
         let mut step = self.request_step(|id, reply| StreamInput::Next { id, reply }).await;
         loop {
             step = match step {
@@ -324,14 +337,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
                 StreamStep::Receive => {
                     let frame = if is_first {
                         let frame = timeout(first, read_frame(stream)).await;
-                        frame.map_err(|_| timed_out("the peer sent nothing", first))??
+                        frame.map_err(|_| timed_out(SENT_NOTHING, first))??
                     } else {
                         read_frame(stream).await?
                     };
-                    (is_first, largest_bytes) = (false, largest_bytes.max(frame.len()));
+                    (is_first, *largest_bytes) = (false, frame.len().max(*largest_bytes));
                     self.request_step(|id, reply| StreamInput::Frame { id, frame, reply }).await
                 }
-                StreamStep::Close => return Ok(largest_bytes),
+                StreamStep::Close => return Ok(()),
             };
         }
     }

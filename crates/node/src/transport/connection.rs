@@ -20,6 +20,11 @@ const LINGER: Duration = Duration::from_secs(1);
 /// At most this many bytes are read and discarded meanwhile.
 const LINGER_BYTES: u64 = 256 * 1024;
 
+/// How the reasons of failed streams begin. Each has its own remedy when a join fails.
+pub(crate) const SENT_NOTHING: &str = "the peer sent nothing";
+pub(crate) const CLOSED_EARLY: &str = "the peer closed the connection too early";
+pub(crate) const NOT_FINISHED: &str = "the stream did not finish";
+
 /// The keys with which this node opens streams, and accepts those of others.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamKeys {
@@ -44,7 +49,7 @@ pub(crate) struct Connection<S> {
 pub(crate) enum ConnectionError {
     Io(io::Error),
     Keys(KeyMismatch),
-    /// The caller is no node.
+    /// The peer is no node.
     OtherProtocol,
 }
 
@@ -56,8 +61,8 @@ pub(crate) struct KeyMismatch {
 }
 
 impl KeyMismatch {
-    pub(crate) const SAME_IDS: &str =
-        "these are different keys with the same id, or the clusters have different names";
+    pub(crate) const SAME_IDS: &str = "these are different keys with the same id, or the clusters have different names, so use the same --cluster \
+         and the same ticket or key file";
     pub(crate) const OTHER_IDS: &str = "the peer may belong to another cluster, so check its address first; if both belong to one cluster, start both \
          with the same ticket or key file";
 
@@ -152,9 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Some(Preamble::Refusal(count)) => {
                 Err(refused_by_peer(&mut stream, count, own_keys).await)
             }
-            None => {
-                Err(io::Error::other("the process there is no node that knows encryption").into())
-            }
+            None => Err(ConnectionError::OtherProtocol),
         }
     }
 

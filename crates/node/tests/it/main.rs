@@ -5,6 +5,7 @@ mod call_all;
 mod calls;
 mod dedicated_thread;
 mod delivery;
+mod failed_joins;
 mod isolation;
 mod last_writes;
 mod latency;

@@ -35,6 +35,7 @@ async fn files_are_problems_until_they_are_mended() {
     fs::write(path("keys"), &key).unwrap();
     fs::write(path("seeds"), "").unwrap();
     fs::create_dir(path("lib")).unwrap();
+    cluster.add("b", |builder| builder.keys(&key)).await;
     assert_eq!(kinds(&node).await, NONE);
 }
 
@@ -103,4 +104,19 @@ fn every_kind_is_documented() {
     for kind in Problem::KINDS {
         assert!(page.contains(&format!("`{kind}`")), "{kind}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_only_some_members_reach_says_so_itself() {
+    let cluster = Cluster::start(4).await;
+    cluster.cut(["n0"], ["n3"]);
+    sleep(Duration::from_secs(30)).await;
+    let own = || cluster.node("n0").problems().into_iter().find(|it| it.about.is_none());
+    let problem = own().expect("a problem of its own");
+    assert_eq!(problem.kind, "partially_reachable");
+    for part in ["127.0.0.1:7946", "n3", "--advertise"] {
+        assert!(problem.text.contains(part), "{problem}");
+    }
+    cluster.heal();
+    assert_eq!(kinds(cluster.node("n0")).await, NONE);
 }

@@ -1,0 +1,173 @@
+//! Why a node cannot join its cluster, and what to do about it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use headcount_swim::SeedError;
+use headcount_wire::RefuseCode;
+
+use crate::problem::Problem;
+use crate::transport::connection::{CLOSED_EARLY, KeyMismatch, NOT_FINISHED, SENT_NOTHING};
+
+/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
+const ENDINGS: [&str; 8] = [
+    "check the address, or start the seed",
+    "use another member as a seed",
+    "use the member's gossip port, not its HTTP port",
+    "use the same --cluster",
+    "join through another",
+    "correct the clock that is wrong",
+    KeyMismatch::SAME_IDS,
+    KeyMismatch::OTHER_IDS,
+];
+
+/// Why a node has not joined its cluster: the state of its seeds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SeedProblems {
+    /// The latest error of each seed.
+    pub(crate) failing: BTreeMap<SocketAddr, SeedError>,
+    /// Names that do not resolve.
+    pub(crate) unresolved: Vec<Problem>,
+    /// All seeds are this node itself.
+    pub(crate) only_self: bool,
+    /// The sources have listed no seed, and the node has no others.
+    pub(crate) none_listed: bool,
+    /// The members that this node sees, and the larger number that a new cluster waits for.
+    pub(crate) too_few: Option<(usize, usize)>,
+}
+
+impl SeedProblems {
+    /// A node that has joined needs no seed that answers. A wrong name matters at its next start. `reported` has the
+    /// errors of the sources.
+    pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
+        let is_empty = self.none_listed && reported.iter().all(|it| it.kind != "seed_source");
+        let failing = self.failing.iter().map(|(seed, error)| failing_seed(*seed, error));
+        let of_join = failing
+            .chain(self.only_self.then(seed_is_itself))
+            .chain(is_empty.then(no_seed_listed))
+            .chain(self.too_few.map(too_few_members));
+        of_join.filter(|_| is_joining).chain(self.unresolved.iter().cloned()).collect()
+    }
+}
+
+pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
+    let kind = match error {
+        SeedError::Refused => "seed_refused",
+        SeedError::NoCommonKey(_) => "seed_without_common_key",
+        SeedError::Foreign(_) => "seed_foreign",
+        SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
+        _ => "seed_silent",
+    };
+    let mut problem = Problem::ending_in(kind, &error.to_string(), &ENDINGS);
+    if problem.remedy.is_none() {
+        problem = problem.with_remedy(remedy(error));
+    }
+    problem.without_secrets().about(seed)
+}
+
+/// The remedy for an error whose text has none.
+fn remedy(error: &SeedError) -> &'static str {
+    match error {
+        SeedError::Unreachable(why) if why.starts_with(SENT_NOTHING) => {
+            "check that this is a member's gossip port, and that the member is not frozen"
+        }
+        SeedError::Unreachable(why) if why.starts_with(CLOSED_EARLY) => {
+            "check that this is a member's gossip port, and that a proxy there has a running member behind it"
+        }
+        SeedError::Unreachable(why) if why.starts_with(NOT_FINISHED) => {
+            "check the load of the seed, and the MTU of the network, which may drop large packets"
+        }
+        SeedError::Foreign(_) => "use the gossip port of a member of this cluster",
+        SeedError::Rejected { code: RefuseCode::Protocol, .. } => {
+            "upgrade the one of the two nodes that runs the older release"
+        }
+        SeedError::Rejected { code: RefuseCode::NameInUse, .. } => {
+            "stop one of the two, or rename it"
+        }
+        SeedError::Rejected { .. } => "read the seed's log, or join through another member",
+        SeedError::Parameters(_) => {
+            "give this node the release and the settings of the other members"
+        }
+        _ => {
+            "check the address, that the host is up, and that routes and firewalls let TCP reach this port"
+        }
+    }
+}
+
+/// The problem of a seed, given as `host:port`, whose lookup has failed.
+pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
+    let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
+    let rewrite = "write a host name or an IP address, with an optional port";
+    let is_odd = |c: &char| !c.is_ascii_alphanumeric() && !"-_.".contains(*c);
+    let (message, remedy) = if is_srv(host) {
+        let remedy = "use a name that has A or AAAA records, or a --seed-command that prints the targets of the records";
+        (format!("{seed:?} names SRV records, which this node does not look up"), remedy)
+    } else if host.contains(':') || host.chars().all(|c| c.is_ascii_digit() || c == '.') {
+        (format!("{seed:?} is no valid IP address"), rewrite)
+    } else if let Some(odd) = host.chars().find(is_odd) {
+        (format!("{seed:?} cannot resolve, because no host name contains {odd:?}"), rewrite)
+    } else if host.starts_with('.') || host.contains("..") {
+        (format!("{seed:?} cannot resolve, because the name has an empty part"), rewrite)
+    } else {
+        let remedy = "check the name and the name server. In Kubernetes, a headless service needs \
+                      `publishNotReadyAddresses: true`, or its name resolves only once a pod is ready, and the first \
+                      pod waits for ever. Name servers cache \"no such name\", usually for 30 s";
+        (error.to_owned(), remedy)
+    };
+    Problem::new("seed_unresolved", format!("the seed {message}"), remedy)
+}
+
+/// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask for SRV records.
+fn is_srv(host: &str) -> bool {
+    let protocol = host.strip_prefix('_').and_then(|rest| rest.split('.').nth(1));
+    matches!(protocol, Some("_tcp" | "_udp"))
+        || host.split_once('+').is_some_and(|(prefix, _)| prefix.starts_with("dnssrv"))
+}
+
+/// The problem of a seed whose lookup is still running.
+pub(crate) fn slow_seed(seed: &str) -> Problem {
+    let message = format!("the seed {seed:?} does not resolve: no answer from the name server yet");
+    let remedy = "check that each name server in /etc/resolv.conf answers";
+    Problem::new("seed_unresolved", message, remedy)
+}
+
+pub(crate) fn seed_is_itself() -> Problem {
+    let message = "all seeds are this node itself";
+    let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
+    Problem::public("seed_is_itself", message, remedy)
+}
+
+fn no_seed_listed() -> Problem {
+    let remedy = "let the seed file or the source list a running member";
+    Problem::public("seed_source", "no source has listed a seed yet", remedy)
+}
+
+fn too_few_members((seen, expected): (usize, usize)) -> Problem {
+    let message =
+        format!("this node sees {seen} of the {expected} members that a new cluster waits for");
+    let remedy = "start the others, and run `headcount doctor` there; or lower --bootstrap-expect";
+    Problem::public("too_few_members", message, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// tests/it/failed_joins.rs has the failures that two nodes of this release can cause.
+    #[test]
+    fn failures_that_need_another_release_or_a_broken_network_have_a_remedy() {
+        let rejected = |code| SeedError::Rejected { code, detail: "why".to_owned() };
+        for (error, remedy) in [
+            (rejected(RefuseCode::Protocol), "upgrade"),
+            (rejected(RefuseCode::NameInUse), "rename"),
+            (rejected(RefuseCode::Other), "the seed's log"),
+            (SeedError::Parameters("why".to_owned()), "the release and the settings"),
+            (SeedError::Unreachable("No route to host".to_owned()), "routes"),
+            (SeedError::Unreachable(format!("{NOT_FINISHED} within 10s")), "MTU"),
+        ] {
+            let problem = failing_seed(([10, 0, 0, 1], 7).into(), &error);
+            assert_eq!(problem.message, error.to_string());
+            assert!(problem.remedy.is_some_and(|it| it.contains(remedy)), "{error}");
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Parsers for values on the command line, in configuration files and in HTTP queries.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -10,6 +10,8 @@ use headcount::text;
 
 /// A ticket is much shorter than this.
 const TICKET_BYTES_MAX: u64 = 16 * 1024;
+
+const OBSERVE_PORT: u16 = 7948;
 
 /// Reads the text of a ticket from a file, or from the standard input if the path is `-`.
 pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
@@ -41,14 +43,46 @@ pub fn time(text: &str) -> Result<SystemTime, String> {
         })
 }
 
-/// Parses a socket address: `127.0.0.1:7946`, `localhost:7946`, `[::1]:7946`.
-pub fn address(text: &str) -> Result<SocketAddr, String> {
-    let text = text::clean(text);
-    let local = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
-    local.as_deref().unwrap_or(text).parse().map_err(|_| {
-        "is not an address; write ip:port, for example 127.0.0.1:8000 (port 0 picks a free port)"
-            .to_owned()
+/// Parses the address of a listener as `host:port`. A missing host or port is that of `default`.
+fn listener(text: &str, default: SocketAddr) -> Result<String, String> {
+    let address = text::with_defaults(text, default)?;
+    // The resolver may prefer `::1`.
+    Ok(address
+        .strip_prefix("localhost:")
+        .map(|port| format!("127.0.0.1:{port}"))
+        .unwrap_or(address))
+}
+
+/// Parses the address that a node listens on.
+pub fn bind(text: &str) -> Result<String, String> {
+    listener(text, text::DEFAULT_BIND)
+}
+
+/// Parses the address of an HTTP listener. A missing host or port is that of `default`.
+pub fn address(text: &str, default: SocketAddr) -> Result<SocketAddr, String> {
+    listener(text, default)?.parse().map_err(|_| {
+        "has no IP address; write ip:port, ip or :port, for example 127.0.0.1:8000".to_owned()
     })
+}
+
+/// Parses the address of a web UI. The default is a free port on loopback.
+pub fn web_ui(text: &str) -> Result<SocketAddr, String> {
+    address(text, (Ipv4Addr::LOCALHOST, 0).into())
+}
+
+/// Parses the address of `--observe`. The default is port 7948 on all addresses.
+pub fn observe(text: &str) -> Result<SocketAddr, String> {
+    address(text, (Ipv6Addr::UNSPECIFIED, OBSERVE_PORT).into())
+}
+
+/// Parses the address that a command connects to. The default is this port on loopback.
+pub fn server(text: &str, default_port: u16) -> Result<String, String> {
+    host_port(&text::with_defaults(text, (Ipv4Addr::LOCALHOST, default_port).into())?)
+}
+
+/// Parses the address of `--node`.
+pub fn node(text: &str) -> Result<String, String> {
+    server(text, text::DEFAULT_PORT)
 }
 
 /// Parses the address of a member: `10.0.0.5:7946`, `seeds.example.org`, `[::1]:7946`. The default port is 7946.
@@ -113,12 +147,32 @@ mod tests {
         }
         assert!(boolean("maybe").is_err() && boolean("").is_err());
         let local = SocketAddr::from(([127, 0, 0, 1], 80));
-        assert_eq!(address("localhost:80"), Ok(local));
-        assert_eq!(address(" \"127.0.0.1:80\""), Ok(local));
+        assert_eq!(web_ui("localhost:80"), Ok(local));
+        assert_eq!(web_ui(" \"127.0.0.1:80\""), Ok(local));
         assert_eq!(duration("5S"), Ok(Duration::from_secs(5)));
         assert_eq!(duration("200MS"), Ok(Duration::from_millis(200)));
         assert_eq!(tag("role = api"), Ok(("role".to_owned(), "api".to_owned())));
         assert_eq!(tag("'role=the api'"), Ok(("role".to_owned(), "the api".to_owned())));
+    }
+
+    #[test]
+    fn each_option_has_its_own_default_host_and_port() {
+        let shown = |address: Result<SocketAddr, String>| address.map(|it| it.to_string());
+        for (parsed, address) in [
+            (bind(":1"), "0.0.0.0:1"),
+            (bind("localhost"), "127.0.0.1:7946"),
+            (bind("web-1"), "web-1:7946"),
+            (shown(observe(":1")), "[::]:1"),
+            (shown(observe("0.0.0.0")), "0.0.0.0:7948"),
+            (shown(web_ui(":1")), "127.0.0.1:1"),
+            (shown(web_ui("::1")), "[::1]:0"),
+            (node(":1"), "127.0.0.1:1"),
+            (node("::1"), "[::1]:7946"),
+        ] {
+            assert_eq!(parsed.as_deref(), Ok(address));
+        }
+        assert!(observe("web-1:1").is_err_and(|error| error.contains("ip:port")));
+        assert!(node(":0").is_err_and(|error| error.contains("1 to 65535")));
     }
 
     #[test]

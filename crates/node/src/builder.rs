@@ -10,6 +10,7 @@ use crate::discovery::{Discovery, Source};
 use crate::keys::{KeySettings, Secret};
 use crate::node::Node;
 use crate::store::{InitialKeys, Key, Limits};
+use crate::text::DEFAULT_BIND;
 
 /// Configures and starts a [`Node`]. Every setting has a default. [`Builder::start`] checks all settings.
 #[derive(Clone, Debug)]
@@ -56,7 +57,7 @@ impl Builder {
             },
             cluster,
             name: None,
-            bind: "0.0.0.0:7946".to_owned(),
+            bind: DEFAULT_BIND.to_string(),
             advertise: None,
             seeds: Vec::new(),
             sources: Vec::new(),
@@ -86,9 +87,9 @@ impl Builder {
         self
     }
 
-    /// The address to listen on, for UDP and TCP: `ip:port` or `host:port`. Port 0 takes a free port. The addresses
-    /// `0.0.0.0` and `[::]` are equivalent. With either address, the node listens on all interfaces, over both IPv4 and
-    /// IPv6. Default: `0.0.0.0:7946`.
+    /// The address to listen on, for UDP and TCP: `host`, `host:port` or `:port`. Port 0 takes a free port. With
+    /// `0.0.0.0`, `[::]` or no host, the node listens on all interfaces, over both IPv4 and IPv6. Default:
+    /// `0.0.0.0:7946`.
     pub fn bind(mut self, address: impl ToString) -> Builder {
         self.bind = address.to_string();
         self
@@ -151,7 +152,8 @@ impl Builder {
     }
 
     /// Adds seeds: the members through which this node joins the cluster. Each seed is `host:port`, or `host` for
-    /// port 7946. By default there are no seeds, and the node starts a new cluster that other nodes can join.
+    /// port 7946. Put an IPv6 address in brackets: without them, `::1:7001` is `::1` with port 7001. By default there
+    /// are no seeds, and the node starts a new cluster that other nodes can join.
     ///
     /// The node tries all seeds at once and retries forever. It resolves host names for each attempt. After joining,
     /// the node resolves them every minute. A member that disappears from DNS stays in the cluster. The node is ready

@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use headcount::text::{DEFAULT_BIND, with_defaults};
 use headcount::{Node, NodeError};
 use pyo3::PyResult;
 use tokio::net::lookup_host;
@@ -114,7 +115,8 @@ async fn port_range(bind: &str) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)
     let (Ok(first @ 1..), Ok(last)) = (first.parse::<u16>(), last.parse()) else {
         return Err(wrong());
     };
-    let address = lookup_host(format!("{host}:0")).await.ok().and_then(|mut found| found.next());
+    let address = with_defaults(&format!("{host}:0"), DEFAULT_BIND).map_err(|_| wrong())?;
+    let address = lookup_host(address).await.ok().and_then(|mut found| found.next());
     let address = address.filter(|_| first <= last).ok_or_else(wrong)?;
     Ok(Some((address.ip(), first..=last)))
 }

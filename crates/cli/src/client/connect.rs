@@ -43,10 +43,9 @@ impl AgentAddress {
         match text.strip_prefix("unix:") {
             Some("") => Err("has no path; write unix:PATH".to_owned()),
             Some(path) => Ok(AgentAddress::Unix(path.into())),
-            None => Some(text)
-                .filter(|text| text.contains(':'))
-                .ok_or_else(|| "has no port; write host:port, as in 127.0.0.1:7947".to_owned())
-                .and_then(input::host_port)
+            // An agent without a port prints `http=off`.
+            None if text == "off" => Err("is no address; write unix:PATH for a socket".to_owned()),
+            None => input::server(text, DEFAULT_HTTP.port())
                 .map(AgentAddress::Tcp)
                 .map_err(|problem| format!("{problem}, or unix:PATH for a socket")),
         }
@@ -163,7 +162,9 @@ mod tests {
     #[test]
     fn an_agent_has_a_host_and_port_or_a_socket() {
         let tcp = AgentAddress::Tcp("localhost:7947".to_owned());
-        assert_eq!(AgentAddress::parse("localhost:7947"), Ok(tcp));
+        assert_eq!(AgentAddress::parse("localhost:7947"), Ok(tcp.clone()));
+        assert_eq!(AgentAddress::parse("localhost"), Ok(tcp));
+        assert_eq!(AgentAddress::parse(":1"), Ok(AgentAddress::Tcp("127.0.0.1:1".to_owned())));
         let unix = AgentAddress::Unix("/run/a.sock".into());
         assert_eq!(AgentAddress::parse("unix:/run/a.sock"), Ok(unix));
         for bad in ["unix:", "/run/a.sock", "off"] {

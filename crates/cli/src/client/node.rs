@@ -31,7 +31,7 @@ const FAILED_MAX: usize = 16;
 #[derive(Clone, clap::Args)]
 pub(crate) struct NodeArgs {
     /// Reads from the node at this gossip address, such as one embedded in a service, without joining its cluster
-    #[arg(long, value_name = "HOST:PORT", value_parser = input::host_port)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = input::node)]
     node: Option<String>,
 
     /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, or headcount

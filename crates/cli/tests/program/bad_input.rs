@@ -11,7 +11,9 @@ fn an_invalid_flag_is_refused_with_a_fix() {
             &[&[flag, value], hints].concat(),
         );
     };
-    agent("--bind", "here", &["ip:port"]);
+    agent("--bind", "here:x", &["ip:port"]);
+    agent("--bind", "7946", &["write :7946"]);
+    agent("--seed", ":7001", &["has no host", "127.0.0.1:7001"]);
     agent("--seed", "http://a:1", &["is a URL", "host:port"]);
     agent("--seed", "10.0.0.5:0", &["1 to 65535"]);
     agent("--tag", "role", &["key=value"]);
@@ -35,11 +37,11 @@ fn client_commands_refuse_bad_input_before_they_ask_an_agent() {
     let cases: [(&[&str], &[&str]); 13] = [
         (&["members", "--status", "ill"], &["up, suspect, down, left"]),
         (&["members", "--watch", "--json"], &["--watch", "--json"]),
-        (&["members", "--agent", "here"], &["host:port", "unix:PATH"]),
+        (&["members", "--agent", "here:x"], &["ip:port", "unix:PATH"]),
         (&["explain"], &["<NAME>"]),
         (&["diff", "a"], &["<OTHER>"]),
         (&["join"], &["<HOST:PORT>"]),
-        (&["join", "::1"], &["without brackets", "[::1]:7946"]),
+        (&["join", "[::1"], &["has no host", "[fd00::5]:7946"]),
         (&["tag", "set", "role"], &["key=value"]),
         (&["tag", "remove"], &["<KEY>"]),
         (&["set"], &["--detection-time"]),
@@ -110,7 +112,7 @@ fn errors_in_a_config_file_name_the_file_and_the_line() {
         &["agent", "--config", path],
         &[path, "expected_size and voter exclude each other"],
     );
-    fs::write(&file, "bind = \"127.0.0.1\"\n").expect("written");
+    fs::write(&file, "bind = \"127.0.0.1:x\"\n").expect("written");
     assert_refused(&["agent", "--config", path], &[path, "line 1", "bind", "ip:port"]);
 }
 

@@ -73,10 +73,10 @@ impl Discovery for SeedFile {
 /// # Errors
 /// Says what is wrong, and what to write.
 pub(crate) fn with_port(seed: &str) -> Result<String, String> {
-    match seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>()) {
-        Some(Ok(1..)) => Ok(seed.to_owned()),
-        _ => text::host_port(seed),
-    }
+    // A program or a ticket with any text before a port still starts, and reports that seed as a problem.
+    let has_port =
+        matches!(seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>()), Some(Ok(1..)));
+    text::host_port(seed).or_else(|problem| has_port.then(|| seed.to_owned()).ok_or(problem))
 }
 
 /// Applies [`with_port`] to each seed.

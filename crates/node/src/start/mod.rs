@@ -17,6 +17,7 @@ use crate::clock::{WallClock, unix_millis};
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::random::random;
+use crate::text;
 use crate::transport::{Sockets, Transport};
 use thread::ProtocolThread;
 
@@ -72,7 +73,7 @@ impl Builder {
         thread: Option<ProtocolThread>,
     ) -> Result<Node, NodeError> {
         let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
-        let cluster = crate::text::escape_controls(&self.cluster);
+        let cluster = text::escape_controls(&self.cluster);
         let span = tracing::info_span!("headcount", %cluster, node = %name);
         let facts = prepare::TransportFacts::of(&transport);
         // Boxed, so that the caller's future stays small.
@@ -83,7 +84,8 @@ impl Builder {
 
     async fn bind_address(&self) -> Result<SocketAddr, NodeError> {
         let problem = |problem| NodeError::setting("bind", &self.bind, problem);
-        let mut found = lookup_host(&self.bind)
+        let address = text::with_defaults(&self.bind, text::DEFAULT_BIND).map_err(problem)?;
+        let mut found = lookup_host(address)
             .await
             .map_err(|error| problem(format!("is not an address: {error}; use ip:port")))?;
         found.next().ok_or_else(|| problem("resolves to no address; use ip:port".to_owned()))

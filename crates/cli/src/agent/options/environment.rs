@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn an_error_names_the_variable_the_value_and_the_fix() {
         for (name, value, hint) in [
-            ("HEADCOUNT_BIND", "here", "ip:port"),
+            ("HEADCOUNT_BIND", "here:x", "ip:port"),
             ("HEADCOUNT_SEED", "host:x", "host:port"),
             ("HEADCOUNT_TAG", "role", "key=value"),
             ("HEADCOUNT_PERIOD", "5", "200ms"),

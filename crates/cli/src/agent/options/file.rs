@@ -1,6 +1,5 @@
 //! The options in a TOML file. A key is the flag's name with `_` instead of `-`.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -101,8 +100,12 @@ pub(super) fn sessions<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u16
     }
 }
 
-pub(super) fn address<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
-    parsed(&String::deserialize(value)?, input::address).map(Some)
+pub(super) fn bind<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
+    parsed(&String::deserialize(value)?, input::bind).map(Some)
+}
+
+pub(super) fn observe<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
+    parsed(&String::deserialize(value)?, input::observe).map(Some)
 }
 
 pub(super) fn http<'de, D: Deserializer<'de>>(value: D) -> Result<Option<HttpAddress>, D::Error> {
@@ -178,8 +181,18 @@ pub(super) fn voters<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>,
     names.iter().map(|name| parsed(name, input::name)).collect()
 }
 
+/// A table, or texts as the flag takes them.
 pub(super) fn tags<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<(String, String)>, D::Error> {
-    let tags = BTreeMap::<String, Value>::deserialize(value)?.into_iter();
+    let tags = match Value::deserialize(value)? {
+        Value::Table(tags) => tags.into_iter(),
+        texts @ (Value::Array(_) | Value::String(_)) => {
+            let texts = list(texts).map_err(|error| D::Error::custom(error.message()))?;
+            return texts.iter().map(|text| parsed(text, input::tag)).collect();
+        }
+        other => {
+            return Err(D::Error::custom(format!("{other} is not a tag; write [\"role=api\"]")));
+        }
+    };
     tags.map(|(key, value)| match value {
         Value::String(text) => Ok((key, text)),
         Value::Integer(_) | Value::Boolean(_) => Ok((key, value.to_string())),
@@ -259,6 +272,13 @@ mod tests {
     }
 
     #[test]
+    fn tags_may_be_written_as_for_the_flag() {
+        let table = parse("tag = { rack = 3, role = \"api\" }").expect("valid").tag;
+        assert_eq!(parse("tag = [\"rack=3\", \"role=api\"]").expect("valid").tag, table);
+        assert_eq!(parse("tag = \"role=api\"").expect("valid").tag, table[1..]);
+    }
+
+    #[test]
     fn an_error_in_a_file_repeats_no_credentials_of_a_check() {
         for text in [
             "check = \"https://me:secret@db/\"",
@@ -287,6 +307,8 @@ mod tests {
             ("seeds = [\"a:1\"]", ["line 1", "unknown field `seeds`", "write seed"]),
             ("detection-time = \"2s\"", ["line 1", "detection-time`", "write detection_time"]),
             ("tag = { a = [] }", ["line 1", "tag", "neither a text nor a number"]),
+            ("tag = [\"role\"]", ["line 1", "tag", "key=value"]),
+            ("tag = 3", ["line 1", "tag", "role=api"]),
             ("http = \"on\"", ["line 1", "http", "or off"]),
             ("bind = 7946", ["line 1", "bind", "expected a string"]),
             ("sessions = 4097", ["line 1", "sessions", "0 to 4096"]),

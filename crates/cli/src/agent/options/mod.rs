@@ -43,9 +43,9 @@ pub(crate) struct Options {
 
     /// Address to listen on for gossip (UDP and TCP); port 0 picks a free port. Default:
     /// 0.0.0.0:7946
-    #[arg(long, value_name = "IP:PORT", value_parser = input::address)]
-    #[serde(deserialize_with = "file::address")]
-    bind: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT", value_parser = input::bind)]
+    #[serde(deserialize_with = "file::bind")]
+    bind: Option<String>,
 
     /// Uses TCP alone, for networks that block UDP. The same on every member
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
@@ -150,9 +150,9 @@ pub(crate) struct Options {
     socket: Option<PathBuf>,
 
     /// Address that serves only health, readiness and metrics, for probes and scrapers of other hosts;
-    /// `[::]:7948` listens on IPv4 and IPv6; port 0 picks a free port. Default: none
-    #[arg(long, value_name = "IP:PORT", value_parser = input::address)]
-    #[serde(deserialize_with = "file::address")]
+    /// `:7948` listens on IPv4 and IPv6; port 0 picks a free port. Default: none
+    #[arg(long, value_name = "IP:PORT", value_parser = input::observe)]
+    #[serde(deserialize_with = "file::observe")]
     observe: Option<SocketAddr>,
 
     /// Maximum number of sessions (members registered over HTTP), 0 to 4096. Default: 256

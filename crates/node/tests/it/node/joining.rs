@@ -149,7 +149,7 @@ async fn a_failed_start_names_the_setting_and_binds_nothing() {
         (loopback_builder("a").bind(free).advertise("0.0.0.0"), "advertise"),
         (loopback_builder("a").bind(free).seeds(["host:no-port"]), "seeds"),
         (loopback_builder("a").bind(free).event_buffer(0), "event_buffer"),
-        (loopback_builder("a").bind("nonsense"), "bind"),
+        (loopback_builder("a").bind("nonsense:no-port"), "bind"),
     ];
     for (builder, named) in wrong {
         let error = builder.start().await.expect_err(named).to_string();

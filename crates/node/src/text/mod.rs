@@ -1,12 +1,13 @@
 //! Text files and values as people save and type them.
 
+mod address;
+
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::Ipv6Addr;
 use std::path::Path;
 
-/// The port of a member whose address is given without one.
-pub const DEFAULT_PORT: u16 = 7946;
+pub(crate) use address::join;
+pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 
 /// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order mark. All
 /// line breaks become `\n`.
@@ -101,37 +102,6 @@ pub fn escape_controls(text: &str) -> String {
     text.chars().map(escape).collect()
 }
 
-/// The address of a member as `host:port`. Without a port, it gets [`DEFAULT_PORT`].
-///
-/// # Errors
-/// Says what is wrong, and what to write.
-pub fn host_port(address: &str) -> Result<String, String> {
-    let address = clean(address);
-    let fix = "write host:port, for example 10.0.0.5:7946 or seeds.example.org:7946";
-    if address.contains("://") {
-        return Err(format!("is a URL; {fix}"));
-    }
-    if address.contains(|c: char| c == ',' || c.is_whitespace()) {
-        return Err(format!("is more than one address; give each by itself, and {fix}"));
-    }
-    if address.parse::<Ipv6Addr>().is_ok() {
-        return Err("is an IPv6 address without brackets; write [::1]:7946".to_owned());
-    }
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => match port.parse::<u16>() {
-            Ok(port @ 1..) => (host, port),
-            _ => return Err(format!("has no port from 1 to 65535 after the colon; {fix}")),
-        },
-        _ => (address, DEFAULT_PORT),
-    };
-    let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    let is_host = match bracketed {
-        Some(ip) => ip.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok()),
-        None => !host.is_empty() && !host.contains([':', '[', ']', '/']),
-    };
-    if is_host { Ok(format!("{host}:{port}")) } else { Err(format!("has no host; {fix}")) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -181,33 +151,5 @@ mod tests {
     fn a_list_has_commas_blanks_or_lines() {
         let text = "a:1, b:2 # first\r\n# none\n\"c:3\",\n\n d:4 'e:5'";
         assert_eq!(items(text).collect::<Vec<_>>(), ["a:1", "b:2", "c:3", "d:4", "e:5"]);
-    }
-
-    #[test]
-    fn an_address_gets_the_default_port_and_an_error_names_the_cause() {
-        for (typed, address) in [
-            ("10.0.0.5:1", "10.0.0.5:1"),
-            (" \"seeds.example.org\" ", "seeds.example.org:7946"),
-            ("[::1]:2", "[::1]:2"),
-            ("[::1]", "[::1]:7946"),
-            ("[fe80::1%eth0]:3", "[fe80::1%eth0]:3"),
-        ] {
-            assert_eq!(host_port(typed).as_deref(), Ok(address));
-        }
-        for (typed, cause) in [
-            ("", "no host"),
-            (":1", "no host"),
-            ("host:", "no port"),
-            ("host:0", "no port"),
-            ("host:65536", "no port"),
-            ("::1", "without brackets"),
-            ("::1:7946", "without brackets"),
-            ("[host]:1", "no host"),
-            ("a:1,b:2", "more than one"),
-            ("a b:1", "more than one"),
-            ("http://a:1", "is a URL"),
-        ] {
-            assert!(host_port(typed).is_err_and(|error| error.contains(cause)), "{typed}");
-        }
     }
 }

@@ -131,8 +131,14 @@ impl Builder {
         self
     }
 
-    /// The address that this node advertises to other members: `ip`, `ip:port`, `host` or `host:port`. Default port:
-    /// the port that the node listens on.
+    /// The address that this node advertises to other members: `host`, `host:port` or `:port`. Default port: the port
+    /// that the node listens on. Put an IPv6 address in brackets if a port follows.
+    ///
+    /// With a subnet such as `10.2.0.0/24`, or an interface such as `interface:eth1`, the node advertises a matching
+    /// address of its host, so all hosts can share the setting. Among several matches it prefers an interface that is
+    /// up, then IPv4, then the first address that the system lists. Until an address matches, the node does not contact
+    /// its seeds, is not ready, and reports a [problem](Node::problems). If [`Builder::bind`] names one address, that
+    /// address must match.
     ///
     /// By default, the node advertises its bind address. If the node is bound to all addresses, it advertises the first
     /// available address in this list:
@@ -145,7 +151,8 @@ impl Builder {
     ///
     /// The host may lose the advertised address, for example with DHCP. If the address was chosen automatically, the
     /// node then switches to another local address that can reach a member. If the address came from a host name, the
-    /// node resolves the name again. An IP address given here or to [`Builder::bind`] never changes.
+    /// node resolves the name again. With a subnet or an interface, the node switches only to another match. An IP
+    /// address given here or to [`Builder::bind`] never changes.
     pub fn advertise(mut self, address: impl ToString) -> Builder {
         self.advertise = Some(address.to_string());
         self

@@ -140,3 +140,63 @@ fn an_advertised_ip_address_stays_and_its_loss_is_reported() {
         eventually("the problem ends", || !reports(&agent, "address_lost"));
     });
 }
+
+#[test]
+fn a_subnet_or_an_interface_overrides_the_default_route() {
+    check("a_subnet_or_an_interface_overrides_the_default_route", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        host.shell(
+            "ip link add side type veth peer name far; ip link set side up; ip link set far up
+             ip address add 10.98.0.3/24 dev side; ip route replace default via 10.98.0.254
+             ip address add 10.99.0.33/24 dev eth0; ip address add fd00::3/64 dev eth0 nodad",
+        );
+        for (choice, address) in [
+            ("10.99.0.0/24", "10.99.0.3:7946"),
+            ("interface:eth0", "10.99.0.3:7946"),
+            ("10.99.0.32/27", "10.99.0.33:7946"),
+            ("fd00::/64", "[fd00::3]:7946"),
+        ] {
+            let mut command = host.command(program());
+            command.args(["agent", "--plain", "--socket", "off", "--advertise", choice]);
+            assert_eq!(Agent::spawn("c", command).gossip, address, "{choice}");
+        }
+    });
+}
+
+#[test]
+fn an_agent_and_its_sessions_move_only_within_their_subnet() {
+    check("an_agent_and_its_sessions_move_only_within_their_subnet", |net| {
+        let site = Site::new(net, &[]);
+        let agent = site.start_third(&["--advertise", "10.99.0.0/26"]);
+        agent.put_session("session", &json!({"ttl": "10m"}));
+        site.await_member("session", OLD);
+        // The members are reached from this address, which is outside the subnet.
+        site.hosts[2].shell("echo 1 >/proc/sys/net/ipv4/conf/eth0/promote_secondaries");
+        site.address("add", "10.99.0.200");
+        site.address("delete", OLD);
+        eventually("it says so", || reports(&agent, "address_lost"));
+        site.address("add", NEW);
+        site.await_member("c", NEW);
+        site.await_member("session", NEW);
+        assert!(!agent.log().contains("to 10.99.0.200"), "{}", agent.log());
+    });
+}
+
+#[test]
+fn an_agent_does_not_join_until_an_address_matches() {
+    check("an_agent_does_not_join_until_an_address_matches", |net| {
+        let site = Site::new(net, &[]);
+        let agent = site.start_third(&["--advertise", "10.99.0.32/27"]);
+        let doctor = site.hosts[2].headcount(&["doctor", "--agent", &agent.api()]);
+        let doctor = String::from_utf8_lossy(&doctor.stdout);
+        assert!(doctor.contains("no address of its host matches 10.99.0.32/27"), "{doctor}");
+        let join = site.hosts[2].headcount(&["join", "10.99.0.1", "--agent", &agent.api()]);
+        assert!(!join.status.success(), "{join:?}");
+        Agent::await_probes(&site.peers, 5);
+        assert_eq!(request(&agent.api(), "GET", "/readyz", "").0, 503);
+        assert_eq!(site.peers[0].members().len(), 2);
+        site.address("add", NEW);
+        site.await_member("c", NEW);
+        eventually("all is well", || agent.get("/v1/health")["problems"] == json!([]));
+    });
+}

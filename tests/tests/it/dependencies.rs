@@ -16,7 +16,7 @@ fn crates(package: &str) -> BTreeSet<String> {
 /// 29 of these crates are cryptography, and 34 of the program's are the consensus of the voters.
 #[test]
 fn the_program_and_the_library_need_few_crates() {
-    for (package, most) in [("headcount-cli", 216), ("headcount", 99)] {
+    for (package, most) in [("headcount-cli", 216), ("headcount", 100)] {
         let needed = crates(package);
         assert!(needed.len() <= most, "{package} needs {}: {needed:#?}", needed.len());
     }

@@ -1,14 +1,15 @@
 //! Notices when the advertised address stops being right, and finds another if the node may choose it.
 
-use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 
 use headcount_swim::Engine;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::discovery::advertise::{self, Origin};
+use crate::discovery::interfaces::{self, is_missing, is_routable};
 use crate::problem::{Problem, ProblemReporter};
+use crate::text::Network;
 
 /// The routes to at most this many members and seeds are examined.
 const ROUTES_MAX: usize = 32;
@@ -36,18 +37,25 @@ impl AddressWatch {
         bound: SocketAddr,
         problem: ProblemReporter,
     ) -> AddressWatch {
-        problem.set(advertise::problem(address, bound));
-        AddressWatch {
+        let is_confined = matches!(origin, Origin::Network(_) | Origin::Unmatched(_));
+        let watch = AddressWatch {
             origin,
             bound,
             was_on_host: !address.ip().is_loopback() && !is_missing(address),
-            fallback: default_source(bound).filter(|ip| *ip != address.ip()),
+            fallback: default_source(bound).filter(|ip| !is_confined && *ip != address.ip()),
             detour_since: None,
             seeds: Vec::new(),
             lookup: JoinSet::new(),
             next_check: Instant::now(),
             problem,
-        }
+        };
+        watch.problem.set(watch.problem_at(address));
+        watch
+    }
+
+    /// Whether the node has no address to advertise yet. It must not join with the placeholder.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.origin, Origin::Unmatched(_))
     }
 
     pub(crate) fn set_seeds(&mut self, seeds: &[SocketAddr]) {
@@ -66,10 +74,15 @@ impl AddressWatch {
         let is_doubtful = is_lost || engine.is_not_reached() || engine.is_isolated();
         // At the fallback, the node moves back as soon as the routes do.
         let is_doubtful = is_doubtful || self.fallback == Some(address.ip());
+        let with_port = |ip| SocketAddr::new(ip, address.port());
         let next = match self.origin.clone() {
             Origin::NoRoute => self.by_routes(address, engine),
             Origin::Route if is_doubtful && self.was_on_host => self.by_routes(address, engine),
-            Origin::Name(name) if is_lost => self.by_name(name),
+            Origin::Name(name) if is_lost => self.by_name(name).map(with_port),
+            Origin::Unmatched(network) => by_network(&network, None).map(with_port),
+            Origin::Network(network) if is_doubtful => {
+                by_network(&network, Some(address.ip())).map(with_port)
+            }
             _ => None,
         };
         // While one interface restarts, its routes lead by the other, where members may not reach this node.
@@ -77,11 +90,16 @@ impl AddressWatch {
         self.detour_since = self.detour_since.or(Some(now)).filter(|_| is_detour);
         let has_waited = |since: Instant| now >= since + engine.config().detection_time;
         let next = next.filter(|_| self.detour_since.is_none_or(has_waited));
-        if next.is_some() && self.origin == Origin::NoRoute {
-            (self.origin, self.was_on_host) = (Origin::Route, true);
+        if next.is_some() {
+            self.was_on_host = true;
+            match &self.origin {
+                Origin::NoRoute => self.origin = Origin::Route,
+                Origin::Unmatched(network) => self.origin = Origin::Network(network.clone()),
+                _ => {}
+            }
         }
         let lost = (is_lost && next.is_none()).then(|| self.lost(address));
-        self.problem.set(lost.or_else(|| advertise::problem(next.unwrap_or(address), self.bound)));
+        self.problem.set(lost.or_else(|| self.problem_at(next.unwrap_or(address))));
         next
     }
 
@@ -101,14 +119,24 @@ impl AddressWatch {
     }
 
     /// The result of the last lookup, if that is an address of this host. Starts the next lookup otherwise.
-    fn by_name(&mut self, name: String) -> Option<SocketAddr> {
+    fn by_name(&mut self, name: String) -> Option<IpAddr> {
         let found = self.lookup.try_join_next().and_then(Result::ok).flatten();
         let found = found.filter(|found| is_routable(found.ip()) && !is_missing(*found));
         if found.is_none() && self.lookup.is_empty() {
             let bound = self.bound;
-            self.lookup.spawn(async move { advertise::configured(&name, bound).await.ok() });
+            self.lookup.spawn(async move { advertise::of_host(&name, bound).await.ok() });
         }
-        found
+        found.map(|found| found.ip())
+    }
+
+    fn problem_at(&self, address: SocketAddr) -> Option<Problem> {
+        let Origin::Unmatched(network) = &self.origin else {
+            return advertise::problem(address, self.bound);
+        };
+        let message =
+            format!("this node waits to join, because no address of its host matches {network}");
+        let remedy = "bring up that network, or restart this node with another subnet or interface to advertise";
+        Some(Problem::public("local_address", message, remedy))
     }
 
     fn lost(&self, address: SocketAddr) -> Problem {
@@ -118,6 +146,9 @@ impl AddressWatch {
                     .to_owned()
             }
             Origin::Name(name) => format!("restore it, or let {name:?} resolve to the new address"),
+            Origin::Network(network) | Origin::Unmatched(network) => {
+                format!("give this host an address that matches {network}")
+            }
             Origin::Fixed => {
                 "restore it, or restart this node with another address to bind and advertise"
                     .to_owned()
@@ -135,20 +166,9 @@ fn default_source(bound: SocketAddr) -> Option<IpAddr> {
         .find_map(|to| advertise::usable_source(bound, to))
 }
 
-/// Whether the host says that it does not have this address. No datagram is sent.
-fn is_missing(address: SocketAddr) -> bool {
-    // A host may allow binding to any address (`ip_nonlocal_bind`). It still finds no route from a foreign one.
-    let routed = UdpSocket::bind((address.ip(), 0)).and_then(|socket| socket.connect(address));
-    routed.is_err_and(|error| {
-        matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable)
-    })
-}
-
-/// A host without a DHCP lease may give itself a link-local address.
-fn is_routable(ip: IpAddr) -> bool {
-    let is_link_local = match ip {
-        IpAddr::V4(ip) => ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unicast_link_local(),
-    };
-    !ip.is_loopback() && !is_link_local
+/// The best address of this host in `network`, unless the node's present address is in it.
+fn by_network(network: &Network, present: Option<IpAddr>) -> Option<IpAddr> {
+    // The start has shown that the addresses can be listed, so an error passes, and the next check tries again.
+    let found = interfaces::addresses_in(network).ok()?;
+    found.first().copied().filter(|_| present.is_none_or(|ip| !found.contains(&ip)))
 }

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
+use crate::discovery::interfaces;
 use crate::discovery::seeds::resolve;
 use crate::error::NodeError;
 use crate::problem::Problem;
+use crate::text::{self, Address, Advertised, Network};
 
 /// Log filters name this released target, which differs from the module path.
 const LOG_TARGET: &str = "headcount::advertise";
 
-/// Timeout for resolving names during a start.
+/// The start waits this long for the names of seeds. If the choice without them is wrong, the node moves later.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// At most this many seeds are examined for the local address that reaches them.
@@ -25,35 +27,48 @@ const SEEDS_MAX: usize = 32;
 pub(crate) enum Origin {
     /// A configured IP address, or the bound address.
     Fixed,
-    /// A configured host name, with its port if it has one.
+    /// A configured host name.
     Name(String),
+    /// An address of the host in a configured subnet or on a configured interface.
+    Network(Network),
+    /// Loopback as a placeholder, because the host has no address in this network yet.
+    Unmatched(Network),
     /// The routes of the host.
     Route,
     /// Loopback, because the host had no route to other hosts.
     NoRoute,
 }
 
+/// An address, where it came from, and the reason for the log.
+type Chosen = (SocketAddr, Origin, String);
+
 /// Returns the configured address, or one detected from the bound address and the routes to the
 /// seeds. A fresh host always gets an address. The log says which was chosen and why.
 ///
 /// # Errors
-/// Only if the configured address is invalid.
+/// Only if the setting is invalid, does not resolve, or conflicts with the bound address.
 pub(crate) async fn choose(
     setting: Option<&str>,
     bound: SocketAddr,
     seeds: &[String],
 ) -> Result<(SocketAddr, Origin), NodeError> {
+    let invalid = |problem| NodeError::setting("advertise", setting.unwrap_or_default(), problem);
     let listens_on_all = bound.ip().is_unspecified();
-    let (address, origin, reason) = match setting {
-        Some(text) => {
-            let is_ip = text.parse::<IpAddr>().is_ok() || text.parse::<SocketAddr>().is_ok();
-            let may_change = listens_on_all && !is_ip;
-            let origin = if may_change { Origin::Name(text.to_owned()) } else { Origin::Fixed };
-            (configured(text, bound).await?, origin, "it is configured".to_owned())
+    let (chosen, port) = match setting.map(Advertised::parse).transpose().map_err(invalid)? {
+        Some(Advertised::Network(network)) => (in_network(network, bound), None),
+        Some(Advertised::Address(Address { host: Some(host), port })) => {
+            let may_change = listens_on_all && host.parse::<IpAddr>().is_err();
+            let origin = if may_change { Origin::Name(host.to_owned()) } else { Origin::Fixed };
+            let address = of_host(host, bound).await;
+            (address.map(|address| (address, origin, "it is configured".to_owned())), port)
         }
-        None if listens_on_all => detected(bound, seeds).await,
-        None => (bound, Origin::Fixed, "it is the bound address".to_owned()),
+        Some(Advertised::Address(Address { host: None, port })) => {
+            (Ok(automatic(bound, seeds).await), port)
+        }
+        None => (Ok(automatic(bound, seeds).await), None),
     };
+    let (mut address, origin, reason) = chosen.map_err(invalid)?;
+    address.set_port(port.filter(|port| *port != 0).unwrap_or(bound.port()));
     tracing::info!(target: LOG_TARGET, %address, "this node advertises the address {address}: {reason}");
     Ok((address, origin))
 }
@@ -70,50 +85,55 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
     }
     (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
         let message = format!("other hosts cannot reach this node at {address}");
-let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
-Problem::public("local_address", message, remedy)
+        let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
+        Problem::public("local_address", message, remedy)
     })
 }
 
-/// Parses an address written as `ip`, `ip:port`, `host` or `host:port`. Without a port, or with
-/// port 0, it takes the bound port.
-pub(crate) async fn configured(text: &str, bound: SocketAddr) -> Result<SocketAddr, NodeError> {
-    let problem = |problem: String| NodeError::setting("advertise", text, problem);
-    let found: Vec<SocketAddr> = if let Ok(ip) = text.parse::<IpAddr>() {
-        vec![SocketAddr::new(ip, bound.port())]
-    } else {
-        let port = if text.contains(':') { "" } else { ":0" };
-        let lookup = timeout(LOOKUP_TIMEOUT, lookup_host(format!("{text}{port}")));
-        match lookup.await {
-            Ok(Ok(found)) => found.collect(),
-            Ok(Err(error)) => {
-                return Err(problem(format!(
-                    "does not resolve: {error}; use an IP address and a port"
-                )));
-            }
-            Err(_) => {
-                return Err(problem(
-                    "does not resolve in time; use an IP address and a port".into(),
-                ));
-            }
-        }
-    };
+/// The address of a host name or an IP address, with the bound port. The error says what is wrong, and what to write.
+pub(crate) async fn of_host(host: &str, bound: SocketAddr) -> Result<SocketAddr, String> {
+    let fix = "write an address that other members reach, a subnet such as 10.2.0.0/24, or interface:eth1";
+    let found = lookup_host(text::join(host, bound.port())).await;
+    let found: Vec<_> =
+        found.map_err(|error| format!("does not resolve: {error}; {fix}"))?.collect();
     let same_family = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
-    let Some(mut address) = same_family.or(found.first()).copied() else {
-        return Err(problem("resolves to no address; use an IP address and a port".into()));
-    };
-    if address.port() == 0 {
-        address.set_port(bound.port());
-    }
-    if address.ip().is_unspecified() || address.ip().is_multicast() {
-        return Err(problem(
-            "is not the address of one host; use an address that other members reach".into(),
-        ));
-    }
-    Ok(address)
+    let address = same_family.or(found.first()).copied();
+    let address = address.filter(|it| !it.ip().is_unspecified() && !it.ip().is_multicast());
+    address.ok_or_else(|| format!("is not the address of one host; {fix}"))
 }
 
-async fn detected(bound: SocketAddr, seeds: &[String]) -> (SocketAddr, Origin, String) {
+/// The error says what is wrong, and what to do.
+fn in_network(network: Network, bound: SocketAddr) -> Result<Chosen, String> {
+    let found = interfaces::addresses_in(&network).map_err(|error| {
+        format!(
+            "needs the addresses of this host, which cannot be listed: {error}; under systemd, add AF_NETLINK to \
+             RestrictAddressFamilies"
+        )
+    })?;
+    let (ip, reason) = (bound.ip().to_canonical(), format!("it matches {network}"));
+    if found.contains(&ip) {
+        return Ok((bound, Origin::Fixed, reason));
+    }
+    if !ip.is_unspecified() {
+        return Err(format!(
+            "does not include the bind address {ip}, so the node would not listen where it advertises; bind to :{}, \
+             which stands for all addresses",
+            bound.port()
+        ));
+    }
+    Ok(match found.first() {
+        Some(ip) => (SocketAddr::new(*ip, bound.port()), Origin::Network(network), reason),
+        None => {
+            let reason = format!("it is a placeholder until an address matches {network}");
+            ((Ipv4Addr::LOCALHOST, bound.port()).into(), Origin::Unmatched(network), reason)
+        }
+    })
+}
+
+async fn automatic(bound: SocketAddr, seeds: &[String]) -> Chosen {
+    if !bound.ip().is_unspecified() {
+        return (bound, Origin::Fixed, "it is the bound address".to_owned());
+    }
     let mut local = None;
     for (seed, source) in source_addresses(bound, seeds).await {
         let found = (SocketAddr::new(source, bound.port()), seed);
@@ -215,6 +235,22 @@ mod tests {
         assert_eq!(chosen(Some("10.9.8.7:0"), "0.0.0.0:77", &[]).await, at("10.9.8.7:77"));
         assert_eq!(chosen(Some("10.9.8.7:5"), "0.0.0.0:77", &[]).await, at("10.9.8.7:5"));
         assert_eq!(chosen(Some("localhost"), "0.0.0.0:77", &[]).await, at("127.0.0.1:77"));
+    }
+
+    #[tokio::test]
+    async fn a_configured_port_without_a_host_keeps_the_automatic_address() {
+        assert_eq!(chosen(Some(":5"), "127.0.0.9:77", &[]).await, at("127.0.0.9:5"));
+        assert_eq!(chosen(Some(":5"), "0.0.0.0:77", &["127.0.0.1:1"]).await, at("127.0.0.1:5"));
+    }
+
+    #[tokio::test]
+    async fn a_subnet_must_include_a_concrete_bound_address() {
+        for bound in ["0.0.0.0:77", "127.0.0.1:77"] {
+            assert_eq!(chosen(Some("127.0.0.1/32"), bound, &[]).await, at("127.0.0.1:77"));
+        }
+        let error =
+            choose(Some("10.2.0.0/24"), at("127.0.0.1:77"), &[]).await.expect_err("refused");
+        assert!(error.to_string().contains("bind to :77"), "{error}");
     }
 
     #[tokio::test]

@@ -132,7 +132,7 @@ impl<T: Transport> Driver<T> {
             let wake: Wake<T> = tokio::select! {
                 biased;
                 command = self.commands.recv() => Wake::Command(command),
-                Some(resolved) = self.seeds.next() => Wake::Seeds(resolved),
+                Some(resolved) = self.seeds.next(), if !self.address_watch.is_waiting() => Wake::Seeds(resolved),
                 Some(input) = self.streams.next() => Wake::Stream(input),
                 Some(input) = self.wills.next() => Wake::Will(input),
                 Some(dial) = self.dials.recv() => Wake::Dial(dial),
@@ -425,6 +425,9 @@ impl<T: Transport> Driver<T> {
             let leaving = SeedError::Unreachable("this node is leaving".to_owned());
             // The caller may have stopped waiting.
             let _ = reply.send((seed, Err(leaving)));
+        } else if self.address_watch.is_waiting() {
+            let waiting = "this node has no address to advertise yet".to_owned();
+            let _ = reply.send((seed, Err(SeedError::Unreachable(waiting))));
         } else if self.join_attempts.begin(seed, Some(reply)) {
             self.engine.join(now, seed);
         }
@@ -539,7 +542,8 @@ impl<T: Transport> Driver<T> {
         let independent = self.engine.independent_live_len().max(2);
         self.join_attempts.sees_members(live.min(if is_alone { 1 } else { independent }));
         let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
-        let ready = is_member && self.join_attempts.has_joined();
+        let ready =
+            is_member && self.join_attempts.has_joined() && !self.address_watch.is_waiting();
         if ready != self.publisher.is_ready() {
             // Publish the members first, so that `members()` is complete once `ready()` returns.
             if ready && self.publisher.due().is_some() {

@@ -68,7 +68,8 @@ impl Prepared {
         let tcp_only = is_tcp_only(&transport);
         let join_attempts = self.plan_join(&problems);
         let sealing = Sealing::new(cluster, &self.keys, self.name.id(), &problems);
-        let (shared, publisher) = self.publish(&sealing, join_attempts.has_joined(), problems);
+        let is_ready = join_attempts.has_joined() && !address_watch.is_waiting();
+        let (shared, publisher) = self.publish(&sealing, is_ready, problems);
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
 
         let seeds = self.spawn_resolver(&shared);

@@ -1,6 +1,7 @@
 //! Text files and values as people save and type them.
 
 mod address;
+mod advertised;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -8,6 +9,7 @@ use std::path::Path;
 
 pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
+pub use advertised::{Advertised, Network};
 
 /// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order mark. All
 /// line breaks become `\n`.

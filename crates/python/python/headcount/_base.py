@@ -70,7 +70,8 @@ class BaseNode:
             bind: The `ip:port` for UDP and TCP, or `ip:first-last` for any free port of a range. Default: the port of
                 a seed on this host if it is free, else any. The default is on loopback without a key, or if all
                 seeds are.
-            advertise: The `host` or `host:port` at which others reach this node, if it is behind NAT.
+            advertise: The `host`, `host:port` or `:port` at which others reach this node, if it is behind NAT. On a
+                host with several networks, a subnet such as `10.2.0.0/24`, or `interface:eth1`.
             tags: What all members see of this one, at most 256 bytes.
             zone: Its failure zone.
             serving: Whether the application takes work from the start.

@@ -56,7 +56,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "on|off", value_parser = input::boolean)]
     will: Option<bool>,
 
-    /// Address at which other members reach this one. Default: derived from --bind and the seeds
+    /// Address at which other members reach this one, or the subnet (10.2.0.0/24) or interface (interface:eth1) of that
+    /// address. Default: derived from --bind and the seeds
     #[arg(long, value_name = "HOST[:PORT]")]
     advertise: Option<String>,
 

@@ -2,6 +2,7 @@
 
 use headcount::discovery::SeedFile;
 use headcount::keys::Ticket;
+use headcount::text::{Address, Advertised};
 use headcount::{Builder, Node};
 
 use crate::agent::options::Options;
@@ -12,14 +13,20 @@ impl Options {
     /// agent.
     pub(crate) fn session_template(&self) -> Builder {
         let own = self.clone();
-        let (name, advertise, zone, state, history) = (None, None, None, None, None);
+        let (name, zone, state, history) = (None, None, None, None);
+        // With the agent's subnet or interface, a session follows the same changes of address.
+        let is_network =
+            |text: &String| matches!(Advertised::parse(text), Ok(Advertised::Network(_)));
+        let advertise = self.advertise.clone().filter(is_network);
         let (seed, seed_file, bootstrap_expect) = (Vec::new(), None, None);
         let own = Options { seed, seed_file, bootstrap_expect, tag: Vec::new(), ..own };
         Options { name, advertise, zone, state, history, ..own }.builder().quiet()
     }
 
+    /// Whether `--advertise` names a host, which the sessions then advertise too.
     pub(crate) fn is_advertised(&self) -> bool {
-        self.advertise.is_some()
+        let advertised = self.advertise.as_deref().map(Advertised::parse);
+        matches!(advertised, Some(Ok(Advertised::Address(Address { host: Some(_), .. }))))
     }
 
     /// A builder for the agent's node.

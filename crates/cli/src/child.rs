@@ -48,6 +48,11 @@ impl Child {
         Ok(Child { process, group, stdout, stderr })
     }
 
+    /// The process group of the command.
+    pub(crate) fn group(&self) -> Option<Pid> {
+        self.group
+    }
+
     /// The standard input, if it is a pipe.
     pub(crate) fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.process.stdin.take()

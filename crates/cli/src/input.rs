@@ -90,6 +90,14 @@ pub fn host_port(text: &str) -> Result<String, String> {
     text::host_port(text)
 }
 
+/// Checks the command line of `--seed-command`.
+pub fn seed_command(text: &str) -> Result<String, String> {
+    match text.trim() {
+        "" => Err("is empty; write a shell command that prints seeds".to_owned()),
+        _ => Ok(text.to_owned()),
+    }
+}
+
 /// Parses a number of things.
 pub fn count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| "is not a number; write a number such as 3".to_owned())

@@ -47,6 +47,8 @@ mod released;
 #[cfg(feature = "system-tests")]
 mod rolling_upgrade;
 #[cfg(feature = "system-tests")]
+mod seed_recipe;
+#[cfg(feature = "system-tests")]
 mod slow_resolver;
 #[cfg(feature = "release-tests")]
 mod soak;

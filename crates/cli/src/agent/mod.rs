@@ -20,13 +20,14 @@ mod probes;
 #[cfg(target_os = "linux")]
 mod process;
 mod reload;
+mod seed_command;
 pub(crate) mod serving;
 mod sessions;
 mod socket;
 mod systemd;
 mod warnings;
 
-use headcount::{Node, NodeError, Problem, Serving};
+use headcount::{Builder, Node, NodeError, Problem};
 
 use crate::api::{TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
@@ -38,6 +39,7 @@ use http::{Endpoint, Listeners};
 use log::Log;
 pub(crate) use options::{Args, DEFAULT_SESSIONS, HttpAddress};
 use options::{Configuration, Options};
+use seed_command::SeedCommand;
 use serving::ServingControl;
 use serving::Startup;
 pub(crate) use sessions::Sessions;
@@ -67,8 +69,13 @@ async fn serve(
     listeners.socket = Socket::open(options.socket(), http, &default_paths()).await?;
     let (template, sessions_max) = (options.session_template(), options.sessions());
     let startup = Startup::read(options.checks(), options.state().map(DrainFile::beside));
-    let node = start(&options, startup.serving(), &configuration, &mut signals).await?;
-    let Some(node) = node else { return Ok(()) };
+    let mut builder = options.clone().builder().serving(startup.serving());
+    let seed_command = options.seed_command().map(SeedCommand::new);
+    let _guard = seed_command.as_ref().map(SeedCommand::kill_on_drop);
+    if let Some(command) = &seed_command {
+        builder = builder.discover(command.clone());
+    }
+    let Some(node) = start(builder, &configuration, &mut signals).await? else { return Ok(()) };
     let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));
@@ -119,13 +126,12 @@ async fn serve(
 
 /// Starts the node. `None`: a signal came first.
 async fn start(
-    options: &Options,
-    serving: Serving,
+    builder: Builder,
     configuration: &Configuration,
     signals: &mut Signals,
 ) -> Result<Option<Node>, Failure> {
     let started = tokio::select! {
-        started = options.clone().builder().serving(serving).start() => started,
+        started = builder.start() => started,
         signal = signals.next() => {
             tracing::info!("{signal}: stopped before the node had started");
             return Ok(None);

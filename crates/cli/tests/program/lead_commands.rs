@@ -5,18 +5,12 @@ use std::process::{Command, Stdio};
 
 use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Agent, Running, eventually, headcount, signal, spawn};
+use crate::support::{Agent, Running, eventually, headcount, runs, signal, spawn};
 
 /// The process whose id a command has written.
 fn process(voter: &Voter, file: &str) -> u32 {
     eventually("the command writes its process id", || voter.written(file).ends_with('\n'));
     voter.written(file).trim().parse().expect("a process id")
-}
-
-fn runs(process: u32) -> bool {
-    // Nobody may have asked for the exit status of an orphan.
-    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    signal("0", process) && !status.contains(") Z")
 }
 
 #[test]

@@ -31,6 +31,7 @@ mod plot;
 mod plot_spread;
 mod restarts;
 mod screen;
+mod seed_command;
 mod sessions;
 mod sim;
 mod sim_guide;

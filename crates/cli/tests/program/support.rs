@@ -97,6 +97,13 @@ pub(crate) fn signal(name: &str, process: u32) -> bool {
     sent.expect("kill exists").success()
 }
 
+/// Whether a process exists and has not exited.
+pub(crate) fn runs(process: u32) -> bool {
+    // Nobody may have asked for the exit status of an orphan.
+    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    signal("0", process) && !status.contains(") Z")
+}
+
 /// A process that is killed when its test ends.
 pub(crate) struct Running(pub(crate) Child);
 
@@ -174,9 +181,10 @@ impl Agent {
         name: &str,
         more: &[&str],
     ) -> Agent {
-        let defaults = [["--http", "127.0.0.1:0"], ["--period", "100ms"]];
+        let defaults =
+            [["--bind", "127.0.0.1:0"], ["--http", "127.0.0.1:0"], ["--period", "100ms"]];
         let child = program()
-            .args(["agent", "--name", name, "--bind", "127.0.0.1:0"])
+            .args(["agent", "--name", name])
             .args(defaults.into_iter().filter(|[flag, _]| !more.contains(flag)).flatten())
             .args(more)
             .envs(variables.iter().copied())

@@ -44,7 +44,14 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
         let name = format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"));
         let Some(text) = variables.remove(&name) else { continue };
         // `docker --env-file` and others pass quotes on. Names keep them: they identify the member and its cluster.
-        let text = if matches!(flag, "name" | "cluster") { &text } else { text::clean(&text) };
+        let text = match (flag, text::clean(&text)) {
+            ("name" | "cluster", _) => &text,
+            // In `"$TOOL" list "$GROUP"`, the outer quotes are no pair.
+            ("seed-command", inner) if text.chars().next().is_some_and(|it| inner.contains(it)) => {
+                &text
+            }
+            (_, inner) => inner,
+        };
         let values: Vec<&str> = match argument.get_action() {
             ArgAction::Append => text.split(',').map(str::trim).filter(|v| !v.is_empty()).collect(),
             _ => vec![text],
@@ -111,6 +118,17 @@ mod tests {
         let tags = [("role", "api"), ("rack", "3")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(options.tag, tags);
         assert_eq!(options.voter, ["x", "y"]);
+    }
+
+    #[test]
+    fn a_command_loses_only_quotes_that_enclose_all_of_it() {
+        for (value, line) in [
+            ("\"list 'a,b'\"", "list 'a,b'"),
+            ("\"$TOOL\" \"a\"", "\"$TOOL\" \"a\""),
+            ("list", "list"),
+        ] {
+            assert_eq!(options([("HEADCOUNT_SEED_COMMAND", value)]).seed_command(), Some(line));
+        }
     }
 
     #[test]

@@ -140,6 +140,12 @@ pub(super) fn seeds<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, 
     list(value)?.iter().map(|seed| parsed(seed, input::host_port)).collect()
 }
 
+pub(super) fn seed_command<'de, D: Deserializer<'de>>(
+    value: D,
+) -> Result<Option<String>, D::Error> {
+    parsed(&String::deserialize(value)?, input::seed_command).map(Some)
+}
+
 /// The errors name a check by its position, because its URL may hold a password.
 pub(super) fn checks<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<Target>, D::Error> {
     let urls = list(value)

@@ -28,6 +28,7 @@ impl Options {
             advertise: self.advertise.or(lower.advertise),
             seed: if self.seed.is_empty() { lower.seed } else { self.seed },
             seed_file: self.seed_file.or(lower.seed_file),
+            seed_command: self.seed_command.or(lower.seed_command),
             bootstrap_expect: self.bootstrap_expect.or(lower.bootstrap_expect),
             ticket_file,
             key_file,

@@ -70,6 +70,12 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     seed_file: Option<PathBuf>,
 
+    /// Shell command that prints more seeds, such as those of a cloud API. Runs repeatedly in the background, for up to
+    /// 60s each time
+    #[arg(long, value_name = "COMMAND", value_parser = input::seed_command)]
+    #[serde(deserialize_with = "file::seed_command")]
+    seed_command: Option<String>,
+
     /// Becomes ready only when it sees this many members. With 1, an agent whose only seed is itself starts a cluster
     #[arg(long, value_name = "MEMBERS", value_parser = input::count)]
     bootstrap_expect: Option<usize>,
@@ -273,6 +279,11 @@ impl Options {
     /// The seeds.
     pub(crate) fn seeds(&self) -> &[String] {
         &self.seed
+    }
+
+    /// The command line that prints seeds.
+    pub(crate) fn seed_command(&self) -> Option<&str> {
+        self.seed_command.as_deref()
     }
 
     /// The tags.

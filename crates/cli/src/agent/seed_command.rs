@@ -1,0 +1,183 @@
+//! `--seed-command`: a shell command that prints seeds.
+
+use std::io;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use headcount::discovery::{Discovery, Schedule};
+use headcount::text;
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::Command;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::child::Child;
+
+const SHELL: &str = "/bin/sh";
+
+const TIME_LIMIT: Duration = Duration::from_secs(60);
+
+/// The pause between runs while the node has no peer, and after the seeds have changed.
+const PAUSE_MIN: Duration = Duration::from_secs(3);
+
+/// Cloud APIs limit the requests of a whole account, and every member of a fleet runs the command.
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The command inherits no variable that begins with one of these. They hold secrets or the paths of secrets, or would
+/// let the command report to systemd in place of the agent.
+const HIDDEN_VARIABLES: [&str; 4] =
+    ["HEADCOUNT_TICKET", "HEADCOUNT_KEY", "HEADCOUNT_CHECK", "NOTIFY_SOCKET"];
+
+/// A source of seeds that runs a command line.
+#[derive(Clone, Debug)]
+pub(super) struct SeedCommand {
+    line: String,
+    /// The process group of the current run.
+    group: Arc<Mutex<Option<Pid>>>,
+}
+
+/// Kills the current run of a command, with all processes that it has started.
+pub(super) struct KillOnDrop<'a>(&'a SeedCommand);
+
+impl SeedCommand {
+    pub(super) fn new(line: &str) -> SeedCommand {
+        SeedCommand { line: line.to_owned(), group: Arc::default() }
+    }
+
+    /// The agent holds such a guard too, because its process may exit before the node's tasks are dropped.
+    pub(super) fn kill_on_drop(&self) -> KillOnDrop<'_> {
+        KillOnDrop(self)
+    }
+
+    fn group(&self) -> MutexGuard<'_, Option<Pid>> {
+        self.group.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(SHELL);
+        command.args(["-c", &self.line]).stdin(Stdio::null());
+        for (name, _) in std::env::vars_os() {
+            if HIDDEN_VARIABLES.iter().any(|hidden| name.to_string_lossy().starts_with(hidden)) {
+                command.env_remove(name);
+            }
+        }
+        command
+    }
+
+    /// Runs the command once. The error continues a sentence about the command.
+    async fn run(&self) -> Result<Vec<String>, String> {
+        let (sender, mut chunks) = mpsc::unbounded_channel();
+        let mut bytes_sent = 0;
+        let on_stdout = move |chunk: &[u8]| {
+            if bytes_sent <= OUTPUT_BYTES_MAX {
+                bytes_sent += chunk.len();
+                // Fails only if the run has ended.
+                let _ = sender.send(chunk.to_vec());
+            }
+        };
+        let mut child = Child::start(&mut self.command(), on_stdout, |_| {})
+            .map_err(|error| format!("cannot start, because {SHELL} does not run: {error}"))?;
+        *self.group() = child.group();
+        let _guard = self.kill_on_drop();
+        // Reads to the end of the output, not just to the exit, because half an address may be another address.
+        let mut output = Vec::new();
+        while let Some(chunk) = chunks.recv().await {
+            output.extend(chunk);
+            if output.len() > OUTPUT_BYTES_MAX {
+                return Err(format!("printed more than {} KiB", OUTPUT_BYTES_MAX / 1024));
+            }
+        }
+        let exit = child.ended().await.map_err(|error| format!("failed: {error}"))?;
+        let output = String::from_utf8_lossy(&output);
+        let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
+        let failure = match exit.failure() {
+            Some(failure) => failure,
+            None if seeds.is_empty() => "printed no seeds".to_owned(),
+            None => return Ok(seeds),
+        };
+        // A pipeline succeeds although its first program fails, so an empty answer may have a cause too.
+        match exit.stderr.trim().lines().next_back() {
+            Some(cause) => Err(format!("{failure} ({})", text::escape_controls(cause))),
+            None => Err(failure),
+        }
+    }
+}
+
+impl Discovery for SeedCommand {
+    async fn find(&self) -> io::Result<Vec<String>> {
+        let killed = |_| Err(format!("was killed after {} s", TIME_LIMIT.as_secs()));
+        let found = timeout(TIME_LIMIT, self.run()).await.unwrap_or_else(killed);
+        found.map_err(|failure| io::Error::other(format!("--seed-command {failure}")))
+    }
+
+    fn schedule(&self) -> Schedule {
+        // The time limit of `find` comes first, because its error names the option.
+        Schedule::every(PAUSE_MIN).with_backoff(PAUSE_MAX).in_background(TIME_LIMIT * 2)
+    }
+}
+
+impl Drop for KillOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.group().take() {
+            // Fails only if all its processes have exited.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::net::unix::pipe;
+
+    use super::*;
+
+    async fn find(line: &str) -> Result<Vec<String>, String> {
+        SeedCommand::new(line).find().await.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn the_whole_output_is_read_like_a_seed_file() {
+        let seeds = find("printf 'a:1\\tb, c # none\\n'; cat; echo noise >&2").await;
+        assert_eq!(seeds.expect("seeds"), ["a:1", "b", "c"]);
+        let many = find("yes 10.0.0.1 | head -n 50000 &").await.expect("seeds");
+        assert_eq!(many, vec!["10.0.0.1"; 50_000]);
+    }
+
+    #[tokio::test]
+    async fn a_failure_names_the_option_and_the_cause() {
+        for (line, cause) in [
+            ("echo a; printf 'one\\ndenied\\n\\n' >&2; exit 3", "exit status 3 (denied)"),
+            ("no-such-program", "exit status 127 ("),
+            ("no-such-program | cat", "printed no seeds ("),
+            ("echo '# none'", "printed no seeds"),
+            ("yes", "printed more than 1024 KiB"),
+        ] {
+            let error = find(line).await.expect_err(line);
+            assert!(error.starts_with("--seed-command ") && error.contains(cause), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_command_that_hangs_is_killed_with_its_children() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("pipe");
+        let made = Command::new("mkfifo").arg(&path).status().await;
+        assert!(made.expect("mkfifo runs").success());
+        let mut pipe = pipe::OpenOptions::new().open_receiver(&path).expect("a pipe");
+        let line = format!("{{ echo >&3; sleep 3600; }} 3>'{}' &", path.display());
+        let run = tokio::spawn(async move { find(&line).await });
+        pipe.read_u8().await.expect("the child has started");
+        tokio::time::pause();
+        assert_eq!(
+            run.await.expect("no panic").expect_err("it hangs"),
+            "--seed-command was killed after 60 s"
+        );
+        tokio::time::resume();
+        let closed = timeout(TIME_LIMIT, pipe.read(&mut [0])).await;
+        assert_eq!(closed.expect("the child has ended").expect("a pipe"), 0);
+    }
+}

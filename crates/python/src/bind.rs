@@ -9,16 +9,17 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use headcount::lookup::lookup;
 use headcount::text::{DEFAULT_BIND, with_defaults};
 use headcount::{Node, NodeError};
 use pyo3::PyResult;
-use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::error::{BindError, invalid, of_node};
 use crate::options::Options;
 use crate::seed_port::{SeedPorts, is_held_by_worker};
 
+/// A slow name delays the start for this long if another seed is usable.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ANY_PORT: RangeInclusive<u16> = 0..=0;
@@ -116,7 +117,7 @@ async fn port_range(bind: &str) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)
         return Err(wrong());
     };
     let address = with_defaults(&format!("{host}:0"), DEFAULT_BIND).map_err(|_| wrong())?;
-    let address = lookup_host(address).await.ok().and_then(|mut found| found.next());
+    let address = lookup(&address).await.ok().and_then(|found| found.first().copied());
     let address = address.filter(|_| first <= last).ok_or_else(wrong)?;
     Ok(Some((address.ip(), first..=last)))
 }
@@ -137,9 +138,13 @@ fn is_loopback(seed: &str) -> bool {
 
 /// The address of each seed on this host, IPv4 first. The node itself reports seeds that do not resolve.
 async fn on_this_host(seeds: &[String]) -> Vec<SocketAddr> {
-    let lookups = seeds.iter().map(|seed| async move {
-        let addresses = timeout(LOOKUP_TIMEOUT, lookup_host(seed)).await.ok()?.ok()?;
-        addresses.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok()).min()
-    });
-    join_all(lookups).await.into_iter().flatten().collect()
+    let quick = join_all(seeds.iter().map(|seed| timeout(LOOKUP_TIMEOUT, lookup(seed)))).await;
+    let is_pending = quick.iter().any(Result::is_err);
+    let mut answers: Vec<_> = quick.into_iter().flatten().flatten().collect();
+    if answers.is_empty() && is_pending {
+        // The node cannot join before a name resolves, and without the answer no worker would take the seed's port.
+        answers.extend(join_all(seeds.iter().map(|seed| lookup(seed))).await.into_iter().flatten());
+    }
+    let is_own = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
+    answers.into_iter().filter_map(|addresses| addresses.into_iter().filter(is_own).min()).collect()
 }

@@ -125,6 +125,24 @@ fn an_advertised_name_is_resolved_again() {
 }
 
 #[test]
+fn a_slow_resolver_only_delays_the_start_with_names() {
+    check("a_slow_resolver_only_delays_the_start_with_names", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        let _silent = std::net::UdpSocket::bind("10.99.0.254:53").expect("a free port");
+        // The resolver reads the hosts file after it has waited 3 s for the name server.
+        host.shell(
+            "cd /run; echo 10.99.0.3 c.test >hosts; echo 'hosts: dns files' >nsswitch.conf
+             printf 'nameserver 10.99.0.254\\noptions timeout:3 attempts:1\\n' >resolv.conf
+             for file in hosts nsswitch.conf resolv.conf; do mount --bind $file /etc/$file; done",
+        );
+        let mut command = host.command(program());
+        command.args(["agent", "--plain", "--socket", "off"]);
+        command.args(["--bind", "c.test:7001", "--advertise", "c.test"]);
+        assert_eq!(Agent::spawn("c", command).gossip, "10.99.0.3:7001");
+    });
+}
+
+#[test]
 fn an_advertised_ip_address_stays_and_its_loss_is_reported() {
     check("an_advertised_ip_address_stays_and_its_loss_is_reported", |net| {
         let site = Site::new(net, &[]);

@@ -3,13 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::discovery::interfaces;
 use crate::discovery::seeds::resolve;
 use crate::error::NodeError;
+use crate::lookup::lookup;
 use crate::problem::Problem;
 use crate::text::{self, Address, Advertised, Network};
 
@@ -93,9 +93,8 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
 /// The address of a host name or an IP address, with the bound port. The error says what is wrong, and what to write.
 pub(crate) async fn of_host(host: &str, bound: SocketAddr) -> Result<SocketAddr, String> {
     let fix = "write an address that other members reach, a subnet such as 10.2.0.0/24, or interface:eth1";
-    let found = lookup_host(text::join(host, bound.port())).await;
-    let found: Vec<_> =
-        found.map_err(|error| format!("does not resolve: {error}; {fix}"))?.collect();
+    let found = lookup(&text::join(host, bound.port())).await;
+    let found = found.map_err(|error| format!("does not resolve: {error}; {fix}"))?;
     let same_family = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
     let address = same_family.or(found.first()).copied();
     let address = address.filter(|it| !it.ip().is_unspecified() && !it.ip().is_multicast());

@@ -5,16 +5,17 @@ mod launch;
 mod prepare;
 mod thread;
 
+use std::io;
 use std::net::SocketAddr;
 
 use headcount_state::Name;
 use headcount_wire::Will;
-use tokio::net::lookup_host;
 use tracing::Instrument;
 
 use crate::builder::Builder;
 use crate::clock::{WallClock, unix_millis};
 use crate::error::NodeError;
+use crate::lookup::lookup;
 use crate::node::Node;
 use crate::random::random;
 use crate::text;
@@ -85,10 +86,12 @@ impl Builder {
     async fn bind_address(&self) -> Result<SocketAddr, NodeError> {
         let problem = |problem| NodeError::setting("bind", &self.bind, problem);
         let address = text::with_defaults(&self.bind, text::DEFAULT_BIND).map_err(problem)?;
-        let mut found = lookup_host(address)
+        let first = lookup(&address)
             .await
-            .map_err(|error| problem(format!("is not an address: {error}; use ip:port")))?;
-        found.next().ok_or_else(|| problem("resolves to no address; use ip:port".to_owned()))
+            .and_then(|found| found.first().copied().ok_or_else(|| io::ErrorKind::NotFound.into()));
+        first.map_err(|error| {
+            problem(format!("does not resolve: {error}; write ip:port, ip or :port"))
+        })
     }
 }
 

@@ -92,3 +92,18 @@ pub(crate) fn with_ports(
         .map(|seed| with_port(&seed).map_err(|why| NodeError::setting("seeds", seed, why)))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_that_ends_with_a_port_never_stops_the_start() {
+        for seed in [":7", "http://a:7", "a b:7", "a:1,b:7", "a:b:7"] {
+            assert_eq!(with_port(seed).as_deref(), Ok(seed));
+        }
+        assert_eq!(with_port("::1:7001").as_deref(), Ok("[::1]:7001"));
+        assert_eq!(with_port("fd00::5").as_deref(), Ok("[fd00::5]:7946"));
+        assert_eq!(with_port("dns+a:7").as_deref(), Ok("a:7"));
+    }
+}

@@ -15,6 +15,8 @@ pub const DEFAULT_BIND: SocketAddr =
 /// Loki and Thanos mark a name with this prefix if all its addresses are meant. For a seed, they always are.
 const DNS_PREFIX: &str = "dns+";
 
+pub(super) const INTERFACE_PREFIX: &str = "interface:";
+
 /// An address as it was written. At least one of its parts is present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -42,7 +44,13 @@ impl<'a> Address<'a> {
             Some((host, port)) if !port.ends_with(']') => Address::from_parts(host, Some(port)),
             _ => Address::from_parts(text, None),
         };
-        split.or_else(|problem| Address::bare_ipv6(text).ok_or(problem))
+        split.or_else(|problem| match Address::bare_ipv6(text) {
+            Some(address) => Ok(address),
+            None if is_network(text) => {
+                Err("is a subnet or an interface, which only `advertise` takes")
+            }
+            None => Err(problem),
+        })
     }
 
     /// Like [`Address::parse`], but `::1:7001` is an IPv6 address without a port.
@@ -58,7 +66,9 @@ impl<'a> Address<'a> {
         let port = port.map(str::parse).transpose();
         let port = port.map_err(|_| "has no port from 1 to 65535 after the colon")?;
         let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-            Some(ip) if is_ipv6(ip) || ip.parse::<IpAddr>().is_ok() => Some(ip),
+            Some(ip) if ip.split('%').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok()) => {
+                Some(ip)
+            }
             None if host.is_empty() && port.is_some() => None,
             None if is_ipv6(host) => Some(host),
             None if !host.is_empty() && !host.contains([':', '[', ']', '/']) => Some(host),
@@ -72,6 +82,11 @@ impl<'a> Address<'a> {
 fn is_ipv6(text: &str) -> bool {
     let (ip, zone) = text.split_once('%').unwrap_or((text, ""));
     ip.parse::<Ipv6Addr>().is_ok() && !zone.contains(':')
+}
+
+fn is_network(text: &str) -> bool {
+    text.starts_with(INTERFACE_PREFIX)
+        || text.split_once('/').is_some_and(|(ip, _)| ip.parse::<IpAddr>().is_ok())
 }
 
 /// `host:port` in the form that the resolver takes.
@@ -106,7 +121,8 @@ pub fn with_defaults(text: &str, default: SocketAddr) -> Result<String, String> 
 pub fn host_port(text: &str) -> Result<String, String> {
     let fix = "write host:port, for example 10.0.0.5:7946, [fd00::5]:7946 or seeds.example.org";
     let text = clean(text);
-    let text = text.strip_prefix(DNS_PREFIX).filter(|name| !name.is_empty()).unwrap_or(text);
+    let name = text.strip_prefix(DNS_PREFIX).filter(|name| name.starts_with(char::is_alphanumeric));
+    let text = name.unwrap_or(text);
     let address = match Address::parse(text) {
         // No member has port 0, so `fd00::1:0` has only one reading.
         Ok(Address { port: Some(0), .. }) => Address::parse_ip_first(text),
@@ -163,7 +179,9 @@ mod tests {
             ("[host]:1", "no host"),
             ("[::1", "no host"),
             ("a:b:1", "no host"),
-            ("10.2.0.0/24", "no host"),
+            ("a/b", "no host"),
+            ("10.2.0.0/24", "only `advertise`"),
+            ("interface:eth1", "only `advertise`"),
             ("a:1,b:2", "more than one"),
             ("a b:1", "more than one"),
             ("http://a:1", "is a URL"),
@@ -202,6 +220,7 @@ mod tests {
     fn the_dns_prefix_is_dropped_and_other_prefixes_are_not_refused() {
         assert_eq!(host_port("dns+seeds.test:1").as_deref(), Ok("seeds.test:1"));
         assert_eq!(host_port("dns+seeds.test").as_deref(), Ok("seeds.test:7946"));
+        assert_eq!(host_port("dns+:1").as_deref(), Ok("dns+:1"));
         assert_eq!(host_port("dnssrv+_a._tcp.test").as_deref(), Ok("dnssrv+_a._tcp.test:7946"));
     }
 }

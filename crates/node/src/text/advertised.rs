@@ -3,9 +3,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use super::{Address, clean};
-
-const INTERFACE_PREFIX: &str = "interface:";
+use super::address::{Address, INTERFACE_PREFIX};
+use super::clean;
 
 const NO_PORT: &str = "and set the port in the bind address";
 

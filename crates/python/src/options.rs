@@ -84,6 +84,8 @@ impl Options {
     /// The seeds, with those of the ticket.
     pub(crate) fn all_seeds(&self) -> PyResult<Vec<String>> {
         let of_ticket = self.ticket()?.into_iter().flat_map(|ticket| ticket.seeds);
+        // The node itself reports a seed that is no address.
+        let of_ticket = of_ticket.map(|seed| host_port(&seed).unwrap_or(seed));
         Ok(with_ports(&self.seeds)?.into_iter().chain(of_ticket).collect())
     }
 

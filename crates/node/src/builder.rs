@@ -162,9 +162,9 @@ impl Builder {
     /// port 7946. Put an IPv6 address in brackets: without them, `::1:7001` is `::1` with port 7001. By default there
     /// are no seeds, and the node starts a new cluster that other nodes can join.
     ///
-    /// The node tries all seeds at once and retries forever. It resolves host names for each attempt. After joining,
-    /// the node resolves them every minute. A member that disappears from DNS stays in the cluster. The node is ready
-    /// once it has joined through a seed or has learned of another member.
+    /// The node tries a few seed addresses at random, then more while none answers, and retries forever. It resolves
+    /// host names for each attempt, and every minute after joining. A member that disappears from DNS stays in the
+    /// cluster. The node is ready once it has joined through a seed or has learned of another member.
     ///
     /// The node skips its own address in the list, so all nodes can share one list. If the list contains only the
     /// node's own IP address and port, the node starts a new cluster. If the only seed is a host name that resolves to

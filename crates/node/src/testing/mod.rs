@@ -192,6 +192,7 @@ impl Cluster {
     }
 
     /// Cuts the network between two groups, in both directions. Open streams stall until [`Cluster::heal`], as with TCP.
+    /// An attempt to connect is repeated after 1 s, 3 s, 7 s and so on.
     pub fn cut<N: AsRef<str>, M: AsRef<str>>(
         &self,
         one: impl IntoIterator<Item = N>,
@@ -221,7 +222,8 @@ impl Cluster {
         self.change(from, to, |link| link.loss = share);
     }
 
-    /// Delays all traffic from the nodes in `from` to the nodes in `to`.
+    /// Delays all traffic from the nodes in `from` to the nodes in `to`. A stream carries 64 KiB in its first round
+    /// trip, and twice as much in each further one, up to 4 MiB.
     pub fn delay<N: AsRef<str>, M: AsRef<str>>(
         &self,
         delay: Duration,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::transport::{Inbox, Transport};
@@ -17,8 +17,18 @@ use crate::transport::{Inbox, Transport};
 /// Time that a datagram or the bytes of a stream take, unless a test delays it.
 const LATENCY: Duration = Duration::from_micros(500);
 
-/// Size of a stream's buffer, in each direction.
-const STREAM_BYTES: usize = 64 * 1024;
+/// The pauses between the attempts to open a stream over a cut link. TCP's retransmission timeout starts at one second
+/// and doubles (RFC 6298).
+const CONNECT_PAUSES_S: [u64; 7] = [1, 2, 4, 8, 16, 32, 64];
+
+/// Size of a stream's buffer, at each end and in each direction.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// A stream may have this many unacknowledged bytes at first. Each acknowledged byte adds one, as in TCP's slow start.
+const WINDOW_FIRST_BYTES: usize = 64 * 1024;
+
+/// The largest send buffer of Linux, by default.
+const WINDOW_MAX_BYTES: usize = 4 << 20;
 
 /// At most this many datagrams wait for a node, as in the buffer of a socket.
 const INBOX_MAX: usize = 4_096;
@@ -129,15 +139,31 @@ impl Network {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens a stream, or waits forever if the link is cut.
-    async fn connect(self, from: SocketAddr, to: SocketAddr) -> io::Result<DuplexStream> {
-        let there = self.link(from, to);
-        let back = self.link(to, from);
-        if there.cut || back.cut {
-            std::future::pending::<()>().await;
+    /// When a packet arrives that is sent now, unless the link is cut.
+    fn arrival(&self, from: SocketAddr, to: SocketAddr) -> Instant {
+        Instant::now() + LATENCY + self.link(from, to).delay
+    }
+
+    /// Waits until the link is not cut.
+    async fn passable(&self, from: SocketAddr, to: SocketAddr) {
+        let healed = Arc::clone(&self.state().healed);
+        loop {
+            let heal = healed.notified();
+            if !self.link(from, to).cut {
+                return;
+            }
+            heal.await;
         }
-        sleep(LATENCY * 2 + there.delay + back.delay).await;
-        let ((near, near_end), (far, far_end)) = (duplex(STREAM_BYTES), duplex(STREAM_BYTES));
+    }
+
+    /// Opens a stream. While the link is cut, the attempt is repeated with growing pauses.
+    async fn connect(self, from: SocketAddr, to: SocketAddr) -> io::Result<DuplexStream> {
+        let mut pauses = CONNECT_PAUSES_S.into_iter().map(Duration::from_secs);
+        while self.link(from, to).cut || self.link(to, from).cut {
+            sleep(pauses.next().ok_or(io::ErrorKind::TimedOut)?).await;
+        }
+        sleep(LATENCY * 2 + self.link(from, to).delay + self.link(to, from).delay).await;
+        let ((near, near_end), (far, far_end)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
         self.state()
             .hosts
             .get(&to)
@@ -150,7 +176,7 @@ impl Network {
         Ok(near)
     }
 
-    /// Carries one direction of a stream over its link, and then its end.
+    /// Carries one direction of a stream over its link, and then its end. The window bounds both queues.
     async fn carry(
         self,
         from: SocketAddr,
@@ -158,23 +184,52 @@ impl Network {
         mut source: ReadHalf<DuplexStream>,
         mut sink: WriteHalf<DuplexStream>,
     ) -> io::Result<()> {
-        let (healed, mut bytes) =
-            (Arc::clone(&self.state().healed), Vec::with_capacity(STREAM_BYTES));
-        loop {
-            bytes.clear();
-            let has_ended = source.read_buf(&mut bytes).await? == 0;
-            sleep(LATENCY + self.link(from, to).delay).await;
+        let window = Semaphore::new(WINDOW_FIRST_BYTES);
+        let (segments, mut segments_in_flight) = mpsc::unbounded_channel();
+        let (acks, mut acks_in_flight) = mpsc::unbounded_channel();
+        let send = async {
+            let mut bytes = Vec::with_capacity(BUFFER_BYTES);
             loop {
-                let heal = healed.notified();
-                if !self.link(from, to).cut {
+                drop(window.acquire().await);
+                let mut allowed = (&mut source).take(window.available_permits() as u64);
+                bytes.clear();
+                let length = allowed.read_buf(&mut bytes).await?;
+                window.forget_permits(length);
+                // The receiver outlives this future. An empty segment ends the stream.
+                let _ = segments.send((self.arrival(from, to), bytes.clone()));
+                if length == 0 {
+                    return std::future::pending().await;
+                }
+            }
+        };
+        let deliver = async {
+            while let Some((arrival, bytes)) = segments_in_flight.recv().await {
+                sleep_until(arrival).await;
+                self.passable(from, to).await;
+                if bytes.is_empty() {
                     break;
                 }
-                heal.await;
+                sink.write_all(&bytes).await?;
+                let _ = acks.send((self.arrival(to, from), bytes.len()));
             }
-            if has_ended {
-                return sink.shutdown().await;
+            sink.shutdown().await
+        };
+        let acknowledge = async {
+            let mut growth_left = WINDOW_MAX_BYTES - WINDOW_FIRST_BYTES;
+            while let Some((arrival, length)) = acks_in_flight.recv().await {
+                sleep_until(arrival).await;
+                self.passable(to, from).await;
+                let growth = length.min(growth_left);
+                growth_left -= growth;
+                window.add_permits(length + growth);
             }
-            sink.write_all(&bytes).await?;
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            ended = acknowledge => ended,
+            ended = send => ended,
+            ended = deliver => ended,
         }
     }
 }

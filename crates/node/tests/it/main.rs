@@ -13,6 +13,7 @@ mod leave;
 mod many_seeds;
 mod member_keys;
 mod memory;
+mod memory_streams;
 mod networks;
 mod node;
 mod overload;

@@ -18,9 +18,9 @@ fn entries(node: &Node) -> usize {
     node.store().map("m", None).entries().len()
 }
 
-/// A stream carries 64 KiB in 3 ms then, which is 175 Mbit/s.
+/// The store moves 1 MiB on each new stream, which takes six round trips of 10 ms. That is 140 Mbit/s.
 fn limit_rate(cluster: &Cluster, hosts: &[&str]) {
-    cluster.delay(Duration::from_millis(2), hosts, hosts);
+    cluster.delay(Duration::from_millis(4), hosts, hosts);
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,8 +64,8 @@ async fn a_leaver_does_not_list_the_entries_that_its_peer_has() {
     fill(cluster.node("n0"), 20_000, 1);
     cluster.until(|| cluster.node("n1").store().map("m", None).get("19999").is_some()).await;
     caught_up(cluster.node("n1")).await;
-    // A list of all entries would take ten windows of a stream, and so more than two seconds.
-    cluster.delay(SECOND / 5, ["n0", "n1"], ["n0", "n1"]);
+    // A list of all entries would take five more round trips on a new stream, and so too long.
+    cluster.delay(SECOND / 4, ["n0", "n1"], ["n0", "n1"]);
     assert!(cluster.node("n1").leave(LEAVE).await.writes_delivered);
 }
 

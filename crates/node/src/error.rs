@@ -131,7 +131,7 @@ pub enum CallError {
         /// The name of the called member.
         member: String,
     },
-    /// The call timed out while waiting for capacity, because this node or the called member had too many calls in
+    /// The call got no capacity in time for an answer, because this node or the called member had too many calls in
     /// flight. The handler did not run.
     #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
     #[non_exhaustive]

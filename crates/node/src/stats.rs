@@ -30,7 +30,7 @@ pub struct NodeStats {
 pub struct CallStats {
     /// Outgoing calls that had to wait because this node or the called member had too many calls in flight.
     pub waited: u64,
-    /// Outgoing calls that timed out or were cancelled while waiting for a free slot. A call must wait if this node or
+    /// Outgoing calls that got no free slot in time, or were cancelled while waiting. A call must wait if this node or
     /// the called member has too many calls in flight.
     pub overloaded: u64,
     /// Incoming calls that this node refused because it was overloaded. The caller retries until its deadline, and each

@@ -32,7 +32,7 @@ use crate::clock::{Clock, WallSteps};
 use crate::discovery::address_watch::AddressWatch;
 use crate::discovery::seeds::{ResolvedSeeds, Seeds};
 use crate::problem::Problem;
-use crate::rpc::client::Dial;
+use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::service::ServicesOwner;
 use crate::shared::DriverReport;

@@ -16,7 +16,6 @@ use tokio::time::sleep;
 
 use crate::error::{CallError, NodeError};
 use crate::node::Node;
-use crate::rpc::capacity::Class;
 use crate::rpc::client::{Delivery, too_late};
 use crate::rpc::service::{Call, CallScope, Service};
 
@@ -107,8 +106,9 @@ impl Node {
     /// default), which a longer deadline does not extend.
     ///
     /// # Errors
-    /// If the deadline expires during the wait for a slot, the error is [`CallError::Overloaded`]. If the deadline
-    /// expires at any other stage, the error is [`NodeError::NoAnswer`].
+    /// If the wait for a slot leaves less time than the service's recent answers took, the call is not sent, and the
+    /// error is [`CallError::Overloaded`]. If the deadline expires at any other stage, the error is
+    /// [`NodeError::NoAnswer`], and [`CallError::may_have_run`] tells whether the request was sent.
     pub async fn try_call_within(
         &self,
         member: &str,
@@ -157,15 +157,7 @@ impl Node {
     ) -> Result<Bytes, CallError> {
         if member != self.name() {
             let request = Request::Call { service: service.to_owned(), body };
-            // Leader election does not depend on the failure detector.
-            let ends_at_verdict = Class::of_service(service) == Class::Application;
-            return tokio::select! {
-                biased;
-                answer = self.requester().ask(member, request, delivery) => Ok(answer?.into()),
-                () = self.shared().new_verdict(member), if ends_at_verdict => {
-                    Err(CallError::no_answer(member, "it was declared failed during the call"))
-                }
-            };
+            return Ok(self.requester().ask(member, request, delivery).await?.into());
         }
         // It needs no connection, and so no room.
         let call = Call { caller: Name::new(member).ok(), body, scope: CallScope::current() };
@@ -175,7 +167,9 @@ impl Node {
             Some(deadline) => tokio::select! {
                 biased;
                 answer = answer => answer,
-                () = self.requester().sleep(deadline) => return Err(too_late(member, deadline)),
+                () = self.requester().sleep(deadline) => {
+                    return Err(CallError::no_answer(member, too_late(deadline)));
+                }
             },
         };
         answer.map_err(|_| NodeError::Stopped)?.map_err(|failure| CallError::Service {

@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use headcount_state::MemberId;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex as AsyncMutex, oneshot};
 use tokio::time::Instant;
+
+use crate::rpc::answer_times::AnswerTimes;
 
 /// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane gets up to 2/3 of the
 /// slots, and one service or peer up to 8/9.
@@ -25,9 +27,6 @@ const SLOTS_PER_DEPTH: usize = 4;
 
 /// Deeper levels get no further slots.
 const DEPTH_MAX: u8 = 8;
-
-/// The requests of a lane that is stuck, or that its peer has refused, are sent at least this far apart.
-const RETRY_SPACING: Duration = Duration::from_millis(10);
 
 /// While this many requests of a lane are on new connections, further ones take turns to open theirs. So a burst of
 /// quick calls reuses the first connections, and saves the handshakes of the others.
@@ -86,12 +85,13 @@ struct LaneState {
     held: usize,
     /// The weight of each request, by its arrival.
     waiting: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
-    last_retry: Option<Instant>,
+    last_retry: Option<Arc<AsyncMutex<Instant>>>,
     /// Each request on a new connection holds a clone.
     dials: Arc<()>,
     last_dial: Option<Instant>,
     /// The last request that ended has timed out.
     is_stuck: bool,
+    times: AnswerTimes,
 }
 
 /// Weighs the slots that are held by a request's lane, service and peer.
@@ -146,9 +146,32 @@ impl Slot {
         }
     }
 
-    /// Records whether the request has timed out.
-    pub(crate) fn set_stuck(&self, is_stuck: bool) {
-        self.slots.lock().change_lane(&self.lane, |lane| lane.is_stuck = is_stuck);
+    /// The number of slots that this request's lane holds.
+    pub(crate) fn held_by_lane(&self) -> usize {
+        self.slots.lock().change_lane(&self.lane, |lane| lane.held)
+    }
+
+    /// Records whether the request has timed out, and how long its answer took if a handler gave one.
+    pub(crate) fn record_end(&self, is_stuck: bool, answer_time: Option<Duration>) {
+        self.slots.lock().change_lane(&self.lane, |lane| {
+            lane.is_stuck = is_stuck;
+            if let Some(time) = answer_time {
+                lane.times.record_answer(time);
+            }
+        });
+    }
+
+    pub(crate) fn record_connect(&self, time: Duration) {
+        self.slots.lock().change_lane(&self.lane, |lane| lane.times.record_connect(time));
+    }
+
+    /// The time that the request will probably take. Zero if the lane is stuck, because only a request that is sent
+    /// can show that the lane has recovered.
+    pub(crate) fn expected_time(&self, needs_connection: bool) -> Duration {
+        self.slots.lock().change_lane(&self.lane, |lane| match lane.is_stuck {
+            true => Duration::ZERO,
+            false => lane.times.expected(needs_connection),
+        })
     }
 
     /// Whether the last request of this lane that ended has timed out.
@@ -168,10 +191,11 @@ impl Slot {
         })
     }
 
-    /// The earliest time to send a request that the peer has refused, or whose lane is stuck.
-    pub(crate) fn next_retry(&self, now: Instant) -> Instant {
+    /// When the lane last sent a request that its peer had refused, or while it was stuck. Such requests queue for the
+    /// lock, so a request that gives up delays no other.
+    pub(crate) fn last_retry(&self, now: Instant) -> Arc<AsyncMutex<Instant>> {
         self.slots.lock().change_lane(&self.lane, |lane| {
-            *lane.last_retry.insert(lane.last_retry.map_or(now, |at| at.max(now)) + RETRY_SPACING)
+            Arc::clone(lane.last_retry.get_or_insert_with(|| Arc::new(AsyncMutex::new(now))))
         })
     }
 }

@@ -6,22 +6,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::Name;
-use headcount_swim::{Member, StreamEnd};
+use headcount_swim::Member;
 use headcount_wire::{
     ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader,
     encode_request_with,
 };
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{CallError, NodeError};
 use crate::rpc::CallState;
 use crate::rpc::admission::{Lane, Slot, Slots};
 use crate::rpc::capacity::{Class, PerClass};
-use crate::rpc::pool::{Destination, Kept, Turn};
-use crate::rpc::request::{self, Reply, StreamLimits};
+use crate::rpc::dial::{Dial, Upkeep};
+use crate::rpc::pool::{Destination, Kept};
+use crate::rpc::request::{self, PING_SERVICE, Reply, StreamLimits};
 use crate::rpc::service::CallScope;
+use crate::rpc::turn::{Answer, Claim, Turn};
 use crate::shared::Shared;
 
 /// The pause after a member's first refusal. It doubles with each further one.
@@ -29,10 +31,13 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// The requests of a lane that is stuck, or that its peer has refused, are sent at least this far apart.
+const RETRY_SPACING: Duration = Duration::from_millis(10);
+
 /// The pause of a call that waits for a kept connection, or for its turn to open one.
 const DIAL_PAUSE: Duration = Duration::from_millis(2);
 
-/// Waiting for room for this long is a problem, and a request that ends without an answer after this long was stuck.
+/// Waiting for room for this long is a problem.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// How a request is sent.
@@ -42,16 +47,6 @@ pub(crate) struct Delivery {
     pub(crate) is_repeatable: bool,
     /// The time for all of it. By default, it waits for room for as long as a handler may take.
     pub(crate) deadline: Option<Duration>,
-}
-
-/// A request that needs a new connection, which only the driver can open.
-#[derive(Debug)]
-pub(crate) struct Dial {
-    pub(crate) to: Destination,
-    pub(crate) turn: Turn,
-    /// A call's connection is kept. Other requests are rare, and the member answers them at once, so that a timeout is
-    /// the fault of the network.
-    pub(crate) is_call: bool,
 }
 
 /// It does not keep the node running.
@@ -81,10 +76,26 @@ struct Pending<'a> {
     limit: Duration,
     has_waited: bool,
     is_waiting: bool,
-    /// It may take a kept connection.
-    may_reuse: bool,
-    /// Why its first attempt failed, if it is repeated although that attempt may have run.
-    first_error: &'a mut Option<CallError>,
+    attempts: &'a mut Attempts,
+}
+
+/// Tells whether a request that ends early may have run.
+#[derive(Default)]
+struct Attempts {
+    /// The claim of the attempt whose reply is outstanding.
+    current: Option<Claim>,
+    /// Why the first attempt failed, if the request is repeated although that attempt may have run.
+    first_error: Option<CallError>,
+}
+
+impl Attempts {
+    /// Withdraws the current attempt, unless a connection has begun to send it.
+    fn give_up(&mut self, member: &str, problem: &str) -> CallError {
+        match self.current.take().is_none_or(|claim| claim.take()) {
+            true => CallError::not_delivered(member, problem),
+            false => CallError::no_answer(member, problem),
+        }
+    }
 }
 
 impl Requester {
@@ -109,9 +120,20 @@ impl Requester {
         request: Request,
         delivery: Delivery,
     ) -> Result<Vec<u8>, CallError> {
-        let mut first_error = None;
-        let result = self.attempt(name, request, delivery, &mut first_error).await;
-        result.map_err(|error| first_error.filter(|_| !error.may_have_run()).unwrap_or(error))
+        // Leader election does not depend on the failure detector.
+        let ends_at_verdict = matches!(request, Request::Call { .. })
+            && request::classify(&request).0 == Class::Application;
+        let mut attempts = Attempts::default();
+        let result = tokio::select! {
+            biased;
+            result = self.attempt(name, request, delivery, &mut attempts) => result,
+            () = self.shared.new_verdict(name), if ends_at_verdict => {
+                Err(attempts.give_up(name, "it was declared failed during the call"))
+            }
+        };
+        result.map_err(|error| {
+            attempts.first_error.filter(|_| !error.may_have_run()).unwrap_or(error)
+        })
     }
 
     /// The time that a handler has.
@@ -124,14 +146,11 @@ impl Requester {
         name: &str,
         request: Request,
         delivery: Delivery,
-        first_error: &mut Option<CallError>,
+        attempts: &mut Attempts,
     ) -> Result<Vec<u8>, CallError> {
         let (member, depth) = (self.find(name)?, CallScope::current().depth());
         let (class, service) = request::classify(&request);
         let lane = Lane { service: service.into(), peer: Some(member.id()), depth };
-        let mut header = RequestHeader::default();
-        (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
-        header.depth = depth;
         let too_long = || CallError::not_delivered(name, "the request exceeds 4 MiB; split it");
         if matches!(&request, Request::Call { body, .. } if body.len() > MAX_REQUEST_BYTES) {
             return Err(too_long());
@@ -145,32 +164,25 @@ impl Requester {
             limit: delivery.deadline.unwrap_or(self.limits.dial + self.limits.total),
             has_waited: false,
             is_waiting: false,
-            may_reuse: false,
-            first_error,
+            attempts,
         };
         let mut slot = self.slots[class].request(lane, class.weight(&request));
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
             // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
             if slot.is_stuck() {
-                let now = self.now();
-                pending.wait_for_room(self.sleep(slot.next_retry(now) - now)).await?;
+                pending.wait_for_room(self.retry_turn(&slot)).await?;
             }
         }
+        let slot = Arc::new(slot);
         // Only now, so that waiting calls hold no copy of their bodies.
-        let bytes = Bytes::from(encode_request_with(self.cluster, &header, &request));
+        let bytes = self.encode(&member, depth, &request);
         if bytes.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
             return Err(too_long());
         }
         let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
         loop {
-            let sent = pending.elapsed();
-            // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
-            pending.may_reuse = is_call && !slot.is_stuck();
-            let reply = pending.send(&bytes, &slot, class, is_call, delivery.is_repeatable).await;
-            let is_unanswered = matches!(reply, Err(_) | Ok(Reply::Closed | Reply::NotOpened(_)));
-            slot.set_stuck(is_unanswered && pending.elapsed() >= sent + LONG_WAIT);
-            match reply? {
+            match pending.send(&bytes, &slot, class, is_call, delivery.is_repeatable).await? {
                 Reply::Body(body) => return Ok(body),
                 Reply::Failure(failure) => {
                     let (member, service) = (name.to_owned(), service.to_owned());
@@ -186,10 +198,36 @@ impl Requester {
                 }
                 Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
             }
-            let now = self.now();
-            pending.wait_for_room(self.sleep(pause.max(slot.next_retry(now) - now))).await?;
+            pending.wait_for_room(self.sleep(pause)).await?;
+            pending.wait_for_room(self.retry_turn(&slot)).await?;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    fn encode(&self, member: &Member, depth: u8, request: &Request) -> Bytes {
+        let mut header = RequestHeader::default();
+        (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
+        header.depth = depth;
+        encode_request_with(self.cluster, &header, request).into()
+    }
+
+    fn upkeep(&self, member: &Member, class: Class) -> Upkeep {
+        let ping = Request::Call { service: PING_SERVICE.to_owned(), body: Bytes::new() };
+        Upkeep {
+            ping: self.encode(member, 0, &ping),
+            member: member.id(),
+            slots: self.slots[class].clone(),
+            dials: self.dials.downgrade(),
+            predecessor: None,
+            has_impatient_callers: false,
+        }
+    }
+
+    /// Waits until a request that was refused, or whose lane is stuck, may be sent.
+    async fn retry_turn(&self, slot: &Slot) {
+        let mut last = slot.last_retry(self.now()).lock_owned().await;
+        self.sleep((*last + RETRY_SPACING).saturating_duration_since(self.now())).await;
+        *last = self.now();
     }
 
     /// The member of this name, unless its address is known to be another one's. Older members do not check whom a
@@ -231,8 +269,7 @@ impl Pending<'_> {
             let next_report = (self.elapsed() + LONG_WAIT).min(self.wait_limit);
             let has_room = self.until(next_report, room.as_mut()).await?.is_some();
             if self.elapsed() >= self.wait_limit {
-                let (member, service) = (self.member.to_owned(), self.service.to_owned());
-                return Err(CallError::Overloaded { member, service });
+                return Err(self.overloaded());
             }
             if self.elapsed() >= LONG_WAIT {
                 overload.waits_long(self.member, self.service);
@@ -244,11 +281,25 @@ impl Pending<'_> {
         }
     }
 
+    /// Sheds a request that has waited for so long that its answer would come too late. Its slot then goes to a
+    /// younger request.
+    fn check_time_left(&mut self, slot: &Slot, needs_connection: bool) -> Result<(), CallError> {
+        if self.has_waited && self.elapsed() + slot.expected_time(needs_connection) > self.limit {
+            self.is_waiting = true;
+            return Err(self.overloaded());
+        }
+        Ok(())
+    }
+
+    fn overloaded(&self) -> CallError {
+        CallError::Overloaded { member: self.member.to_owned(), service: self.service.to_owned() }
+    }
+
     /// Sends the request over a kept connection if there is one, and otherwise over a new one.
     async fn send(
         &mut self,
         request: &Bytes,
-        slot: &Slot,
+        slot: &Arc<Slot>,
         class: Class,
         is_call: bool,
         is_repeatable: bool,
@@ -256,21 +307,20 @@ impl Pending<'_> {
         // The member may have moved while the request waited.
         let member = self.requester.find(self.member)?;
         let to = Destination { address: member.address(), instance: member.life().instance, class };
-        let turn = || {
-            let (reply, answer) = oneshot::channel();
-            (Turn { request: request.clone(), reply }, answer)
-        };
+        let turn = || Turn::new(request.clone(), Arc::clone(slot));
+        // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
         // If the member's host is dead, a new connection fails sooner than a kept one.
-        let may_reuse = self.may_reuse && member.is_live();
+        let may_reuse = is_call && !slot.is_stuck() && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
         let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();
         let mut last_try = None;
         let _dial = loop {
-            let (first, answer) = turn();
+            self.check_time_left(slot, false)?;
+            let (first, claim, answer) = turn();
             if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
-                let error = match self.reply(answer).await {
-                    Ok(Reply::NotSent) => break None,
+                let error = match self.reply(claim, answer).await {
+                    Ok(Reply::NotSent) => continue,
                     Ok(Reply::Closed) => CallError::Closed { member: self.member.to_owned() },
                     Err(error) => error,
                     reply => return reply,
@@ -279,9 +329,11 @@ impl Pending<'_> {
                 if !is_repeatable || self.elapsed() >= self.limit {
                     return Err(error);
                 }
-                self.first_error.get_or_insert(error);
+                self.attempts.first_error.get_or_insert(error);
                 break None;
             }
+            // Before it queues for a turn to connect, or the slots would fill with requests that can never use one.
+            self.check_time_left(slot, true)?;
             let now = self.requester.now();
             let dial = slot.try_dial(last_try.replace(now), now);
             if dial.is_some() || !may_reuse || class != Class::Application {
@@ -294,25 +346,27 @@ impl Pending<'_> {
                 ));
             }
         };
-        let (turn, answer) = turn();
-        self.requester.dials.send(Dial { to, turn, is_call }).map_err(|_| NodeError::Stopped)?;
-        self.reply(answer).await
+        let (turn, claim, answer) = turn();
+        let upkeep = is_call.then(|| self.requester.upkeep(&member, class));
+        self.requester.dials.send(Dial { to, turn, upkeep }).map_err(|_| NodeError::Stopped)?;
+        self.reply(claim, answer).await
     }
 
-    async fn reply(
-        &self,
-        answer: oneshot::Receiver<Result<Reply, StreamEnd>>,
-    ) -> Result<Reply, CallError> {
+    async fn reply(&mut self, claim: Claim, answer: Answer) -> Result<Reply, CallError> {
+        self.attempts.current = Some(claim);
         let problem = match self.until(self.limit, answer).await? {
-            Some(Ok(Ok(reply))) => return Ok(reply),
+            Some(Ok(Ok(reply))) => {
+                self.attempts.current = None;
+                return Ok(reply);
+            }
             Some(Ok(Err(end))) => request::describe(end),
             Some(Err(_)) if self.requester.dials.is_closed() => {
                 return Err(NodeError::Stopped.into());
             }
             Some(Err(_)) => "the task of its connection has panicked".to_owned(),
-            None => return Err(too_late(self.member, self.limit)),
+            None => too_late(self.limit),
         };
-        Err(CallError::no_answer(self.member, problem))
+        Err(self.attempts.give_up(self.member, &problem))
     }
 
     /// Awaits `future` until this time after the start.
@@ -344,8 +398,8 @@ impl Drop for Pending<'_> {
     }
 }
 
-pub(crate) fn too_late(member: &str, limit: Duration) -> CallError {
-    CallError::no_answer(member, format!("no answer came within {limit:?}"))
+pub(crate) fn too_late(limit: Duration) -> String {
+    format!("no answer came within {limit:?}")
 }
 
 fn is_other(member: &str, other: &Name) -> CallError {

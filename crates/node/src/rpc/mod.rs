@@ -1,12 +1,15 @@
 //! Requests between members: framing, admission, connection pooling and services.
 
 pub(crate) mod admission;
+mod answer_times;
 pub(crate) mod capacity;
 pub(crate) mod client;
+pub(crate) mod dial;
 pub(crate) mod in_flight;
 pub(crate) mod pool;
 pub(crate) mod request;
 pub(crate) mod service;
+pub(crate) mod turn;
 
 use crate::problem::ReportedProblems;
 use capacity::Overload;

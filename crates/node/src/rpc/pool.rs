@@ -8,26 +8,32 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use headcount_state::Instance;
-use headcount_swim::StreamEnd;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 use crate::rpc::capacity::Class;
 use crate::rpc::request::Reply;
+use crate::rpc::turn::Turn;
 use crate::transport::connection::Connection;
 
 /// A caller uses a connection for this time. So a key that was removed is soon worth nothing.
 pub(crate) const CALLER_TIME: Duration = Duration::from_secs(30);
 
-/// The other side closes it after this time. It is longer, so that no request meets a closed connection.
+/// A connection that gets a request at this age opens its successor, so that no caller has to wait for a handshake.
+pub(crate) const REPLACEMENT_AGE: Duration = Duration::from_secs(20);
+
+/// The other side closes a connection after this time. It is longer, so that no request meets a closed connection.
 pub(crate) const ANSWERER_TIME: Duration = Duration::from_secs(60);
 
 /// Of the connections to one member that are idle for this time, only one stays open. So a burst does not occupy the
 /// member's room for the connections of other callers.
 const SURPLUS_TIME: Duration = Duration::from_secs(2);
+
+/// This many stay open instead if their callers cannot wait for a handshake. Each peak of their load would fail
+/// otherwise.
+const IDLE_FOR_IMPATIENT_MAX: usize = 8;
 
 /// What a connection leads to. The connections to a process that has restarted are never used again, even if its host
 /// could not close them.
@@ -36,14 +42,6 @@ pub(crate) struct Destination {
     pub(crate) address: SocketAddr,
     pub(crate) instance: Instance,
     pub(crate) class: Class,
-}
-
-/// One request on a connection.
-#[derive(Debug)]
-pub(crate) struct Turn {
-    /// The encoded request.
-    pub(crate) request: Bytes,
-    pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
 }
 
 /// The open connections that nobody uses at this moment. For each destination, the one that was used last comes last.
@@ -99,20 +97,22 @@ impl Kept {
 }
 
 impl Offer {
-    /// Waits for the next request. `None` if the connection is to be closed: at `end`, or to make `room`.
+    /// Waits for the next request. `None` if the connection is to be closed: once it has `retired`, or to make `room`.
     pub(crate) async fn next_turn<S>(
         mut self,
         connection: &mut Connection<S>,
-        end: Instant,
+        retired: impl Future<Output = ()>,
         room: &Notify,
+        has_impatient_callers: bool,
     ) -> Option<Turn>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let (kept, to) = (self.kept.clone(), self.to);
+        let idle_max = if has_impatient_callers { IDLE_FOR_IMPATIENT_MAX } else { 1 };
         let is_surplus = async {
             sleep(SURPLUS_TIME).await;
-            if kept.lock().get(&to).is_none_or(|idle| idle.len() == 1) {
+            if kept.lock().get(&to).is_none_or(|idle| idle.len() <= idle_max) {
                 std::future::pending::<()>().await;
             }
         };
@@ -120,7 +120,7 @@ impl Offer {
             biased;
             // The member closed it, or has sent what nobody asked for.
             _ = connection.first_bytes() => None,
-            () = sleep_until(end) => None,
+            () = retired => None,
             turn = &mut self.turn => turn.ok(),
             () = room.notified() => None,
             () = is_surplus => None,
@@ -132,8 +132,7 @@ impl Drop for Offer {
     fn drop(&mut self) {
         self.turn.close();
         if let Ok(turn) = self.turn.try_recv() {
-            // The caller may have stopped waiting.
-            let _ = turn.reply.send(Ok(Reply::NotSent));
+            turn.finish(Ok(Reply::NotSent));
         }
         let mut kept = self.kept.lock();
         if let Some(idle) = kept.get_mut(&self.to) {

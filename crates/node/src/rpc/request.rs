@@ -19,6 +19,10 @@ const PART_BYTES: usize = 64 * 1024;
 /// The bits before a reply that hold its length.
 const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
 
+/// A service that no member has. A member closes a new connection that stays silent, so a connection without a request
+/// calls this service: the failure comes with the promise to read another request.
+pub(crate) const PING_SERVICE: &str = "(headcount ping)";
+
 /// Timeouts of a stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StreamLimits {

@@ -21,7 +21,7 @@ use crate::rpc::CallState;
 use crate::rpc::admission::{Lane, Slots};
 use crate::rpc::capacity::{Class, PerClass};
 use crate::rpc::pool::ANSWERER_TIME;
-use crate::rpc::request::{self, Reply, read};
+use crate::rpc::request::{self, PING_SERVICE, Reply, read};
 use crate::rpc::service::{Call, CallScope, Services};
 use crate::shared::Shared;
 use crate::shared::remote_view;
@@ -149,8 +149,8 @@ impl Answers {
 
         let (class, lane) = self.classify(&header, &request);
         let is_for_another = header.callee.as_ref().is_some_and(|callee| *callee != self.name);
-        let is_application_call =
-            class == Class::Application && matches!(request, Request::Call { .. });
+        let is_application_call = class == Class::Application
+            && matches!(&request, Request::Call { service, .. } if service != PING_SERVICE);
         let is_banned = is_application_call
             && header.caller.as_ref().is_some_and(|it| self.shared.is_banned(it));
         let take_slot = || self.room.answering[class].try_take(lane, class.weight(&request));

@@ -29,7 +29,7 @@ use self::incoming::Answers;
 use self::outgoing::Outgoing;
 use self::unauthenticated::{Place, Unproven};
 use crate::rpc::capacity::PerClass;
-use crate::rpc::client::Dial;
+use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
 use crate::transport::Transport;

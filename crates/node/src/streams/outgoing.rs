@@ -4,15 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_swim::StreamEnd;
+use headcount_wire::CallFailure;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::rpc::client::Dial;
-use crate::rpc::pool::{CALLER_TIME, Kept, Turn};
+use crate::rpc::dial::{Dial, Upkeep};
+use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
 use crate::rpc::request::{self, Reply, end_of_error, timed_out};
+use crate::rpc::turn::Turn;
 use crate::streams::faults::Outcome;
 use crate::transport::connection::Connection;
+
+/// After a caller has given up, its connection waits for the late answer for this time, plus the time that the
+/// connection took to open. Closing the connection at once would make the next call wait for a handshake.
+const LATE_ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// A request that ends without an answer after this time was stuck.
+const STUCK_TIME: Duration = Duration::from_secs(1);
 
 /// What the connections of one class share.
 #[derive(Clone, Debug)]
@@ -24,9 +33,28 @@ pub(crate) struct Outgoing {
     pub(crate) limit: Duration,
 }
 
+/// An open connection.
+struct Carrier<S> {
+    outgoing: Outgoing,
+    connection: Connection<S>,
+    to: Destination,
+    opened: Instant,
+    /// The time for an answer after its caller has given up.
+    late_answer_time: Duration,
+    /// The member has promised to read another request.
+    is_promised: bool,
+}
+
+/// Why a request has no reply.
+enum Unanswered {
+    Abandoned,
+    TimedOut,
+    Failed(StreamEnd),
+}
+
 impl Outgoing {
-    /// Opens a connection for a request, and carries further ones until it is old, fails, or must make room. `report` is
-    /// told how the first request went.
+    /// Opens a connection for a request, and carries further calls until it is old, fails, or must make room. `report`
+    /// is told how the first request went.
     pub(crate) async fn run<S>(
         self,
         dial: Dial,
@@ -35,57 +63,125 @@ impl Outgoing {
     ) where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let Dial { to, mut turn, is_call } = dial;
+        let (Dial { to, mut turn, upkeep }, began) = (dial, Instant::now());
+        let is_call = upkeep.is_some();
         let connected = tokio::select! {
             biased;
-            () = turn.reply.closed() => return,
+            // A call's connection opens in any case, or callers with short deadlines would never get one.
+            () = turn.reply.closed(), if !is_call => return,
             connected = connect => connected,
         };
-        // Sending a reply fails only if the caller has just stopped waiting.
-        let mut connection = match connected {
+        let connect_time = began.elapsed();
+        let connection = match connected {
             Ok(connection) => connection,
             Err(end) => {
                 report(Outcome::NotOpened(request::describe(end.clone())));
-                let _ = turn.reply.send(Ok(Reply::NotOpened(end)));
-                return;
+                turn.slot.record_end(connect_time >= STUCK_TIME, None);
+                return turn.finish(Ok(Reply::NotOpened(end)));
             }
         };
-        let (end, mut report) = (Instant::now() + CALLER_TIME, Some(report));
-        loop {
-            let Turn { request, mut reply } = turn;
-            let answer = tokio::select! {
-                biased;
-                // An answer may still come, so the connection is of no more use.
-                () = reply.closed() => return,
-                answer = timeout(self.limit, request::ask(&mut connection, &request)) => answer,
-            };
-            if let Some(report) = report.take() {
-                report(match &answer {
-                    Ok(Ok((Reply::Body(body), _))) => {
-                        Outcome::Opened { largest_bytes: body.len().max(request.len()) }
-                    }
-                    Err(_) if !is_call => Outcome::Stalled,
-                    _ => Outcome::Opened { largest_bytes: 0 },
-                });
+        turn.slot.record_connect(connect_time);
+        if !turn.claim() {
+            let Some(upkeep) = &upkeep else { return };
+            turn.request = upkeep.ping.clone();
+        }
+        let mut carrier = Carrier {
+            outgoing: self,
+            connection,
+            to,
+            opened: Instant::now(),
+            late_answer_time: if is_call {
+                LATE_ANSWER_TIME + connect_time
+            } else {
+                Duration::ZERO
+            },
+            is_promised: false,
+        };
+        let reply = carrier.ask(&mut turn).await;
+        match &reply {
+            Ok(Reply::Body(body)) => {
+                report(Outcome::Opened { largest_bytes: body.len().max(turn.request.len()) });
             }
-            drop(request);
-            let answer = answer.map_err(|_| timed_out("no answer came", self.limit));
-            let (answer, is_promised) = match answer.and_then(|it| it.map_err(end_of_error)) {
-                Ok(answer) => answer,
-                Err(end) => {
-                    let _ = reply.send(Err(end));
-                    return;
+            Err(Unanswered::Abandoned) if !is_call => {}
+            Err(Unanswered::TimedOut) if !is_call => report(Outcome::Stalled),
+            _ => report(Outcome::Opened { largest_bytes: 0 }),
+        }
+        match upkeep {
+            Some(upkeep) => carrier.carry_calls(turn, reply, upkeep).await,
+            None => carrier.finish(turn, reply),
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
+    /// Passes on the reply to the first call, and carries further calls.
+    async fn carry_calls(
+        mut self,
+        mut turn: Turn,
+        mut reply: Result<Reply, Unanswered>,
+        mut upkeep: Upkeep,
+    ) {
+        let mut predecessor = upkeep.predecessor.take();
+        upkeep.has_impatient_callers |= predecessor.is_none() && turn.reply.is_closed();
+        let (replaced, mut has_successor) = (Arc::new(Notify::new()), false);
+        while self.is_promised || matches!(reply, Ok(Reply::Body(_) | Reply::Failure(_))) {
+            // Before the reply, so that the caller's next request finds the connection.
+            let mut offer = self.outgoing.kept.offer(self.to, self.is_promised);
+            self.finish(turn, reply);
+            if let Some(predecessor) = predecessor.take().filter(|_| self.is_promised) {
+                predecessor.notify_one();
+            }
+            turn = loop {
+                let end = self.opened + CALLER_TIME;
+                let retired = async { _ = timeout_at(end, replaced.notified()).await };
+                let (room, is_impatient) = (&self.outgoing.room, upkeep.has_impatient_callers);
+                match offer.next_turn(&mut self.connection, retired, room, is_impatient).await {
+                    Some(next) if next.claim() => break next,
+                    Some(_withdrawn) => offer = self.outgoing.kept.offer(self.to, self.is_promised),
+                    None => return,
                 }
             };
-            let may_stay = is_promised || matches!(answer, Reply::Body(_) | Reply::Failure(_));
-            // Before the reply, so that the caller's next request finds the connection.
-            let offer = (is_call && may_stay).then(|| self.kept.offer(to, is_promised));
-            let _ = reply.send(Ok(answer));
-            let Some(offer) = offer else { return };
-            let Some(next) = offer.next_turn(&mut connection, end, &self.room).await else {
-                return;
-            };
-            turn = next;
+            if !has_successor && self.is_promised && self.opened.elapsed() >= REPLACEMENT_AGE {
+                has_successor = upkeep.open_successor(self.to, &replaced);
+            }
+            reply = self.ask(&mut turn).await;
         }
+        self.finish(turn, reply);
+    }
+
+    /// Sends a request, reads its reply, and tells the request's lane how that went.
+    async fn ask(&mut self, turn: &mut Turn) -> Result<Reply, Unanswered> {
+        let (sent, limit) = (Instant::now(), self.outgoing.limit);
+        let abandoned = async {
+            turn.reply.closed().await;
+            sleep(self.late_answer_time).await;
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = timeout(limit, request::ask(&mut self.connection, &turn.request)) => match answer {
+                Ok(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
+                Err(_) => Err(Unanswered::TimedOut),
+            },
+            () = abandoned => Err(Unanswered::Abandoned),
+        };
+        self.is_promised = matches!(answer, Ok((_, true)));
+        let (reply, time) = (answer.map(|(reply, _)| reply), sent.elapsed());
+        match &reply {
+            Ok(Reply::Refused(_) | Reply::Failure(CallFailure::UnknownService)) => {
+                turn.slot.record_end(false, None);
+            }
+            Ok(Reply::Body(_) | Reply::Failure(_)) => turn.slot.record_end(false, Some(time)),
+            _ => turn.slot.record_end(time >= STUCK_TIME, None),
+        }
+        reply
+    }
+
+    fn finish(&self, turn: Turn, reply: Result<Reply, Unanswered>) {
+        turn.finish(reply.map_err(|unanswered| match unanswered {
+            Unanswered::Failed(end) => end,
+            Unanswered::Abandoned | Unanswered::TimedOut => {
+                timed_out("no answer came", self.outgoing.limit)
+            }
+        }));
     }
 }

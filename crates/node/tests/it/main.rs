@@ -5,6 +5,7 @@ mod call_all;
 mod calls;
 mod dedicated_thread;
 mod delivery;
+mod distant_calls;
 mod failed_joins;
 mod isolation;
 mod last_writes;
@@ -24,6 +25,7 @@ mod restarts;
 mod steady_writes;
 mod survival;
 mod transports;
+mod unsent_calls;
 mod whole_node;
 mod wills;
 

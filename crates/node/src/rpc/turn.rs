@@ -1,0 +1,78 @@
+//! One request on one connection, which the caller and the connection's task share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use headcount_swim::StreamEnd;
+use tokio::sync::oneshot;
+
+use crate::rpc::admission::Slot;
+use crate::rpc::request::Reply;
+
+/// Receives the outcome of a [`Turn`].
+pub(crate) type Answer = oneshot::Receiver<Result<Reply, StreamEnd>>;
+
+/// The side of the connection's task.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    /// The encoded request.
+    pub(crate) request: Bytes,
+    /// Shared with the caller, so that a request counts as in flight until both are done with it.
+    pub(crate) slot: Arc<Slot>,
+    pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
+    claim: Claim,
+}
+
+/// Decides whether a request is sent. The connection claims the request to send it, and the caller to withdraw it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Claim(Arc<AtomicBool>);
+
+impl Claim {
+    /// Returns true only the first time, across all clones.
+    pub(crate) fn take(&self) -> bool {
+        !self.0.swap(true, Ordering::AcqRel)
+    }
+}
+
+impl Turn {
+    /// Also returns the caller's side.
+    pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Turn, Claim, Answer) {
+        let ((reply, answer), claim) = (oneshot::channel(), Claim::default());
+        (Turn { request, slot, reply, claim: claim.clone() }, claim, answer)
+    }
+
+    /// Returns false if the caller has given up. The request must not be sent then.
+    pub(crate) fn claim(&self) -> bool {
+        !self.reply.is_closed() && self.claim.take()
+    }
+
+    pub(crate) fn finish(self, outcome: Result<Reply, StreamEnd>) {
+        // First, so that the caller's next request finds the room.
+        drop(self.slot);
+        // The caller may have stopped waiting.
+        let _ = self.reply.send(outcome);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn exactly_one_of_several_threads_takes_each_claim() {
+        let claims: Vec<Claim> = std::iter::repeat_with(Claim::default).take(100_000).collect();
+        let start = Barrier::new(4);
+        let take_all = || {
+            start.wait();
+            claims.iter().filter(|claim| claim.take()).count()
+        };
+        let taken: usize = std::thread::scope(|scope| {
+            let threads = [(); 4].map(|()| scope.spawn(take_all));
+            threads.into_iter().map(|thread| thread.join().expect("no panic")).sum()
+        });
+        assert_eq!(taken, claims.len());
+    }
+}

@@ -34,7 +34,7 @@
 //! # Beyond membership
 //! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast messages to all members.
 //! - **Sharding.** [`Node::assignment`] gives each key an owner and replicas. See [`ownership`].
-//! - **Calls between members.** Register a handler with [`Node::serve`]. Six methods call a handler. If in doubt, use
+//! - **Calls between members.** Register a handler with [`Node::serve`]. Seven methods call a handler. If in doubt, use
 //!   [`Node::try_call`].
 //!
 //! | to | use |
@@ -43,6 +43,7 @@
 //! | set a deadline | [`Node::try_call_within`] |
 //! | retry an idempotent request after a broken connection | [`Node::try_call_repeatable`] |
 //! | call several members | [`Node::call_all`] |
+//! | go on after the first answers of several members | [`Node::call_each`] |
 //! | get a [`NodeError`] instead of the more detailed [`CallError`] | [`Node::call`], [`Node::call_repeatable`] |
 //!
 //! Code that blocks the runtime can cause peers to declare this node failed. Move such code to
@@ -117,6 +118,7 @@ pub use headcount_analytics as analytics;
 pub use headcount_state::{Name, Serving, Status};
 pub use headcount_swim::{Event, Member, Members};
 pub use headcount_wire::CallFailure;
+pub use node::group_calls::CallResults;
 pub use node::{Leave, Node, WeakNode};
 pub use problem::{Problem, ProblemReporter};
 pub use rpc::service::{Call, CallScope};

@@ -1,6 +1,5 @@
 //! Calls of one member to another, for what is built on the cluster: see [`Node::call`].
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::Name;
-use headcount_swim::Member;
 use headcount_wire::{CallFailure, Request};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::error::{CallError, NodeError};
@@ -159,24 +156,33 @@ impl Node {
             let request = Request::Call { service: service.to_owned(), body };
             return Ok(self.requester().ask(member, request, delivery).await?.into());
         }
-        // It needs no connection, and so no room.
-        let call = Call { caller: Name::new(member).ok(), body, scope: CallScope::current() };
-        let answer = self.spawn_handler(service.to_owned(), call);
-        let answer = match delivery.deadline {
-            None => answer.await,
-            Some(deadline) => tokio::select! {
-                biased;
-                answer = answer => answer,
-                () = self.requester().sleep(deadline) => {
-                    return Err(CallError::no_answer(member, too_late(deadline)));
-                }
-            },
-        };
-        answer.map_err(|_| NodeError::Stopped)?.map_err(|failure| CallError::Service {
-            member: member.to_owned(),
-            service: service.to_owned(),
-            failure,
-        })
+        self.call_own_service(service, body, delivery.deadline).await
+    }
+
+    /// Starts the handler at once: the call needs no connection, and so no room. The future does not keep the node
+    /// running.
+    pub(super) fn call_own_service(
+        &self,
+        service: &str,
+        body: Bytes,
+        deadline: Option<Duration>,
+    ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        let (member, service) = (self.name().to_owned(), service.to_owned());
+        let call = Call { caller: Name::new(&member).ok(), body, scope: CallScope::current() };
+        let answer = self.spawn_handler(service.clone(), call);
+        let timer = deadline.map(|deadline| (deadline, self.requester().sleep(deadline)));
+        async move {
+            let answer = match timer {
+                None => answer.await,
+                Some((deadline, timer)) => tokio::select! {
+                    biased;
+                    answer = answer => answer,
+                    () = timer => return Err(CallError::no_answer(&member, too_late(deadline))),
+                },
+            };
+            let answer = answer.map_err(|_| NodeError::Stopped)?;
+            answer.map_err(|failure| CallError::Service { member, service, failure })
+        }
     }
 
     /// Runs a handler in a task of its own, so that it outlives its caller as a remote one does.
@@ -201,56 +207,5 @@ impl Node {
             let _ = answer.map(|answer| reply.send(answer));
         });
         answer
-    }
-
-    /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns one result per
-    /// member. Returns when all members have answered or the deadline passes. The result for a member that has not
-    /// answered is [`NodeError::NoAnswer`], although its handler may have run. The result is [`CallError::Overloaded`]
-    /// if the call could not start because too many calls were in flight. Cancel safe.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use std::time::Duration;
-    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").tag("role", "cache").start().await?;
-    /// node.serve("flush", |_| async { "flushed".into() });
-    /// let members = node.members();
-    /// let results = node.call_all(members.with_tag("role", "cache"), "flush", "", Duration::from_secs(2)).await;
-    /// for (member, result) in &results {
-    ///     println!("{member}: {result:?}");
-    /// }
-    /// # assert!(results.len() == 1 && results.values().all(Result::is_ok));
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn call_all<'a>(
-        &self,
-        members: impl IntoIterator<Item = &'a Member>,
-        service: &str,
-        body: impl Into<Bytes>,
-        deadline: Duration,
-    ) -> impl Future<Output = BTreeMap<Name, Result<Bytes, CallError>>> + Send {
-        // Collected outside the future, so that the future is `Send` whatever the iterator is.
-        let (names, body): (BTreeSet<Name>, Bytes) =
-            (members.into_iter().map(|member| member.name().clone()).collect(), body.into());
-        async move {
-            let (mut calls, scope) = (JoinSet::new(), CallScope::current());
-            for name in names.iter().cloned() {
-                let (node, service, body) = (self.clone(), service.to_owned(), body.clone());
-                let call = scope.run(async move {
-                    let result =
-                        node.try_call_within(name.as_str(), &service, body, deadline).await;
-                    (name, result)
-                });
-                calls.spawn_on(call, self.runtime());
-            }
-            // A task has no result if the node's runtime has shut down.
-            let stopped = |name| (name, Err(NodeError::Stopped.into()));
-            let mut results: BTreeMap<_, _> = names.into_iter().map(stopped).collect();
-            while let Some(result) = calls.join_next().await {
-                results.extend(result.ok());
-            }
-            results
-        }
     }
 }

@@ -1,6 +1,7 @@
 //! The user's handle to a running node.
 
 mod calls;
+pub(crate) mod group_calls;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

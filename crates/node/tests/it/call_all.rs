@@ -76,3 +76,53 @@ async fn call_all_works_on_a_thread_outside_tokio() {
     assert!(std::thread::scope(|threads| threads.spawn(poll).join()).expect("no panic"));
     assert_eq!(call.await.values().flatten().count(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn call_each_yields_the_answers_before_a_stalled_member_times_out() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.nodes().for_each(|node| node.serve("echo", async |body| body));
+    cluster.freeze("n0").await;
+    let (caller, began) = (cluster.node("n2"), Instant::now());
+    let mut results = caller.call_each(&caller.members(), "echo", "", Duration::from_secs(2));
+    let mut seen = Vec::new();
+    while let Some((name, result)) = results.next().await {
+        seen.push(format!("{name} {} {}", result.is_ok(), began.elapsed().as_secs()));
+    }
+    assert_eq!(seen, ["n2 true 0", "n1 true 0", "n0 false 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_remaining_calls_go_on_after_call_each_but_not_after_call_all() {
+    let cluster = Cluster::start(2).await;
+    let (caller, deadline) = (cluster.node("n0"), Duration::from_secs(2));
+    let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
+    cluster.node("n1").serve("put", move |body| {
+        sender.send(body.clone()).expect("the test runs");
+        async { body }
+    });
+    cluster.delay(Duration::from_millis(100), ["n0"], ["n1"]);
+    let members = caller.members();
+    let all = caller.call_all(&members, "put", "all", deadline);
+    tokio::time::timeout(Duration::from_millis(10), all).await.expect_err("it still connects");
+    drop(caller.call_each(&members, "put", "each", deadline));
+    sleep(deadline).await;
+    assert_eq!(received.try_recv().expect("one call has arrived"), "each");
+    assert!(received.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_each_does_not_keep_its_node_running() {
+    let cluster = Cluster::start(2).await;
+    cluster.nodes().for_each(|node| node.serve("stuck", |_| std::future::pending()));
+    let caller = cluster.node("n0");
+    let mut results = caller.call_each(&caller.members(), "stuck", "", Duration::MAX);
+    drop(cluster);
+    for _ in 0..2 {
+        let result = results.next().await;
+        assert!(
+            matches!(result, Some((_, Err(CallError::Node(NodeError::Stopped))))),
+            "{result:?}"
+        );
+    }
+    assert!(results.next().await.is_none());
+}

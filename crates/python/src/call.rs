@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use headcount::{CallError, CallScope, Node, NodeError};
+use futures_util::{FutureExt, StreamExt, stream};
+use headcount::{CallError, CallScope, Member, Name, Node, NodeError};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 
@@ -51,23 +52,49 @@ impl Request {
         deadline: Duration,
     ) -> PyResult<Source> {
         spawn(within(self.scope, async move {
-            let (mut members, mut outcomes) = (Vec::new(), Vec::new());
-            for name in names {
-                match node.member(&name) {
-                    Some(member) => members.push(member),
-                    None => outcomes
-                        .push((name.clone(), Outcome(Err(NodeError::UnknownMember(name).into())))),
-                }
-            }
-            for (name, answer) in node.call_all(&members, &self.service, self.body, deadline).await
-            {
-                if let Err(CallError::Node(NodeError::Stopped)) = answer {
-                    return Err(of_call(NodeError::Stopped.into()));
-                }
-                outcomes.push((name.to_string(), Outcome(answer.map(Vec::from))));
+            let (members, mut outcomes) = find(&node, names);
+            for result in node.call_all(&members, &self.service, self.body, deadline).await {
+                outcomes.push(outcome(result)?);
             }
             Ok(outcomes)
         }))
+    }
+
+    pub(crate) fn send_to_each(
+        self,
+        node: &Node,
+        names: BTreeSet<String>,
+        deadline: Duration,
+    ) -> Source {
+        let (members, unknown) = find(node, names);
+        let start = async { node.call_each(&members, &self.service, self.body, deadline) };
+        // The future only enters the scope, and never waits.
+        let results = stream::iter(within(self.scope, start).now_or_never()).flatten();
+        Source::try_stream(stream::iter(unknown).map(Ok).chain(results.map(outcome)))
+    }
+}
+
+/// Returns the members with these names, and an outcome for each unknown name.
+fn find(node: &Node, names: BTreeSet<String>) -> (Vec<Member>, Vec<(String, Outcome)>) {
+    let (mut members, mut unknown) = (Vec::new(), Vec::new());
+    for name in names {
+        match node.member(&name) {
+            Some(member) => members.push(member),
+            None => {
+                unknown.push((name.clone(), Outcome(Err(NodeError::UnknownMember(name).into()))))
+            }
+        }
+    }
+    (members, unknown)
+}
+
+/// Fails if this node has stopped, because that is not the result of one member.
+fn outcome(
+    (name, answer): (Name, Result<impl Into<Vec<u8>>, CallError>),
+) -> PyResult<(String, Outcome)> {
+    match answer {
+        Err(stopped @ CallError::Node(NodeError::Stopped)) => Err(of_call(stopped)),
+        answer => Ok((name.to_string(), Outcome(answer.map(Into::into)))),
     }
 }
 

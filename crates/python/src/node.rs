@@ -222,6 +222,18 @@ impl Node {
         Request::new(service, body, scope).send_to_all(self.running()?.clone(), to, deadline)
     }
 
+    fn call_each(
+        &self,
+        to: BTreeSet<String>,
+        service: String,
+        body: &[u8],
+        timeout: f64,
+        scope: Option<&Scope>,
+    ) -> PyResult<Source> {
+        let deadline = duration("timeout", timeout)?;
+        Ok(Request::new(service, body, scope).send_to_each(self.running()?, to, deadline))
+    }
+
     fn serve(&self, service: String) -> PyResult<Source> {
         service::serve(self.running()?.clone(), service)
     }

@@ -50,7 +50,14 @@ impl<T> Drop for Task<T> {
 impl Source {
     /// The stream is polled outside the runtime, so it must use no timers or sockets.
     pub(crate) fn stream(values: impl Stream<Item: Value> + Send + 'static) -> Source {
-        Source::new(values.map(|value| item(Ok(value))).boxed())
+        Source::try_stream(values.map(Ok))
+    }
+
+    /// As [`Source::stream`], but raises each error to the reader.
+    pub(crate) fn try_stream<V: Value>(
+        results: impl Stream<Item = PyResult<V>> + Send + 'static,
+    ) -> Source {
+        Source::new(results.map(item).boxed())
     }
 
     /// Runs a future until it ends or the source is closed.

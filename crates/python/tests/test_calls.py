@@ -150,6 +150,44 @@ def test_a_call_to_all_ends_at_its_deadline(observer):
     assert observer.call_all(observer.members, "wait", timeout=120) == {"observer": b"True"}
 
 
+async def test_a_call_to_each_yields_the_results_as_they_arrive(start):
+    a, b, c = [await start(name) for name in "abc"]
+    release = asyncio.Event()
+
+    async def stalled(call):
+        await release.wait()
+        return "late"
+
+    b.serve("get", stalled)
+    c.serve("get", lambda call: call.body)
+    results = a.call_each(["b", "c", "nobody"], "get", "early", timeout=3600)
+    name, error = await anext(results)
+    assert name == "nobody" and isinstance(error, headcount.UnknownMemberError)
+    assert await anext(results) == ("c", b"early")
+    release.set()
+    assert [result async for result in results] == [("b", b"late")]
+
+
+async def test_the_calls_to_each_go_on_after_their_stream_is_closed(start):
+    a, b = await start("a"), await start("b")
+    received = []
+    b.serve("put", lambda call: received.append(call.body))
+    a.call_each("b", "put", "value", timeout=3600).close()
+    await until(lambda: received == [b"value"])
+
+
+def test_a_call_to_each_works_in_a_thread_and_raises_once_the_node_stops(observer):
+    release = threading.Event()
+    observer.serve("echo", lambda call: call.body)
+    observer.serve("wait", lambda call: str(release.wait()))
+    assert list(observer.call_each("observer", "echo", "x", timeout=120)) == [("observer", b"x")]
+    results = observer.call_each("observer", "wait", timeout=3600)
+    observer.close(leave=False)
+    with pytest.raises(headcount.NotRunningError):
+        next(results)
+    release.set()
+
+
 async def test_stuck_calls_delay_no_other_service_and_further_ones_are_overloaded(start):
     a, b = await start("a"), await start("b")
     release, running = asyncio.Event(), []
@@ -169,15 +207,17 @@ async def test_stuck_calls_delay_no_other_service_and_further_ones_are_overloade
     assert await calls == [b""] * 200
 
 
-@pytest.mark.parametrize("to_all", [False, True])
-async def test_handlers_that_call_back_do_not_deadlock(start, to_all):
+@pytest.mark.parametrize("method", ["call", "call_all", "call_each"])
+async def test_handlers_that_call_back_do_not_deadlock(start, method):
     a, b = await start("a"), await start("b")
 
     def forward(node, peer):
         async def handler(call):
             if not call.body:
                 return "done"
-            if to_all:
+            if method == "call_each":
+                return (await anext(node.call_each(peer, "forward", call.body[1:], timeout=60)))[1]
+            if method == "call_all":
                 return (await node.call_all(peer, "forward", call.body[1:], timeout=60))[peer]
             return await node.call(peer, "forward", call.body[1:])
 

@@ -170,6 +170,17 @@ class BaseNode:
         check_tags(tags)
         return Stream(self._node.watch_assignment(tags), AssignmentChange)
 
+    def call_each(
+        self, members: Iterable[Member | str], service: str, body: Data = b"", *, timeout: float = 5.0
+    ) -> Stream[tuple[str, bytes | CallError]]:
+        """Call a service of several members like `call_all`, but yield each name and result as the result arrives.
+
+        The calls start at once. If you stop reading, the remaining calls go on until they are answered or `timeout`
+        passes. Reading raises `NotRunningError` if the node stops first.
+        """
+        results = self._node.call_each(set(to_names(members)), service, to_bytes(body), timeout, _scope.get())
+        return Stream(results, lambda result: result)
+
     def watch(self) -> Stream[Members]:
         """Follow the members: now, and after each change. A slow reader gets only the latest."""
         return Stream(self._node.watch(), self._convert)

@@ -5,22 +5,26 @@
 //! ```
 //!
 //! Type `KEY VALUE` to write, `KEY` to read, and Ctrl-D to shut down. The latest write wins, by the writers' clocks.
-//! While keys are being copied, a read can miss a value or return an older one.
+//! In a rolling restart, stop the next member only when the restarted one has printed that it has its keys.
 
 #![expect(clippy::print_stdout, reason = "it shows the outcome")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use headcount::ownership::Change;
-use headcount::{Builder, Member, Node, NodeError, Serving};
+use headcount::ownership::Assignment;
+use headcount::{Builder, Member, Name, Node, NodeError, Serving};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 const REPLICAS: usize = 2;
 const CALL_TIME: Duration = Duration::from_secs(1);
+const BATCH_BYTES: usize = 256 << 10;
+const BATCH_TIME: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 const SHUTDOWN_TIME: Duration = Duration::from_secs(30);
 
@@ -31,10 +35,43 @@ struct Entry {
     value: String,
 }
 
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Batch {
+    entries: Vec<(String, Entry)>,
+    /// Set in the last batch of a hand-over.
+    completes: Option<HandOver>,
+}
+
+/// Identifies a hand-over, so that an outdated one, or one to an earlier process, does not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct HandOver {
+    assignment_id: u64,
+    receiver_generation: u64,
+}
+
+impl HandOver {
+    fn new(assignment: &Assignment, receiver: &Member) -> HandOver {
+        HandOver { assignment_id: assignment.id(), receiver_generation: receiver.life().generation }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Lookup {
+    entry: Option<Entry>,
+    has_keys: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Cache {
     pub(crate) node: Node,
-    entries: Arc<Mutex<BTreeMap<String, Entry>>>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<String, Entry>,
+    /// The last complete hand-over from each member.
+    received: BTreeMap<Name, HandOver>,
 }
 
 fn is_cache(member: &Member) -> bool {
@@ -48,19 +85,19 @@ impl Cache {
     }
 
     pub(crate) async fn start(node: Node) -> Result<Cache, NodeError> {
-        let cache = Cache { node, entries: Arc::default() };
+        let cache = Cache { node, state: Arc::default() };
         let (writer, reader) = (cache.clone(), cache.clone());
         cache.node.try_serve("put", move |call| {
-            let stored = serde_json::from_slice(&call.body).map(|(key, entry)| {
-                writer.keep_latest(key, entry);
+            let stored = serde_json::from_slice(&call.body).map(|batch| {
+                writer.store(call.caller, batch);
                 writer.node.assignment(is_cache).id().to_string().into()
             });
             async { stored }
         });
         cache.node.try_serve("get", move |call| {
-            let entry =
-                serde_json::to_vec(&reader.entries().get(&*String::from_utf8_lossy(&call.body)));
-            async { entry.map(Into::into) }
+            let has_keys = reader.has_keys();
+            let entry = reader.state().entries.get(&*String::from_utf8_lossy(&call.body)).cloned();
+            async move { serde_json::to_vec(&Lookup { entry, has_keys }).map(Into::into) }
         });
         cache.node.ready().await?;
         cache.node.set_serving(Serving::Serving).await?;
@@ -68,89 +105,155 @@ impl Cache {
         Ok(cache)
     }
 
+    /// Whether every other member has handed over the keys of which this member is a replica.
+    pub(crate) fn has_keys(&self) -> bool {
+        let assignment = self.node.assignment(is_cache);
+        let Some(own) = assignment.members().find(|it| self.is_own(it)) else { return false };
+        let (expected, state) = (HandOver::new(&assignment, own), self.state());
+        assignment
+            .members()
+            .all(|it| self.is_own(it) || state.received.get(it.name()) == Some(&expected))
+    }
+
     /// Returns whether both replicas have the value. If not, one of them may have it.
     pub(crate) async fn put(&self, key: &str, value: &str) -> bool {
         let written = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (entry, assignment) =
-            (Entry { written, value: value.to_owned() }, self.node.assignment(is_cache));
-        self.copy(key, &entry, assignment.replicas(key, REPLICAS)).await.len() == REPLICAS
+        let entries = vec![(key.to_owned(), Entry { written, value: value.to_owned() })];
+        let request = serde_json::json!(Batch { entries, completes: None }).to_string();
+        let assignment = self.node.assignment(is_cache);
+        let replicas = assignment.replicas(key, REPLICAS);
+        let answers = self.node.call_all(replicas, "put", request, CALL_TIME).await;
+        answers.values().flatten().count() == REPLICAS
     }
 
+    /// Returns at the first answer of a replica that has its keys. Without one, returns the latest value of any replica.
     pub(crate) async fn get(&self, key: &str) -> Option<String> {
         let assignment = self.node.assignment(is_cache);
-        let answers = self
-            .node
-            .call_all(assignment.replicas(key, REPLICAS), "get", key.to_owned(), CALL_TIME)
-            .await;
-        let entries =
-            answers.values().flatten().filter_map(|it| serde_json::from_slice::<Entry>(it).ok());
-        entries.max().map(|entry| entry.value)
+        let replicas = assignment.replicas(key, REPLICAS);
+        let mut answers = self.node.call_each(replicas, "get", key.to_owned(), CALL_TIME);
+        let mut latest = None;
+        while let Some((name, answer)) = answers.next().await {
+            let lookup = answer.ok().and_then(|it| serde_json::from_slice::<Lookup>(&it).ok());
+            let Some(Lookup { entry, has_keys }) = lookup else { continue };
+            latest = latest.max(entry);
+            // A member that is recovering from a failure may not know yet that it has missed writes.
+            if has_keys && self.node.member(name.as_str()).is_some_and(|it| it.is_serving()) {
+                break;
+            }
+        }
+        latest.map(|entry| entry.value)
     }
 
     /// Takes no new keys, gives its own away, and lets the running calls finish.
     pub(crate) async fn shut_down(&self) -> Result<(), NodeError> {
         self.node.set_serving(Serving::Draining).await?;
+        let give_away = async {
+            // The assignment lags behind the change by a moment.
+            while self.node.assignment(is_cache).members().any(|it| self.is_own(it)) {
+                sleep(POLL_INTERVAL).await;
+            }
+            self.repair().await
+        };
         // Keys that are not given away in time still have their other replica.
-        let _ = timeout(SHUTDOWN_TIME, self.repair()).await;
+        let _ = timeout(SHUTDOWN_TIME, give_away).await;
         self.node.leave(Duration::from_secs(3)).await;
         self.node.shutdown().await;
         Ok(())
     }
 
     async fn follow_assignment(self) {
-        let mut changes = self.node.watch_assignment(is_cache);
+        let (mut changes, mut is_complete) = (self.node.watch_assignment(is_cache), true);
         loop {
-            match timeout(REPAIR_INTERVAL, changes.next()).await {
-                Ok(Some(change)) => self.hand_over(&change).await,
+            is_complete = match timeout(REPAIR_INTERVAL, changes.next()).await {
                 Ok(None) => return, // The node has stopped.
-                Err(_) => self.repair().await,
+                // Copying only to the new replicas is enough if the old ones have their keys.
+                Ok(Some(change)) if is_complete => {
+                    let new_replicas = |key: &str| change.new_replicas(key, REPLICAS);
+                    self.hand_over(&change.new, new_replicas).await.is_empty()
+                }
+                _ => self.repair().await,
+            };
+        }
+    }
+
+    /// Copies each key to all its replicas, because a copy can fail and a writer can use an outdated assignment. Then
+    /// drops the keys that belong to other members. Returns whether all members have confirmed their copies.
+    async fn repair(&self) -> bool {
+        let (assignment, copied) = (self.node.assignment(is_cache), self.state().entries.clone());
+        let unconfirmed =
+            self.hand_over(&assignment, |key| assignment.replicas(key, REPLICAS)).await;
+        // Members with different assignments could each drop a key because the other has it.
+        let is_current = self.node.assignment(is_cache).id() == assignment.id();
+        let is_elsewhere = |key: &str| {
+            let replicas = assignment.replicas(key, REPLICAS);
+            replicas.len() == REPLICAS
+                && replicas.iter().all(|it| !self.is_own(it) && !unconfirmed.contains(it.name()))
+        };
+        self.state().entries.retain(|key, entry| {
+            !(is_current && is_elsewhere(key) && copied.get(key) == Some(entry))
+        });
+        unconfirmed.is_empty()
+    }
+
+    /// Copies each key to its `receivers`, in batches. A member without keys to receive gets an empty batch, so that it
+    /// does not wait for any. Returns the members that have not confirmed all batches, or have another assignment.
+    async fn hand_over<'a>(
+        &self,
+        assignment: &Assignment,
+        receivers: impl Fn(&str) -> Vec<&'a Member>,
+    ) -> BTreeSet<Name> {
+        let mut shares: BTreeMap<&Name, Vec<(String, Entry)>> = BTreeMap::new();
+        for (key, entry) in &self.state().entries {
+            for receiver in receivers(key) {
+                shares.entry(receiver.name()).or_default().push((key.clone(), entry.clone()));
+            }
+        }
+        let mut transfers = JoinSet::new();
+        for member in assignment.members().filter(|it| !self.is_own(it)) {
+            let share = shares.remove(member.name()).unwrap_or_default();
+            let (cache, name, id) =
+                (self.clone(), member.name().clone(), HandOver::new(assignment, member));
+            transfers.spawn(async move { (!cache.send(&name, share, id).await).then_some(name) });
+        }
+        transfers.join_all().await.into_iter().flatten().collect()
+    }
+
+    /// Returns whether the member has confirmed all entries, and has the same assignment.
+    async fn send(&self, member: &Name, entries: Vec<(String, Entry)>, id: HandOver) -> bool {
+        let (mut entries, mut is_agreed) = (entries.into_iter().peekable(), true);
+        loop {
+            let (mut batch, mut bytes) = (Batch::default(), 0);
+            while let Some(entry) = entries.next_if(|_| bytes < BATCH_BYTES) {
+                bytes += serde_json::json!(entry).to_string().len();
+                batch.entries.push(entry);
+            }
+            batch.completes = entries.peek().is_none().then_some(id);
+            let request = serde_json::json!(batch).to_string();
+            let answer =
+                self.node.try_call_within(member.as_str(), "put", request, BATCH_TIME).await;
+            let Ok(assignment_id) = answer else { return false };
+            is_agreed &= assignment_id == id.assignment_id.to_string();
+            if batch.completes.is_some() {
+                return is_agreed;
             }
         }
     }
 
-    /// Copies each key to the members that have just become its replicas.
-    async fn hand_over(&self, change: &Change) {
-        for (key, entry) in self.snapshot() {
-            self.copy(&key, &entry, change.new_replicas(&key, REPLICAS)).await;
+    fn store(&self, sender: Option<Name>, batch: Batch) {
+        let mut state = self.state();
+        for (key, entry) in batch.entries {
+            let kept = state.entries.entry(key).or_default();
+            *kept = entry.max(std::mem::take(kept));
         }
+        state.received.extend(sender.zip(batch.completes));
     }
 
-    /// Copies each key to all its replicas, because a copy can fail and a writer can use an outdated assignment.
-    async fn repair(&self) {
-        for (key, entry) in self.snapshot() {
-            let assignment = self.node.assignment(is_cache);
-            let replicas = assignment.replicas(&key, REPLICAS);
-            let is_replica =
-                replicas.iter().any(|replica| replica.name().as_str() == self.node.name());
-            // Members with different assignments could each drop the key because the other has it.
-            let is_agreed = self.copy(&key, &entry, replicas).await == [assignment.id(); REPLICAS]
-                && self.node.assignment(is_cache).id() == assignment.id();
-            let mut entries = self.entries();
-            if is_agreed && !is_replica && entries.get(&key) == Some(&entry) {
-                entries.remove(&key);
-            }
-        }
+    fn is_own(&self, member: &Member) -> bool {
+        member.name().as_str() == self.node.name()
     }
 
-    /// Returns the assignment id of each member that has confirmed the copy.
-    async fn copy(&self, key: &str, entry: &Entry, members: Vec<&Member>) -> Vec<u64> {
-        let request = serde_json::json!([key, entry]).to_string();
-        let answers = self.node.call_all(members, "put", request, CALL_TIME).await;
-        answers.values().flatten().filter_map(|id| serde_json::from_slice(id).ok()).collect()
-    }
-
-    fn keep_latest(&self, key: String, entry: Entry) {
-        let mut entries = self.entries();
-        let kept = entries.entry(key).or_default();
-        *kept = entry.max(std::mem::take(kept));
-    }
-
-    fn snapshot(&self) -> BTreeMap<String, Entry> {
-        self.entries().clone()
-    }
-
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -162,6 +265,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let builder = Node::builder("cache").name(name).zone(zone).bind(bind).seeds(["127.0.0.1:7946"]);
     let cache = Cache::start(Cache::configure(builder).start().await?).await?;
+    let starting = cache.clone();
+    tokio::spawn(async move {
+        while !starting.has_keys() {
+            sleep(POLL_INTERVAL).await;
+        }
+        println!("{} has its keys", starting.node.name());
+    });
     // Blocking is harmless here, because the node runs on the other threads.
     for line in std::io::stdin().lines() {
         let line = line?;

@@ -54,34 +54,34 @@ fn listener(text: &str, default: SocketAddr) -> Result<String, String> {
 }
 
 /// Parses the address that a node listens on.
-pub fn bind(text: &str) -> Result<String, String> {
+pub(crate) fn bind(text: &str) -> Result<String, String> {
     listener(text, text::DEFAULT_BIND)
 }
 
 /// Parses the address of an HTTP listener. A missing host or port is that of `default`.
-pub fn address(text: &str, default: SocketAddr) -> Result<SocketAddr, String> {
+pub(crate) fn http_listener(text: &str, default: SocketAddr) -> Result<SocketAddr, String> {
     listener(text, default)?.parse().map_err(|_| {
         "has no IP address; write ip:port, ip or :port, for example 127.0.0.1:8000".to_owned()
     })
 }
 
 /// Parses the address of a web UI. The default is a free port on loopback.
-pub fn web_ui(text: &str) -> Result<SocketAddr, String> {
-    address(text, (Ipv4Addr::LOCALHOST, 0).into())
+pub fn address(text: &str) -> Result<SocketAddr, String> {
+    http_listener(text, (Ipv4Addr::LOCALHOST, 0).into())
 }
 
 /// Parses the address of `--observe`. The default is port 7948 on all addresses.
-pub fn observe(text: &str) -> Result<SocketAddr, String> {
-    address(text, (Ipv6Addr::UNSPECIFIED, OBSERVE_PORT).into())
+pub(crate) fn observe(text: &str) -> Result<SocketAddr, String> {
+    http_listener(text, (Ipv6Addr::UNSPECIFIED, OBSERVE_PORT).into())
 }
 
 /// Parses the address that a command connects to. The default is this port on loopback.
-pub fn server(text: &str, default_port: u16) -> Result<String, String> {
+pub(crate) fn server(text: &str, default_port: u16) -> Result<String, String> {
     host_port(&text::with_defaults(text, (Ipv4Addr::LOCALHOST, default_port).into())?)
 }
 
 /// Parses the address of `--node`.
-pub fn node(text: &str) -> Result<String, String> {
+pub(crate) fn node(text: &str) -> Result<String, String> {
     server(text, text::DEFAULT_PORT)
 }
 
@@ -91,7 +91,7 @@ pub fn host_port(text: &str) -> Result<String, String> {
 }
 
 /// Checks the command line of `--seed-command`.
-pub fn seed_command(text: &str) -> Result<String, String> {
+pub(crate) fn seed_command(text: &str) -> Result<String, String> {
     match text.trim() {
         "" => Err("is empty; write a shell command that prints seeds".to_owned()),
         _ => Ok(text.to_owned()),
@@ -155,8 +155,8 @@ mod tests {
         }
         assert!(boolean("maybe").is_err() && boolean("").is_err());
         let local = SocketAddr::from(([127, 0, 0, 1], 80));
-        assert_eq!(web_ui("localhost:80"), Ok(local));
-        assert_eq!(web_ui(" \"127.0.0.1:80\""), Ok(local));
+        assert_eq!(address("localhost:80"), Ok(local));
+        assert_eq!(address(" \"127.0.0.1:80\""), Ok(local));
         assert_eq!(duration("5S"), Ok(Duration::from_secs(5)));
         assert_eq!(duration("200MS"), Ok(Duration::from_millis(200)));
         assert_eq!(tag("role = api"), Ok(("role".to_owned(), "api".to_owned())));
@@ -172,8 +172,8 @@ mod tests {
             (bind("web-1"), "web-1:7946"),
             (shown(observe(":1")), "[::]:1"),
             (shown(observe("0.0.0.0")), "0.0.0.0:7948"),
-            (shown(web_ui(":1")), "127.0.0.1:1"),
-            (shown(web_ui("::1")), "[::1]:0"),
+            (shown(address(":1")), "127.0.0.1:1"),
+            (shown(address("::1")), "[::1]:0"),
             (node(":1"), "127.0.0.1:1"),
             (node("::1"), "[::1]:7946"),
         ] {

@@ -1,8 +1,7 @@
 //! Changes of the agent's member, of the cluster's parameters, and of who may be a member.
 
-use std::time::Duration;
-
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use headcount::config::Parameters;
 use serde::{Deserialize, Serialize};

@@ -138,7 +138,7 @@ fn next_steps() -> String {
 
 fn http(text: &str) -> Result<SocketAddr, String> {
     let problem = "is not a loopback address, and every client that reaches it could stop the nodes; use 127.0.0.1";
-    Some(input::web_ui(text)?).filter(|it| it.ip().is_loopback()).ok_or_else(|| problem.to_owned())
+    Some(input::address(text)?).filter(|it| it.ip().is_loopback()).ok_or_else(|| problem.to_owned())
 }
 
 fn nodes(text: &str) -> Result<usize, String> {

@@ -32,7 +32,7 @@ pub(crate) struct Args {
     node: NodeArgs,
 
     /// Loopback address of the web UI; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0", value_parser = input::web_ui)]
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0", value_parser = input::address)]
     http: SocketAddr,
 }
 

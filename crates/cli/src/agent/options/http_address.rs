@@ -17,7 +17,7 @@ impl HttpAddress {
     pub(super) fn parse(text: &str) -> Result<HttpAddress, String> {
         match text::clean(text) {
             off if off.eq_ignore_ascii_case("off") => Ok(HttpAddress::Off),
-            _ => input::address(text, DEFAULT_HTTP)
+            _ => input::http_listener(text, DEFAULT_HTTP)
                 .map(HttpAddress::At)
                 .map_err(|problem| format!("{problem}, or off")),
         }

@@ -136,9 +136,9 @@ impl Builder {
     ///
     /// With a subnet such as `10.2.0.0/24`, or an interface such as `interface:eth1`, the node advertises a matching
     /// address of its host, so all hosts can share the setting. Among several matches it prefers an interface that is
-    /// up, then IPv4, then the first address that the system lists. Until an address matches, the node does not contact
-    /// its seeds, is not ready, and reports a [problem](Node::problems). If [`Builder::bind`] names one address, that
-    /// address must match.
+    /// up, then IPv4, then the first address that the system lists. Until an address matches, the node neither contacts
+    /// nor answers members, is not ready, and reports a [problem](Node::problems). If [`Builder::bind`] names one
+    /// address, that address must match.
     ///
     /// By default, the node advertises its bind address. If the node is bound to all addresses, it advertises the first
     /// available address in this list:

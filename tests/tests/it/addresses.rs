@@ -210,6 +210,8 @@ fn an_agent_does_not_join_until_an_address_matches() {
         assert!(doctor.contains("no address of its host matches 10.99.0.32/27"), "{doctor}");
         let join = site.hosts[2].headcount(&["join", "10.99.0.1", "--agent", &agent.api()]);
         assert!(!join.status.success(), "{join:?}");
+        let join = site.hosts[0].headcount(&["join", OLD, "--agent", &site.peers[0].api()]);
+        assert!(!join.status.success(), "{join:?}");
         Agent::await_probes(&site.peers, 5);
         assert_eq!(request(&agent.api(), "GET", "/readyz", "").0, 503);
         assert_eq!(site.peers[0].members().len(), 2);

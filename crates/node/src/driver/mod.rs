@@ -127,17 +127,19 @@ impl<T: Transport> Driver<T> {
                 }
                 self.endpoint.accept().await
             };
+            // Any contact would tell the peer the placeholder that stands in for the advertised address.
+            let has_address = !self.address_watch.is_waiting();
             // The order never depends on chance, so that tests repeat themselves. The timer comes last,
             // because what is due fires after each of the others, too.
             let wake: Wake<T> = tokio::select! {
                 biased;
                 command = self.commands.recv() => Wake::Command(command),
-                Some(resolved) = self.seeds.next(), if !self.address_watch.is_waiting() => Wake::Seeds(resolved),
+                Some(resolved) = self.seeds.next(), if has_address => Wake::Seeds(resolved),
                 Some(input) = self.streams.next() => Wake::Stream(input),
                 Some(input) = self.wills.next() => Wake::Will(input),
                 Some(dial) = self.dials.recv() => Wake::Dial(dial),
-                accepted = accept => Wake::Connection(accepted),
-                () = self.endpoint.readable() => Wake::Datagrams,
+                accepted = accept, if has_address => Wake::Connection(accepted),
+                () = self.endpoint.readable(), if has_address => Wake::Datagrams,
                 () = timer.as_mut() => Wake::Timer,
             };
             match wake {
@@ -160,7 +162,7 @@ impl<T: Transport> Driver<T> {
                 Wake::Timer => {}
             }
             let due = self.tick_is_due();
-            if due {
+            if due && has_address {
                 // After a pause of this process, acks to earlier probes are still in the socket.
                 // Reading them before the tick avoids false suspicions.
                 self.drain_datagrams(&mut buffer);

@@ -50,6 +50,9 @@ fn agents_and_commands_wait_for_the_second_name_server() {
             [of_node, of_agent].map(|it| it.wait_with_output().expect("it ends"));
         assert!(of_node.status.success(), "{of_node:?}");
         // The agent was reached. Its protection against DNS rebinding refuses the name.
-        assert!(String::from_utf8_lossy(&of_agent.stderr).contains("403"), "{of_agent:?}");
+        assert!(
+            String::from_utf8_lossy(&of_agent.stderr).contains("no host name but"),
+            "{of_agent:?}"
+        );
     });
 }

@@ -221,7 +221,13 @@ impl Agent {
 /// An error that the agent itself reports.
 fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestError {
     let Ok(ErrorAnswer { mut error }) = serde_json::from_slice(body) else {
-        return no_answer(address, &format!("the server there is not a headcount agent: {status}"));
+        let cause = match status {
+            StatusCode::FORBIDDEN => {
+                "an agent accepts no host name but localhost, or this is another server"
+            }
+            _ => "the server there is not a headcount agent",
+        };
+        return no_answer(address, &format!("{cause}: {status}"));
     };
     // Here, commands help more than paths.
     let command = match error.code {

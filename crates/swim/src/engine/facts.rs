@@ -11,7 +11,7 @@ use crate::facts::members::Scope;
 use crate::facts::older;
 use crate::facts::settings::epoch_of;
 use crate::facts::source::FactsSource;
-use crate::ground::hosts::{is_other_host, is_session, other_hosts};
+use crate::ground::hosts::{foreign_agent_of, is_other_host, is_session, other_hosts};
 use crate::ground::streams::Role;
 
 /// The facts of a state file.
@@ -170,8 +170,13 @@ impl Engine {
             self.meet(now, peer, None, older::is_established(heartbeat));
         }
         self.ask_better_source(now, heartbeat);
-        // Members of release 0.1.4 send the hash of all facts in any case.
-        let own = if hash == self.facts.hash() { hash } else { self.facts_hash_for(Some(peer)) };
+        let own = match self.facts.has_merged(hash) {
+            true => hash,
+            false => self.facts_hash_for(Some(peer)),
+        };
+        // An agent has all the claims of which its session keeps only a few.
+        let (holder, holder_address) =
+            foreign_agent_of(&self.ground.table, peer).unwrap_or((peer, address));
         let (fetches, cx) = (&mut self.facts.fetches, &mut self.ground.at(now));
         if is_older && is_ahead {
             // An older member sends its settings in a table exchange.
@@ -179,7 +184,7 @@ impl Engine {
         } else if is_ahead && fetches.follows_epoch(cx, heartbeat.epoch)
             || fetches.follows_hash(cx, own, hash)
         {
-            fetches.begin(cx, peer, address);
+            fetches.begin(cx, holder, holder_address);
         }
     }
 
@@ -299,6 +304,9 @@ impl Engine {
             self.ground.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
         } else {
             self.record_source(now, heartbeat);
+            if self.own_scope() == Scope::Failures {
+                self.facts.fetches.merged_hash = page.settings_hash ^ page.members_hash;
+            }
         }
     }
 

@@ -30,6 +30,8 @@ const RUNNING_MAX: usize = 2;
 pub(crate) struct Fetches {
     /// Whether an established cluster has found this node, which has not taken that cluster's parameters yet.
     pub(crate) needs_parameters: bool,
+    /// In a session: the hash of all facts of the peer that it fetched from last.
+    pub(crate) merged_hash: u32,
     last_began: Option<Time>,
     /// The number of fetches since the last one that changed the facts or the epoch.
     fruitless: u32,

@@ -17,8 +17,8 @@ const BUCKETS: usize = 64;
 /// Which claims a node keeps. Two nodes compare their claims in the smaller of their scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
-    /// Failures, and the claims that have replaced them at this node. A session needs no other leaves: they serve only
-    /// to outrank the members of state files, and a session has no file.
+    /// Failures, and the claims that have replaced them at this node. This is the scope of a session. If a session
+    /// takes an outdated failure, it fetches the leave that outranks it.
     Failures,
     All,
 }

@@ -75,8 +75,14 @@ impl ClusterFacts {
         self.settings.hash() ^ self.members.hash(Scope::All)
     }
 
-    /// The same for a scope. That of the failures is never 0, which peers would ignore: a session that still lists the
-    /// last failure must notice that it is forgotten.
+    /// Whether this node has merged all facts with this hash. Members of release 0.1.4 send no other hash, not even to
+    /// a session.
+    pub(crate) fn has_merged(&self, hash: u32) -> bool {
+        hash == self.hash() || hash == self.fetches.merged_hash
+    }
+
+    /// The hash of the settings and of the claims in a scope. With [`Scope::Failures`] it is never 0, because peers
+    /// ignore that value, and a session would not notice that the last failure is forgotten.
     pub(crate) fn hash_of(&self, scope: Scope) -> u32 {
         match scope {
             Scope::Failures => (self.settings.hash() ^ self.members.hash(scope)) | 1,

@@ -1,6 +1,7 @@
 //! Tells independent peers from an agent's HTTP sessions, which share its process, its clock and its fate.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use headcount_state::{Attributes, MemberId, Summary, Table};
 
@@ -10,6 +11,13 @@ use crate::member::agent_of;
 /// Whether a member is the session of a known agent.
 pub(crate) fn is_session(table: &Table, member: &Attributes) -> bool {
     agent_of(member).is_some_and(|agent| table.get(MemberId::of(agent)).is_some())
+}
+
+/// The agent of a session and its address, if that agent is live and on another host.
+pub(crate) fn foreign_agent_of(table: &Table, session: MemberId) -> Option<(MemberId, SocketAddr)> {
+    let agent = table.get(MemberId::of(agent_of(table.get(session)?.attributes)?))?;
+    let is_foreign = agent.is_live() && is_other_host(table, agent.attributes);
+    is_foreign.then(|| (agent.id(), agent.attributes.address))
 }
 
 /// Whether a member is neither this node, nor a session, nor the agent of which this node is a session.

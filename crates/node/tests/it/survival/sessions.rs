@@ -79,6 +79,41 @@ async fn sessions_apply_a_forget_and_pass_it_on() {
     cluster.nodes().for_each(|node| assert_eq!(missing(node), names([]), "{}", node.name()));
 }
 
+/// The sessions have never seen the failure, so they lack the leave too.
+#[tokio::test(start_paused = true)]
+async fn a_forget_crosses_a_healed_partition_although_newer_sessions_announce_it() {
+    let mut cluster = Cluster::new(0);
+    for name in ["a", "b", "x"] {
+        cluster.add(name, |it| it.tombstone_ttl(SECOND * 10)).await;
+    }
+    sleep(SETTLE).await;
+    cluster.kill("x").await;
+    sleep(SETTLE * 20).await;
+    cluster.freeze("b").await;
+    cluster.node("a").forget(&["x"]).await.unwrap();
+    add_sessions(&mut cluster, 30, "a").await;
+    sleep(SETTLE).await;
+    cluster.thaw("b");
+    cluster.until(|| cluster.node("b").members().live_len() == 32).await;
+    sleep(SECOND * 3).await;
+    assert_eq!(missing(cluster.node("b")), names([]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ban_reaches_an_agent_through_a_chain_of_its_own_sessions() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::new(seed);
+        for name in ["a", "b"] {
+            cluster.add(name, |it| it).await;
+        }
+        add_sessions(&mut cluster, 60, "b").await;
+        sleep(SECOND * 10).await;
+        cluster.node("a").evict("x", DAY, "").await.unwrap();
+        sleep(SECOND * 10).await;
+        assert_eq!(bans(cluster.node("b")), names(["x"]), "seed {seed}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_agent_that_probes_only_its_sessions_catches_up() {
     for seed in 0..3 {

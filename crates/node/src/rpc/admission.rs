@@ -146,14 +146,25 @@ impl Slot {
         }
     }
 
+    /// For what does not affect admission. Cheaper than [`State::change_lane`], which every call would pay for.
+    fn with_lane<R>(&self, access: impl FnOnce(&mut LaneState) -> R) -> R {
+        let mut state = self.slots.lock();
+        let service = state.services.get_mut(&(self.lane.depth, Arc::clone(&self.lane.service)));
+        match service.and_then(|service| service.lanes.get_mut(&self.lane.peer)) {
+            Some(lane) => access(lane),
+            // A lane exists for as long as it has a slot.
+            None => access(&mut LaneState::default()),
+        }
+    }
+
     /// The number of slots that this request's lane holds.
     pub(crate) fn held_by_lane(&self) -> usize {
-        self.slots.lock().change_lane(&self.lane, |lane| lane.held)
+        self.with_lane(|lane| lane.held)
     }
 
     /// Records whether the request has timed out, and how long its answer took if a handler gave one.
     pub(crate) fn record_end(&self, is_stuck: bool, answer_time: Option<Duration>) {
-        self.slots.lock().change_lane(&self.lane, |lane| {
+        self.with_lane(|lane| {
             lane.is_stuck = is_stuck;
             if let Some(time) = answer_time {
                 lane.times.record_answer(time);
@@ -162,13 +173,13 @@ impl Slot {
     }
 
     pub(crate) fn record_connect(&self, time: Duration) {
-        self.slots.lock().change_lane(&self.lane, |lane| lane.times.record_connect(time));
+        self.with_lane(|lane| lane.times.record_connect(time));
     }
 
     /// The time that the request will probably take. Zero if the lane is stuck, because only a request that is sent
     /// can show that the lane has recovered.
     pub(crate) fn expected_time(&self, needs_connection: bool) -> Duration {
-        self.slots.lock().change_lane(&self.lane, |lane| match lane.is_stuck {
+        self.with_lane(|lane| match lane.is_stuck {
             true => Duration::ZERO,
             false => lane.times.expected(needs_connection),
         })
@@ -176,13 +187,13 @@ impl Slot {
 
     /// Whether the last request of this lane that ended has timed out.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.slots.lock().change_lane(&self.lane, |lane| lane.is_stuck)
+        self.with_lane(|lane| lane.is_stuck)
     }
 
     /// Permission to open a connection, to be held until the reply. It is the request's turn if no other one has opened
     /// a connection since its last try. So the turns slow down when handshakes keep the runtime busy.
     pub(crate) fn try_dial(&self, last_try: Option<Instant>, now: Instant) -> Option<Arc<()>> {
-        self.slots.lock().change_lane(&self.lane, |lane| {
+        self.with_lane(|lane| {
             if last_try < lane.last_dial && Arc::strong_count(&lane.dials) > DIALS_AT_ONCE {
                 return None;
             }
@@ -194,7 +205,7 @@ impl Slot {
     /// When the lane last sent a request that its peer had refused, or while it was stuck. Such requests queue for the
     /// lock, so a request that gives up delays no other.
     pub(crate) fn last_retry(&self, now: Instant) -> Arc<AsyncMutex<Instant>> {
-        self.slots.lock().change_lane(&self.lane, |lane| {
+        self.with_lane(|lane| {
             Arc::clone(lane.last_retry.get_or_insert_with(|| Arc::new(AsyncMutex::new(now))))
         })
     }

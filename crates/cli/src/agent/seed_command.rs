@@ -1,6 +1,7 @@
 //! `--seed-command`: a shell command that prints seeds.
 
 use std::io;
+use std::pin::pin;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,6 +24,9 @@ const PAUSE_MIN: Duration = Duration::from_secs(3);
 
 /// Cloud APIs limit the requests of a whole account, and every member of a fleet runs the command.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The output is read for this time after the exit. A process that the command leaves behind keeps the pipe open.
+const OUTPUT_TIME: Duration = Duration::from_secs(1);
 
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
@@ -82,16 +86,23 @@ impl SeedCommand {
             .map_err(|error| format!("cannot start, because {SHELL} does not run: {error}"))?;
         *self.group() = child.group();
         let _guard = self.kill_on_drop();
-        // Reads to the end of the output, not just to the exit, because half an address may be another address.
         let mut output = Vec::new();
-        while let Some(chunk) = chunks.recv().await {
-            output.extend(chunk);
-            if output.len() > OUTPUT_BYTES_MAX {
-                return Err(format!("printed more than {} KiB", OUTPUT_BYTES_MAX / 1024));
+        let exit = {
+            let mut reading = pin!(read_all(&mut chunks, &mut output));
+            tokio::select! {
+                read = &mut reading => {
+                    read?;
+                    child.ended().await
+                }
+                exit = child.ended() => {
+                    timeout(OUTPUT_TIME, reading).await.unwrap_or(Ok(()))?;
+                    exit
+                }
             }
-        }
-        let exit = child.ended().await.map_err(|error| format!("failed: {error}"))?;
-        let output = String::from_utf8_lossy(&output);
+        };
+        let exit = exit.map_err(|error| format!("failed: {error}"))?;
+        // Output that is no text counts as empty, so that the exit status is reported.
+        let output = text::decode(&output[..], OUTPUT_BYTES_MAX as u64).unwrap_or_default();
         let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
         let failure = match exit.failure() {
             Some(failure) => failure,
@@ -104,6 +115,19 @@ impl SeedCommand {
             None => Err(failure),
         }
     }
+}
+
+async fn read_all(
+    chunks: &mut mpsc::UnboundedReceiver<Vec<u8>>,
+    output: &mut Vec<u8>,
+) -> Result<(), String> {
+    while let Some(chunk) = chunks.recv().await {
+        output.extend(chunk);
+        if output.len() > OUTPUT_BYTES_MAX {
+            return Err(format!("printed more than {} KiB", OUTPUT_BYTES_MAX / 1024));
+        }
+    }
+    Ok(())
 }
 
 impl Discovery for SeedCommand {
@@ -143,8 +167,12 @@ mod tests {
     async fn the_whole_output_is_read_like_a_seed_file() {
         let seeds = find("printf 'a:1\\tb, c # none\\n'; cat; echo noise >&2").await;
         assert_eq!(seeds.expect("seeds"), ["a:1", "b", "c"]);
-        let many = find("yes 10.0.0.1 | head -n 50000 &").await.expect("seeds");
+        let many = find("yes 10.0.0.1 | head -n 50000").await.expect("seeds");
         assert_eq!(many, vec!["10.0.0.1"; 50_000]);
+        for line in [r"printf '\357\273\277a\r\n'", r"printf '\377\376a\0'", "sleep 3600 & echo a"]
+        {
+            assert_eq!(find(line).await.expect(line), ["a"]);
+        }
     }
 
     #[tokio::test]
@@ -168,7 +196,7 @@ mod tests {
         let made = Command::new("mkfifo").arg(&path).status().await;
         assert!(made.expect("mkfifo runs").success());
         let mut pipe = pipe::OpenOptions::new().open_receiver(&path).expect("a pipe");
-        let line = format!("{{ echo >&3; sleep 3600; }} 3>'{}' &", path.display());
+        let line = format!("{{ echo >&3; sleep 3600; }} 3>'{}' & wait", path.display());
         let run = tokio::spawn(async move { find(&line).await });
         pipe.read_u8().await.expect("the child has started");
         tokio::time::pause();

@@ -18,6 +18,9 @@ use crate::random::random;
 /// The timeout of a source for which the start waits.
 const FIND_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A node uses at most this many seeds of one source. Each name costs a lookup, and a problem if it does not resolve.
+const SEEDS_MAX: usize = 1_024;
+
 type Found<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<String>>> + Send + 'a>>;
 
 /// [`Discovery`] as an object.
@@ -105,7 +108,8 @@ impl Source {
         let limit = self.schedule.background_timeout.unwrap_or(FIND_TIMEOUT);
         let problem = match timeout(limit, self.discovery.find_boxed()).await {
             Ok(Ok(seeds)) => {
-                let valid: Vec<_> = seeds.iter().filter_map(|seed| with_port(seed).ok()).collect();
+                let valid: Vec<_> =
+                    seeds.iter().filter_map(|seed| with_port(seed).ok()).take(SEEDS_MAX).collect();
                 if !valid.is_empty() {
                     self.seeds = valid;
                 }
@@ -117,7 +121,11 @@ impl Source {
         self.was_asked = true;
         self.problem = problem.map(|error| {
             let message = format!("this node keeps the seeds that it has: {error}");
-            Problem::new("seed_source", message, "check the seed file or the source")
+            Problem::new(
+                "seed_source",
+                message,
+                "check the seed file, the seed command or the source",
+            )
         });
     }
 }
@@ -147,6 +155,14 @@ mod tests {
         file.close().expect("removed");
         source.refresh().await;
         assert_eq!(source.seeds, ["c:7946", "d:9"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_seeds_of_a_long_list_are_used() {
+        let (mut source, seeds) = api(Schedule::default(), Duration::ZERO);
+        *seeds.lock().unwrap() = (0..20_000).map(|number| format!("n{number}")).collect();
+        source.refresh().await;
+        assert_eq!(source.seeds.len(), SEEDS_MAX);
     }
 
     const SECOND: Duration = Duration::from_secs(1);

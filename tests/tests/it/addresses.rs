@@ -220,3 +220,17 @@ fn an_agent_does_not_join_until_an_address_matches() {
         eventually("all is well", || agent.get("/v1/health")["problems"] == json!([]));
     });
 }
+
+#[test]
+fn the_only_seed_starts_the_cluster_when_its_address_appears() {
+    check("the_only_seed_starts_the_cluster_when_its_address_appears", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let mut command = host.command(program());
+        command.args(["agent", "--plain", "--http", "off", "--advertise", "10.99.0.32/27"]);
+        command.args(["--seed", NEW, "--socket"]).arg(sockets.path().join("c"));
+        let agent = Agent::spawn("c", command);
+        host.shell(&format!("ip address add {NEW}/24 dev eth0"));
+        eventually("it is ready", || request(&agent.api(), "GET", "/readyz", "").0 == 200);
+    });
+}

@@ -26,6 +26,10 @@ const FAILING_MAX: usize = 1_024;
 /// The search keeps at most this many attempts open. Each needs a file descriptor.
 const ATTEMPTS_MAX: usize = 256;
 
+/// A seed that has sent no further frame for this time does not keep the search from widening. The path may drop large
+/// packets.
+const STALL_TIME: Duration = Duration::from_millis(400);
+
 /// A seed counts as this node itself once this many connections in a row have led here. A load balancer with one other
 /// member behind it does that once in 256 times.
 const SELF_ANSWERS: u32 = 8;
@@ -54,6 +58,8 @@ pub(crate) struct JoinAttempts {
     first_peer: Option<Instant>,
     /// A seed has refused this node.
     refused: bool,
+    /// The only seed, if it is an IP address. This node begins a cluster if that becomes its own address.
+    only_seed: Option<SocketAddr>,
     /// This node begins a cluster if its seeds all lead to itself.
     may_found: bool,
     /// For how long it looks for the peers of its last run before that. `None`: it knows of none.
@@ -70,8 +76,8 @@ struct Attempt {
     /// The seed has accepted the connection, so its table may be on the way.
     is_connected: bool,
     stream: Option<StreamId>,
-    /// A frame has arrived, so the seed is a node and no other server.
-    is_answered: bool,
+    /// When the last frame arrived. A frame shows that the seed is a node and no other server.
+    last_frame: Option<Instant>,
     waiting: Vec<UnboundedSender<SeedAnswer>>,
 }
 
@@ -95,11 +101,16 @@ impl JoinAttempts {
             let_in: false,
             first_peer: None,
             refused: false,
+            only_seed: None,
             may_found: false,
             old_peers_time: None,
             alone_at: None,
             alone: None,
         }
+    }
+
+    pub(crate) fn set_only_seed(&mut self, seed: Option<SocketAddr>) {
+        self.only_seed = seed;
     }
 
     pub(crate) fn set_may_found(&mut self, may_found: bool) {
@@ -181,6 +192,9 @@ impl JoinAttempts {
 
     pub(crate) fn set_advertised(&mut self, address: SocketAddr) {
         self.own[1] = address;
+        if !self.joined && self.only_seed.is_some_and(|seed| self.is_self(seed)) {
+            self.has_no_other_seeds();
+        }
     }
 
     /// Whether `seed` is an address of this node.
@@ -232,7 +246,8 @@ impl JoinAttempts {
         now: Instant,
         members: impl Iterator<Item = SocketAddr>,
     ) -> BTreeSet<SocketAddr> {
-        let is_answered = self.open.values().any(|attempt| attempt.is_answered);
+        let mut last_frames = self.open.values().filter_map(|attempt| attempt.last_frame);
+        let is_answered = last_frames.any(|arrival| now < arrival + STALL_TIME);
         let room = ATTEMPTS_MAX - self.extra_streams();
         let mut seeds = self.search.take(now, room, is_answered, members);
         seeds.retain(|seed| self.begin(*seed, None));
@@ -261,7 +276,7 @@ impl JoinAttempts {
             until,
             is_connected: false,
             stream: None,
-            is_answered: false,
+            last_frame: None,
             waiting: Vec::new(),
         });
         attempt.waiting.retain(|waiting| !waiting.is_closed());
@@ -278,9 +293,9 @@ impl JoinAttempts {
 
     /// A frame has arrived on this stream.
     pub(crate) fn answered(&mut self, id: StreamId) {
-        self.open
-            .values_mut()
-            .for_each(|attempt| attempt.is_answered |= attempt.stream == Some(id));
+        if let Some(attempt) = self.open.values_mut().find(|attempt| attempt.stream == Some(id)) {
+            attempt.last_frame = Some(Instant::now());
+        }
     }
 
     /// A stream to this address has opened.
@@ -382,6 +397,26 @@ mod tests {
 
     fn join_attempts() -> JoinAttempts {
         JoinAttempts::new(at("0.0.0.0:7"), at("10.0.0.1:7"), Duration::from_secs(5), 0)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_seed_that_stalls_after_a_frame_holds_the_search_only_briefly() {
+        let mut attempts = join_attempts();
+        let all: Vec<SocketAddr> = (1..=99).map(|port| at(&format!("10.0.0.2:{port}"))).collect();
+        let (fresh, configured) = (all.clone(), all.clone());
+        attempts.update_search(ResolvedSeeds {
+            all,
+            configured,
+            fresh,
+            unresolved: Vec::new(),
+            complete: true,
+        });
+        let first = attempts.begin_next(Instant::now(), std::iter::empty());
+        attempts.open.values_mut().for_each(|attempt| attempt.last_frame = Some(Instant::now()));
+        let after = |millis| Instant::now() + Duration::from_millis(millis);
+        let later =
+            [250, 500].map(|millis| attempts.begin_next(after(millis), std::iter::empty()).len());
+        assert_eq!((first.len(), later), (3, [0, 12]));
     }
 
     #[tokio::test]

@@ -23,8 +23,8 @@ const WAVE_GROWTH: usize = 4;
 /// The time between two waves. A seed on the same continent answers sooner.
 const WAVE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The search ends when this many addresses that no member advertises have admitted the node. Behind NAT, or with
-/// two IP families, every address may lead to the same cluster without being a member's.
+/// An alias is a seed address that admits the node, but that no member advertises. Behind NAT, or with two IP families,
+/// all addresses may be aliases of one cluster. So the search ends after this many.
 const ALIASES_MAX: usize = 3;
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl SeedSearch {
         }
     }
 
-    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed has begun to answer an open attempt.
+    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed is answering an open attempt.
     pub(super) fn take(
         &mut self,
         now: Instant,

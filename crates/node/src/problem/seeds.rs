@@ -133,7 +133,7 @@ pub(crate) fn slow_seed(seed: &str) -> Problem {
 
 pub(crate) fn seed_is_itself() -> Problem {
     let message = "all seeds are this node itself";
-    let remedy = "add another member as a seed, or remove all seeds to start the cluster here";
+    let remedy = "add another member as a seed; to start the cluster here, remove all seeds or set --bootstrap-expect 1";
     Problem::public("seed_is_itself", message, remedy)
 }
 

@@ -1,5 +1,6 @@
 //! Connects the parts of a node, and spawns its tasks.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -172,8 +173,8 @@ impl Prepared {
         let (timeout, random_seed) = (limits.dial + limits.total, self.instance.as_u64());
         let mut attempts = JoinAttempts::new(self.bound, self.address, timeout, random_seed);
         let is_self = |seed: &String| seed.parse().is_ok_and(|seed| attempts.is_self(seed));
-        // A source may list others later.
-        let has_no_seeds = self.seeds.sources.is_empty() && self.seeds.all().iter().all(is_self);
+        let others: BTreeSet<String> =
+            self.seeds.all().into_iter().filter(|it| !is_self(it)).collect();
         let old_peers = self.saved.peers.iter().filter(|peer| !attempts.is_self(**peer));
         let old_peers: Vec<SocketAddr> = old_peers.copied().collect();
         attempts.set_may_found(self.settings.bootstrap_expect == 1);
@@ -182,8 +183,13 @@ impl Prepared {
         } else {
             attempts.look_for_old_peers(period * OLD_PEERS_PERIODS, problems.reporter());
         }
-        if has_no_seeds {
-            attempts.has_no_other_seeds();
+        // A source may list other seeds later.
+        if self.seeds.sources.is_empty() {
+            match Vec::from_iter(&others)[..] {
+                [] => attempts.has_no_other_seeds(),
+                [seed] => attempts.set_only_seed(seed.parse().ok()),
+                _ => {}
+            }
         }
         self.seeds.old_peers = old_peers;
         attempts

@@ -16,6 +16,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 use tokio::time::Instant;
 
 use crate::rpc::answer_times::AnswerTimes;
+use crate::rpc::progress::{Progress, Stage};
 
 /// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane gets up to 2/3 of the
 /// slots, and one service or peer up to 8/9.
@@ -92,6 +93,8 @@ struct LaneState {
     /// The last request that ended has timed out.
     is_stuck: bool,
     times: AnswerTimes,
+    /// For each [`Stage`].
+    progress: [Progress; 2],
 }
 
 /// Weighs the slots that are held by a request's lane, service and peer.
@@ -168,12 +171,20 @@ impl Slot {
             lane.is_stuck = is_stuck;
             if let Some(time) = answer_time {
                 lane.times.record_answer(time);
+                lane.progress[Stage::Answer as usize].completed += 1;
             }
         });
     }
 
     pub(crate) fn record_connect(&self, time: Duration) {
-        self.with_lane(|lane| lane.times.record_connect(time));
+        self.with_lane(|lane| {
+            lane.times.record_connect(time);
+            lane.progress[Stage::Connection as usize].completed += 1;
+        });
+    }
+
+    pub(crate) fn progress<R>(&self, stage: Stage, read: impl FnOnce(&Progress) -> R) -> R {
+        self.with_lane(|lane| read(&lane.progress[stage as usize]))
     }
 
     /// The time that the request will probably take. Zero if the lane is stuck, because only a request that is sent

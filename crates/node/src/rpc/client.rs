@@ -220,6 +220,7 @@ impl Requester {
             dials: self.dials.downgrade(),
             predecessor: None,
             has_impatient_callers: false,
+            idle_share: class.idle_max() / 2 / self.shared.members().len().max(1),
         }
     }
 

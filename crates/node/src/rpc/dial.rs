@@ -15,6 +15,10 @@ use crate::rpc::turn::Turn;
 /// together, and their successors must leave the slots to the calls.
 const SUCCESSORS_MAX: usize = 16;
 
+/// At most this many connections to one member stay idle for callers that cannot wait for a handshake. With only one,
+/// each peak of their load would fail.
+const IDLE_FOR_IMPATIENT_MAX: usize = 8;
+
 /// A request that needs a new connection.
 #[derive(Debug)]
 pub(crate) struct Dial {
@@ -37,15 +41,27 @@ pub(crate) struct Upkeep {
     pub(crate) predecessor: Option<Arc<Notify>>,
     /// The call for which this connection, or the first of its predecessors, was opened gave up before its answer.
     pub(crate) has_impatient_callers: bool,
+    /// If every member keeps this many idle connections to the member, half of its room for them stays free.
+    pub(crate) idle_share: usize,
 }
 
 impl Upkeep {
+    /// The number of connections to the member that may stay idle.
+    pub(crate) fn idle_max(&self) -> usize {
+        if self.has_impatient_callers {
+            self.idle_share.clamp(1, IDLE_FOR_IMPATIENT_MAX)
+        } else {
+            1
+        }
+    }
+
     /// Orders a connection that notifies `replaced` once it can carry calls. Returns false if there is no room.
     pub(crate) fn open_successor(&self, to: Destination, replaced: &Arc<Notify>) -> bool {
         let lane = Lane { service: PING_SERVICE.into(), peer: Some(self.member), depth: 0 };
         let slot = self.slots.try_take(lane, 1).filter(|it| it.held_by_lane() <= SUCCESSORS_MAX);
         let (Some(slot), Some(dials)) = (slot, self.dials.upgrade()) else { return false };
-        let (turn, ..) = Turn::new(self.ping.clone(), Arc::new(slot));
+        let (mut turn, ..) = Turn::new(self.ping.clone(), Arc::new(slot));
+        turn.is_ping = true;
         let upkeep = Upkeep { predecessor: Some(Arc::clone(replaced)), ..self.clone() };
         dials.send(Dial { to, turn, upkeep: Some(upkeep) }).is_ok()
     }

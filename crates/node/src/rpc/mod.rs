@@ -7,6 +7,7 @@ pub(crate) mod client;
 pub(crate) mod dial;
 pub(crate) mod in_flight;
 pub(crate) mod pool;
+pub(crate) mod progress;
 pub(crate) mod request;
 pub(crate) mod service;
 pub(crate) mod turn;

@@ -27,13 +27,9 @@ pub(crate) const REPLACEMENT_AGE: Duration = Duration::from_secs(20);
 /// The other side closes a connection after this time. It is longer, so that no request meets a closed connection.
 pub(crate) const ANSWERER_TIME: Duration = Duration::from_secs(60);
 
-/// Of the connections to one member that are idle for this time, only one stays open. So a burst does not occupy the
+/// Of the connections to one member that are idle for this time, only a few stay open. So a burst does not occupy the
 /// member's room for the connections of other callers.
 const SURPLUS_TIME: Duration = Duration::from_secs(2);
-
-/// This many stay open instead if their callers cannot wait for a handshake. Each peak of their load would fail
-/// otherwise.
-const IDLE_FOR_IMPATIENT_MAX: usize = 8;
 
 /// What a connection leads to. The connections to a process that has restarted are never used again, even if its host
 /// could not close them.
@@ -97,19 +93,19 @@ impl Kept {
 }
 
 impl Offer {
-    /// Waits for the next request. `None` if the connection is to be closed: once it has `retired`, or to make `room`.
+    /// Waits for the next request. `None` if the connection is to be closed: once it has `retired`, to make `room`, or
+    /// because more than `idle_max` are idle.
     pub(crate) async fn next_turn<S>(
         mut self,
         connection: &mut Connection<S>,
         retired: impl Future<Output = ()>,
         room: &Notify,
-        has_impatient_callers: bool,
+        idle_max: usize,
     ) -> Option<Turn>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let (kept, to) = (self.kept.clone(), self.to);
-        let idle_max = if has_impatient_callers { IDLE_FOR_IMPATIENT_MAX } else { 1 };
         let is_surplus = async {
             sleep(SURPLUS_TIME).await;
             if kept.lock().get(&to).is_none_or(|idle| idle.len() <= idle_max) {

@@ -21,6 +21,8 @@ pub(crate) struct Turn {
     /// Shared with the caller, so that a request counts as in flight until both are done with it.
     pub(crate) slot: Arc<Slot>,
     pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
+    /// The request only keeps its connection open, and no caller waits for it.
+    pub(crate) is_ping: bool,
     claim: Claim,
 }
 
@@ -39,7 +41,7 @@ impl Turn {
     /// Also returns the caller's side.
     pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Turn, Claim, Answer) {
         let ((reply, answer), claim) = (oneshot::channel(), Claim::default());
-        (Turn { request, slot, reply, claim: claim.clone() }, claim, answer)
+        (Turn { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)
     }
 
     /// Returns false if the caller has given up. The request must not be sent then.

@@ -1,5 +1,6 @@
 //! The tasks of the connections that carry this node's requests.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::rpc::dial::{Dial, Upkeep};
 use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
+use crate::rpc::progress::Stage;
 use crate::rpc::request::{self, Reply, end_of_error, timed_out};
 use crate::rpc::turn::Turn;
 use crate::streams::faults::Outcome;
@@ -65,10 +67,15 @@ impl Outgoing {
     {
         let (Dial { to, mut turn, upkeep }, began) = (dial, Instant::now());
         let is_call = upkeep.is_some();
+        // A call's connection goes on opening, or callers with short deadlines would never get one.
+        let grace = async {
+            if is_call {
+                pending().await
+            }
+        };
         let connected = tokio::select! {
             biased;
-            // A call's connection opens in any case, or callers with short deadlines would never get one.
-            () = turn.reply.closed(), if !is_call => return,
+            () = abandoned(&mut turn, Stage::Connection, grace) => return,
             connected = connect => connected,
         };
         let connect_time = began.elapsed();
@@ -83,7 +90,7 @@ impl Outgoing {
         turn.slot.record_connect(connect_time);
         if !turn.claim() {
             let Some(upkeep) = &upkeep else { return };
-            turn.request = upkeep.ping.clone();
+            (turn.request, turn.is_ping) = (upkeep.ping.clone(), true);
         }
         let mut carrier = Carrier {
             outgoing: self,
@@ -113,6 +120,18 @@ impl Outgoing {
     }
 }
 
+/// Resolves when the caller has given up, and the request has had its `grace` if it may go on.
+async fn abandoned(turn: &mut Turn, stage: Stage, grace: impl Future<Output = ()>) {
+    if turn.is_ping {
+        return grace.await;
+    }
+    let completed = turn.slot.progress(stage, |it| it.completed);
+    turn.reply.closed().await;
+    if let Some(_permission) = turn.slot.progress(stage, |it| it.try_go_on(completed)) {
+        grace.await;
+    }
+}
+
 impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
     /// Passes on the reply to the first call, and carries further calls.
     async fn carry_calls(
@@ -134,8 +153,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
             turn = loop {
                 let end = self.opened + CALLER_TIME;
                 let retired = async { _ = timeout_at(end, replaced.notified()).await };
-                let (room, is_impatient) = (&self.outgoing.room, upkeep.has_impatient_callers);
-                match offer.next_turn(&mut self.connection, retired, room, is_impatient).await {
+                let (room, idle_max) = (&self.outgoing.room, upkeep.idle_max());
+                match offer.next_turn(&mut self.connection, retired, room, idle_max).await {
                     Some(next) if next.claim() => break next,
                     Some(_withdrawn) => offer = self.outgoing.kept.offer(self.to, self.is_promised),
                     None => return,
@@ -152,17 +171,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
     /// Sends a request, reads its reply, and tells the request's lane how that went.
     async fn ask(&mut self, turn: &mut Turn) -> Result<Reply, Unanswered> {
         let (sent, limit) = (Instant::now(), self.outgoing.limit);
-        let abandoned = async {
-            turn.reply.closed().await;
-            sleep(self.late_answer_time).await;
-        };
+        let (request, late_answer_time) = (turn.request.clone(), self.late_answer_time);
+        let grace = async { sleep(late_answer_time).await };
         let answer = tokio::select! {
             biased;
-            answer = timeout(limit, request::ask(&mut self.connection, &turn.request)) => match answer {
+            answer = timeout(limit, request::ask(&mut self.connection, &request)) => match answer {
                 Ok(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
                 Err(_) => Err(Unanswered::TimedOut),
             },
-            () = abandoned => Err(Unanswered::Abandoned),
+            () = abandoned(turn, Stage::Answer, grace) => Err(Unanswered::Abandoned),
         };
         self.is_promised = matches!(answer, Ok((_, true)));
         let (reply, time) = (answer.map(|(reply, _)| reply), sent.elapsed());

@@ -174,7 +174,7 @@ async fn calls_at_random_times_rarely_lack_a_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn abandoned_calls_count_towards_the_calls_in_flight() {
+async fn abandoned_calls_stay_within_the_limit_and_delay_no_other_service() {
     let cluster = regions(&["caller"], ROUND_TRIP).await;
     let (server, caller) = (cluster.node("server"), cluster.node("caller"));
     let runs = Arc::new(AtomicUsize::new(0));
@@ -186,7 +186,7 @@ async fn abandoned_calls_count_towards_the_calls_in_flight() {
     server.serve("other", async |body| body);
     offer(caller, 1_000, 1, SECOND * 6 / 10).await;
     sleep(SECOND).await;
-    assert_eq!((runs.load(Ordering::Relaxed), server.stats().calls.refused), (128, 0));
+    assert_eq!(runs.load(Ordering::Relaxed), 128);
     let other = caller.try_call_within("server", "other", "", ROUND_TRIP * 3 + SECOND / 50).await;
     other.expect("it waits for nothing but its connection");
 }

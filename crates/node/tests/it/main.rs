@@ -1,5 +1,6 @@
 //! Nodes on sockets and in memory, through the public API.
 
+mod abandoned_calls;
 mod cache;
 mod call_all;
 mod calls;

@@ -171,7 +171,17 @@ impl Requester {
             pending.wait_for_room(slot.granted()).await?;
             // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
             if slot.is_stuck() {
-                pending.wait_for_room(self.retry_turn(&slot)).await?;
+                let mut has_turn = false;
+                let turn = async {
+                    self.retry_turn(&slot).await;
+                    has_turn = true;
+                };
+                // In a long queue, each request gets its turn at its deadline. It must still open a connection, or the
+                // lane would never notice that the member is back.
+                match pending.wait_for_room(turn).await {
+                    Err(error) if !has_turn => return Err(error),
+                    _ => pending.is_waiting = false,
+                }
             }
         }
         let slot = Arc::new(slot);
@@ -285,7 +295,11 @@ impl Pending<'_> {
     /// Sheds a request that has waited for so long that its answer would come too late. Its slot then goes to a
     /// younger request.
     fn check_time_left(&mut self, slot: &Slot, needs_connection: bool) -> Result<(), CallError> {
-        if self.has_waited && self.elapsed() + slot.expected_time(needs_connection) > self.limit {
+        if !self.has_waited {
+            return Ok(());
+        }
+        let expected = slot.expected_time(needs_connection);
+        if !expected.is_zero() && self.elapsed() + expected > self.limit {
             self.is_waiting = true;
             return Err(self.overloaded());
         }

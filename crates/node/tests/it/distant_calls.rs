@@ -76,6 +76,21 @@ async fn overload_sheds_the_excess_and_ends_with_the_load() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn calls_succeed_again_after_a_cut_during_an_overload() {
+    let cluster = regions(&["caller"], ROUND_TRIP).await;
+    let (caller, deadline) = (cluster.node("caller"), SECOND * 3 / 10);
+    offer(caller, CAPACITY * 2, 2, deadline).await;
+    cluster.cut(["caller"], ["server"]);
+    offer(caller, CAPACITY * 2, 2, deadline).await;
+    cluster.heal();
+    cluster.delay(ROUND_TRIP / 2, ["caller", "server"], ["caller", "server"]);
+    offer(caller, CAPACITY * 2, 4, deadline).await;
+    let errors = offer(caller, CAPACITY * 2, 1, deadline).await.await.unwrap();
+    let answered = CAPACITY * 2 - errors.len() as u32;
+    assert!(answered >= CAPACITY * 8 / 10, "{answered} in a second");
+}
+
 /// At full capacity the member has no room for successors, so the connections retire after 30 s.
 #[tokio::test(start_paused = true)]
 async fn connections_that_retire_during_an_overload_are_opened_again() {

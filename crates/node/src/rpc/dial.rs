@@ -39,7 +39,7 @@ pub(crate) struct Upkeep {
     pub(crate) dials: mpsc::WeakUnboundedSender<Dial>,
     /// Tells the connection that this one replaces to close.
     pub(crate) predecessor: Option<Arc<Notify>>,
-    /// The call for which this connection, or the first of its predecessors, was opened gave up before its answer.
+    /// The caller that opened this connection could not wait for the handshake and the answer. Successors inherit this.
     pub(crate) has_impatient_callers: bool,
     /// If every member keeps this many idle connections to the member, half of its room for them stays free.
     pub(crate) idle_share: usize,

@@ -22,22 +22,23 @@ const SESSION_HOST: usize = 10;
 /// Once the record of the missing member has expired, only the list of missing members has it.
 const TOMBSTONE_TTL_S: f64 = 2.0;
 
+/// When the seeds are upgraded.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "release-tests"), expect(dead_code))]
-enum Order {
-    SeedsFirst,
-    SeedsLast,
-    /// The seeds first, in one batch. They meet each other before they meet the cluster.
-    SeedsTogether,
+enum SeedOrder {
+    First,
+    Last,
+    /// First, and in one batch. The seeds meet each other before they meet the cluster.
+    Together,
 }
 
-impl Order {
+impl SeedOrder {
     fn batches(self) -> Vec<Vec<usize>> {
         let singly = |first| (first..AGENTS).map(|index| vec![index]);
         match self {
-            Order::SeedsFirst => singly(0).collect(),
-            Order::SeedsLast => singly(0).rev().collect(),
-            Order::SeedsTogether => {
+            SeedOrder::First => singly(0).collect(),
+            SeedOrder::Last => singly(0).rev().collect(),
+            SeedOrder::Together => {
                 [(0..SEEDS).collect()].into_iter().chain(singly(SEEDS)).collect()
             }
         }
@@ -135,7 +136,7 @@ fn has_facts(agent: &Agent) -> bool {
         && agent.get("/v1/bans")[0]["name"] == "stranger"
 }
 
-fn upgrade_and_roll_back(test: &str, release: &str, order: Order, has_state_files: bool) {
+fn upgrade_and_roll_back(test: &str, release: &str, order: SeedOrder, has_state_files: bool) {
     let Some(older) = older(release) else { return };
     // A build needs the network, which the namespace lacks.
     let present = program();
@@ -159,24 +160,24 @@ macro_rules! upgrades {
     ($($test:ident: $release:literal, $order:ident, $has_state_files:literal;)*) => {$(
         #[test]
         fn $test() {
-            upgrade_and_roll_back(stringify!($test), $release, Order::$order, $has_state_files);
+            upgrade_and_roll_back(stringify!($test), $release, SeedOrder::$order, $has_state_files);
         }
     )*};
 }
 
 upgrades! {
-    from_0_1_3_with_the_seeds_last_and_no_state_files: "0.1.3", SeedsLast, false;
+    from_0_1_3_with_the_seeds_last_and_no_state_files: "0.1.3", Last, false;
 }
 
 #[cfg(feature = "release-tests")]
 upgrades! {
-    from_0_1_3_with_the_seeds_last_and_state_files: "0.1.3", SeedsLast, true;
-    from_0_1_3_with_the_seeds_first_and_no_state_files: "0.1.3", SeedsFirst, false;
-    from_0_1_3_with_the_seeds_first_and_state_files: "0.1.3", SeedsFirst, true;
-    from_0_1_3_with_the_seeds_together: "0.1.3", SeedsTogether, false;
-    from_0_1_4_with_the_seeds_last_and_no_state_files: "0.1.4", SeedsLast, false;
-    from_0_1_4_with_the_seeds_last_and_state_files: "0.1.4", SeedsLast, true;
-    from_0_1_4_with_the_seeds_first_and_no_state_files: "0.1.4", SeedsFirst, false;
-    from_0_1_4_with_the_seeds_first_and_state_files: "0.1.4", SeedsFirst, true;
-    from_0_1_4_with_the_seeds_together: "0.1.4", SeedsTogether, false;
+    from_0_1_3_with_the_seeds_last_and_state_files: "0.1.3", Last, true;
+    from_0_1_3_with_the_seeds_first_and_no_state_files: "0.1.3", First, false;
+    from_0_1_3_with_the_seeds_first_and_state_files: "0.1.3", First, true;
+    from_0_1_3_with_the_seeds_together: "0.1.3", Together, false;
+    from_0_1_4_with_the_seeds_last_and_no_state_files: "0.1.4", Last, false;
+    from_0_1_4_with_the_seeds_last_and_state_files: "0.1.4", Last, true;
+    from_0_1_4_with_the_seeds_first_and_no_state_files: "0.1.4", First, false;
+    from_0_1_4_with_the_seeds_first_and_state_files: "0.1.4", First, true;
+    from_0_1_4_with_the_seeds_together: "0.1.4", Together, false;
 }

@@ -628,7 +628,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
         let settings = agent.execute(Command::DoubtfulSettings).await?;
-        self.command(Command::BorrowSettings(settings)).await
+        self.command(Command::BorrowSettings(Box::new(settings))).await
     }
 
     /// Waits until the node has stopped for any reason and its port is free. Cancel safe.

@@ -48,7 +48,7 @@ pub(crate) enum Command {
     /// Reply with the doubtful bans and parameters.
     DoubtfulSettings(oneshot::Sender<Facts>),
     /// Apply the doubtful bans and parameters of this session's agent.
-    BorrowSettings(Facts),
+    BorrowSettings(Box<Facts>),
     /// Replace the keys.
     SetKeys(KeyList),
     /// Ask every live member for its view.

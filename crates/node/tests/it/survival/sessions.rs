@@ -15,7 +15,7 @@ async fn add_session(cluster: &mut Cluster, name: &str, agent: &str) -> Node {
     let agent = cluster.node(agent).clone();
     let session =
         cluster.add(name, |it| it.tag("session", agent.name()).seeds([agent.address()])).await;
-    session.borrow_settings_of(&agent).await.unwrap();
+    session.borrow_settings_of(&agent).await.expect("it runs");
     session
 }
 
@@ -36,11 +36,12 @@ async fn cluster_with_old_leaves(state: &Path) -> Cluster {
     cluster.add("b", |it| it).await;
     sleep(SETTLE).await;
     cluster.kill("a").await;
-    let mut file: Value = serde_json::from_slice(&std::fs::read(state).unwrap()).unwrap();
+    let mut file: Value =
+        serde_json::from_slice(&std::fs::read(state).expect("a file")).expect("JSON");
     let at_ms = file["generation"].clone();
     let leave = |number: u64| format!("{} {at_ms} 1 1 0", number * (u64::MAX / 4_000));
     file["facts"]["ordinary"]["left"] = json!(Vec::from_iter((1..=4_000).map(leave)));
-    std::fs::write(state, file.to_string()).unwrap();
+    std::fs::write(state, file.to_string()).expect("written");
     cluster.add("a", |it| it.state_file(state)).await;
     cluster.add("x", |it| it).await;
     sleep(SETTLE).await;
@@ -53,7 +54,7 @@ async fn cluster_with_old_leaves(state: &Path) -> Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_fetches_the_missing_members_without_the_old_leaves_and_then_rests() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster_with_old_leaves(&folder.path().join("state")).await;
     let session = add_session(&mut cluster, "s", "a").await;
     sleep(SETTLE).await;
@@ -69,12 +70,12 @@ async fn a_session_fetches_the_missing_members_without_the_old_leaves_and_then_r
 /// With so many sessions, the two agents need not probe each other.
 #[tokio::test(start_paused = true)]
 async fn sessions_apply_a_forget_and_pass_it_on() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster_with_old_leaves(&folder.path().join("state")).await;
     add_sessions(&mut cluster, 30, "b").await;
     sleep(SETTLE).await;
     cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["x"]), "{}", node.name()));
-    cluster.node("a").forget(&["x"]).await.unwrap();
+    cluster.node("a").forget(&["x"]).await.expect("it runs");
     sleep(SECOND * 10).await;
     cluster.nodes().for_each(|node| assert_eq!(missing(node), names([]), "{}", node.name()));
 }
@@ -90,7 +91,7 @@ async fn a_forget_crosses_a_healed_partition_although_newer_sessions_announce_it
     cluster.kill("x").await;
     sleep(SETTLE * 20).await;
     cluster.freeze("b").await;
-    cluster.node("a").forget(&["x"]).await.unwrap();
+    cluster.node("a").forget(&["x"]).await.expect("it runs");
     add_sessions(&mut cluster, 30, "a").await;
     sleep(SETTLE).await;
     cluster.thaw("b");
@@ -108,7 +109,7 @@ async fn a_ban_reaches_an_agent_through_a_chain_of_its_own_sessions() {
         }
         add_sessions(&mut cluster, 60, "b").await;
         sleep(SECOND * 10).await;
-        cluster.node("a").evict("x", DAY, "").await.unwrap();
+        cluster.node("a").evict("x", DAY, "").await.expect("it runs");
         sleep(SECOND * 10).await;
         assert_eq!(bans(cluster.node("b")), names(["x"]), "seed {seed}");
     }
@@ -129,8 +130,8 @@ async fn an_agent_that_probes_only_its_sessions_catches_up() {
 /// An agent that has never had a peer bans job, sets 7 s and restarts. So both facts are doubtful.
 async fn restart_alone(cluster: &mut Cluster, state: &Path) {
     let agent = cluster.add("a", |it| it.state_file(state)).await;
-    agent.evict("job", DAY, "").await.unwrap();
-    agent.set_parameters(Detector::Observers, SECOND * 7).await.unwrap();
+    agent.evict("job", DAY, "").await.expect("it runs");
+    agent.set_parameters(Detector::Observers, SECOND * 7).await.expect("it runs");
     cluster.kill("a").await;
     cluster.add("a", |it| it.state_file(state)).await;
     for name in ["job", "other"] {
@@ -149,17 +150,17 @@ fn assert_all_have(cluster: &Cluster, banned: &[&str], detection_time_s: u32, li
 
 #[tokio::test(start_paused = true)]
 async fn sessions_apply_the_stored_settings_of_a_single_agent() {
-    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().unwrap());
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
     restart_alone(&mut cluster, &folder.path().join("state")).await;
     assert_all_have(&cluster, &["job"], 7, 2);
-    assert!(cluster.node("a").unban("job").await.unwrap());
+    assert!(cluster.node("a").unban("job").await.expect("it runs"));
     sleep(SETTLE).await;
     assert_all_have(&cluster, &[], 7, 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn sessions_drop_the_doubtful_settings_of_their_agent_in_an_established_cluster() {
-    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().unwrap());
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
     // A node needs an address before it can be cut off.
     for name in ["a", "job", "other"] {
         cluster.add(name, |it| it).await;
@@ -179,7 +180,7 @@ async fn sessions_drop_the_doubtful_settings_of_their_agent_in_an_established_cl
 
 #[tokio::test(start_paused = true)]
 async fn sessions_keep_the_doubtful_settings_that_their_agent_accepts() {
-    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().unwrap());
+    let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
     restart_alone(&mut cluster, &folder.path().join("state")).await;
     cluster.add("b", |it| it).await;
     sleep(SETTLE).await;

@@ -91,8 +91,8 @@ impl KeyList {
         }
         let mut ids: Vec<KeyId> = self.keys.iter().map(Key::id).collect();
         ids.sort_unstable();
-        match ids.array_windows().find(|[one, next]| one == next) {
-            Some([id, _]) => Err(KeyListError::SameId(*id)),
+        match ids.iter().zip(ids.iter().skip(1)).find(|(one, next)| one == next) {
+            Some((id, _)) => Err(KeyListError::SameId(*id)),
             None => Ok(self),
         }
     }

@@ -74,9 +74,13 @@ impl Watch {
             }
             if self.removals != store.removals() {
                 self.removals = store.removals();
-                let gone = self.seen.extract_if(.., |id, _| !store.knows(*id));
-                let gone = gone.filter(|(_, seen)| seen.reported);
-                self.ready.extend(gone.map(|(_, seen)| Change::Reset { member: seen.name }));
+                self.seen.retain(|id, seen| {
+                    let is_known = store.knows(*id);
+                    if !is_known && seen.reported {
+                        self.ready.push_back(Change::Reset { member: seen.name.clone() });
+                    }
+                    is_known
+                });
                 continue;
             }
             let (id, member) = store.changed_after(self.position)?;

@@ -21,8 +21,8 @@ impl Link {
     /// Sends a datagram. Returns false if the driver's queue is full.
     pub(super) fn tell(&self, peer: MemberId, message: &Message) -> bool {
         let command = Command::SendStoreNews(peer, encode_store_message(message).into());
-        let sent = self.commands.upgrade().map(|commands| commands.try_send(command));
-        !matches!(sent, Some(Err(mpsc::error::TrySendError::Full(_))))
+        let Some(commands) = self.commands.upgrade() else { return true };
+        !matches!(commands.try_send(command), Err(mpsc::error::TrySendError::Full(_)))
     }
 
     /// Sends a request, and returns its reply.

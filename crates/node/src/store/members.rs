@@ -114,10 +114,13 @@ impl ServingWatch {
             .map(|member| (member.name(), MemberState::of(member, store)))
             .filter(|(_, state)| self.required.iter().all(|key| state.keys.get(key).is_some()))
             .collect();
-        let gone = self.reported.extract_if(.., |name, known| {
-            !serving.get(name).is_some_and(|current| current.is_same_process(known))
+        self.reported.retain(|name, known| {
+            let stays = serving.get(name).is_some_and(|current| current.is_same_process(known));
+            if !stays {
+                self.ready.push_back(ServingChange::Removed(known.clone()));
+            }
+            stays
         });
-        self.ready.extend(gone.map(|(_, state)| ServingChange::Removed(state)));
         for (name, current) in serving {
             if self.reported.get(name).is_none_or(|known| known.differs_from(&current)) {
                 self.ready.push_back(match self.reported.insert(name.clone(), current.clone()) {

@@ -53,7 +53,7 @@ impl Unproven {
     pub(crate) fn add(&mut self, spawn: impl FnOnce(Place) -> AbortHandle) -> bool {
         self.connections.retain(|entry| entry.place.strong_count() > 0);
         let (now, is_full) = (Instant::now(), self.connections.len() >= UNPROVEN_MAX);
-        if let Some(oldest) = self.connections.pop_front_if(|_| is_full) {
+        if is_full && let Some(oldest) = self.connections.pop_front() {
             oldest.task.abort();
             self.flood_ends = Some(now + self.grace);
         }

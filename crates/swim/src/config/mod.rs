@@ -16,10 +16,10 @@ pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) const OUTAGES_ALLOWED: usize = 3;
 
 /// How long an outage counts towards flap damping. Like [`DAMPED_FOR`], it is long compared to any period.
-pub(crate) const OUTAGE_WINDOW: Duration = Duration::from_mins(10);
+pub(crate) const OUTAGE_WINDOW: Duration = Duration::from_secs(10 * 60);
 
 /// How long a flapping member takes no work after an outage.
-pub(crate) const DAMPED_FOR: Duration = Duration::from_mins(3);
+pub(crate) const DAMPED_FOR: Duration = Duration::from_secs(3 * 60);
 
 /// K: the number of observers of each member. With 4, a loss of 30 % still fails healthy members.
 /// Nothing else changes from 3 to 10.

@@ -218,8 +218,8 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_is_told_in_a_fitting_unit() {
-        let text =
-            Event::ClockDiffers { by: Duration::from_hours(730 * 24), behind: true }.to_string();
+        let text = Event::ClockDiffers { by: Duration::from_secs(730 * 24 * 3_600), behind: true }
+            .to_string();
         assert!(text.starts_with("this node's clock is 730 days behind"), "{text}");
     }
 }

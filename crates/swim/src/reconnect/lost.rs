@@ -18,7 +18,7 @@ use super::turns::{CANDIDATES_MAX, PING_ROUNDS, STREAM_ROUNDS, Turns, pings};
 use crate::ground::context::Context;
 
 /// For this long, a loss is recent.
-pub(super) const RECENT_TIME: Duration = Duration::from_mins(10);
+pub(super) const RECENT_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// The size of the small groups.
 const FEW: usize = 4;

@@ -291,7 +291,7 @@ mod tests {
         reconnect.round(&mut ground.at(START));
         ground.streams.take_all().for_each(drop);
         for _ in 0..STREAM_ROUNDS {
-            reconnect.round(&mut ground.at(START + Duration::from_hours(1)));
+            reconnect.round(&mut ground.at(START + Duration::from_secs(3_600)));
         }
         let opened = std::iter::from_fn(|| ground.streams.next_to_open()).map(|open| open.to);
         assert_eq!(opened.collect::<BTreeSet<_>>(), balancers.into_iter().collect());

@@ -14,7 +14,7 @@ use crate::ground::context::Context;
 use crate::ground::pings::Purpose;
 use crate::spread::Spread;
 
-const INTERVAL: Duration = Duration::from_mins(30);
+const INTERVAL: Duration = Duration::from_secs(30 * 60);
 
 /// A smaller table does not fill a datagram, so no large ones are sent.
 const MEMBERS_MIN: usize = 16;

@@ -141,7 +141,10 @@ impl HealthState {
     /// The members that have ceased to degrade.
     pub(crate) fn newly_steady(&mut self, cx: &Context<'_>) -> Vec<MemberId> {
         let since = cx.now - cx.config.period * STEADY_PERIODS;
-        self.degrading.extract_if(.., |_, last| *last < since).map(|(id, _)| id).collect()
+        let steady =
+            self.degrading.iter().filter(|(_, last)| **last < since).map(|(id, _)| *id).collect();
+        self.degrading.retain(|_, last| *last >= since);
+        steady
     }
 }
 

@@ -82,7 +82,10 @@ impl Recovery {
 
     /// Ends the recoveries that are over, and returns their members.
     pub(crate) fn end_due(&mut self, now: Time) -> Vec<MemberId> {
-        self.recovering.extract_if(.., |_, until| *until <= now).map(|(id, _)| id).collect()
+        let due =
+            self.recovering.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id).collect();
+        self.recovering.retain(|_, until| *until > now);
+        due
     }
 
     /// The member left. Its next start is not a crash.

@@ -21,7 +21,7 @@ const STRANGERS_MAX: usize = 64;
 const SHOWN_INTERVALS: u32 = 25;
 
 /// A stranger that is heard again within this time is not reported anew.
-const REMEMBERED: Duration = Duration::from_mins(10);
+const REMEMBERED: Duration = Duration::from_secs(10 * 60);
 
 /// A failed member that is back refutes within this many periods. It is reported only if it is heard for
 /// longer.

@@ -104,9 +104,13 @@ impl Executor {
     }
 
     fn close(&mut self, steps: &mut Steps, is_void: impl Fn(&Will, Instance) -> bool) {
-        for (id, _) in self.kept.extract_if(.., |_, (will, instance)| is_void(will, *instance)) {
-            steps.push(WillStep::Close(id));
-        }
+        self.kept.retain(|id, (will, instance)| {
+            let closes = is_void(will, *instance);
+            if closes {
+                steps.push(WillStep::Close(*id));
+            }
+            !closes
+        });
     }
 }
 

@@ -57,11 +57,13 @@ impl Testator {
         let mut observers: Vec<_> = observers.filter_map(process).collect();
 
         let is_observer = |process: &Process| observers.iter().any(|(it, _)| it == process);
-        for (_, former) in self.asked.extract_if(.., |process, _| !is_observer(process)) {
-            if let Some((id, _)) = former.stream {
+        self.asked.retain(|process, asked| {
+            let stays = is_observer(process);
+            if !stays && let Some((id, _)) = asked.stream {
                 steps.push(WillStep::Close(id));
             }
-        }
+            stays
+        });
 
         // One that was not heard may be invented, to direct streams at somebody. Observers ping a newcomer at once.
         observers.retain(|((id, instance), _)| {

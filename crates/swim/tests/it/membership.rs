@@ -179,23 +179,24 @@ fn a_namesake_that_stopped_two_minutes_ago_is_not_shown() {
     };
     assert_eq!(shown(&mut net), (true, 1));
     net.kill(4);
-    net.run(Duration::from_mins(2));
+    net.run(Duration::from_secs(2 * 60));
     assert_eq!(shown(&mut net), (false, 2));
 }
 
 #[test]
 fn a_missing_member_keeps_its_evidence_when_its_record_is_gone() {
-    let mut net = Net::converged(4, &Config { missing_ttl: Duration::from_mins(20), ..config() });
+    let mut net =
+        Net::converged(4, &Config { missing_ttl: Duration::from_secs(20 * 60), ..config() });
     net.kill(3);
     net.run(Duration::from_secs(30));
     let failed = net.engine(0).member(id(3)).expect("a member");
     assert!(failed.accuser().is_some() && !failed.accusations().is_empty());
     assert!(net.engine(0).missing_members().eq([failed.clone()]));
-    net.run(Duration::from_mins(15));
+    net.run(Duration::from_secs(15 * 60));
     assert_eq!(net.engine(0).member(id(3)), None);
     assert!(net.engine(0).missing().map(|(name, _)| name).eq([failed.name()]));
     assert!(net.engine(0).missing_members().eq([failed]));
-    net.run(Duration::from_mins(5));
+    net.run(Duration::from_secs(5 * 60));
     assert_eq!(net.engine(0).missing_members().count(), 0);
 }
 

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{DAY_MS, SECOND, SETTLE, bans, missing, names};
 
-const HOUR: Duration = Duration::from_hours(1);
+const HOUR: Duration = Duration::from_secs(3_600);
 const HOUR_MS: i64 = 3_600_000;
 const YEAR_MS: i64 = 365 * DAY_MS;
 

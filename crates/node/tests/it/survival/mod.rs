@@ -18,7 +18,7 @@ use headcount::view::View;
 use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
-const DAY: Duration = Duration::from_hours(24);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
 const DAY_MS: i64 = 86_400_000;
 
 /// Enough for a failure to be detected, and for the state files to follow.

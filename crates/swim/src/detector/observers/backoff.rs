@@ -23,10 +23,10 @@ use crate::timers::{Timer, Timers};
 const GOOD_FOR: Duration = Duration::from_secs(10);
 
 /// The longest wait of a node whose link stays bad.
-const LOSSY_WAIT_MAX: Duration = Duration::from_mins(30);
+const LOSSY_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The longest wait of a node that no member reaches.
-const UNREACHED_WAIT_MAX: Duration = Duration::from_mins(10);
+const UNREACHED_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A link is good while at most half of this many latest pings were lost.
 const PINGS: usize = 16;

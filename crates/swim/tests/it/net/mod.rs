@@ -210,7 +210,7 @@ impl Net {
     pub fn in_turns(nodes: usize) -> Net {
         Net::warmed_up_with(
             nodes,
-            &Config { exchange_interval: Duration::from_hours(1), ..config() },
+            &Config { exchange_interval: Duration::from_secs(3_600), ..config() },
         )
     }
 

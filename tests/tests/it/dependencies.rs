@@ -21,3 +21,20 @@ fn the_program_and_the_library_need_few_crates() {
         assert!(needed.len() <= most, "{package} needs {}: {needed:#?}", needed.len());
     }
 }
+
+/// The crates of a build with these flags, each with its features.
+fn features(flags: &[&str]) -> BTreeSet<String> {
+    let mut command = Command::new(env!("CARGO"));
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    command.args(["tree", "--offline", "--edges", "normal,build", "--prefix", "none"]);
+    let listed = command.args(["--format", "{p} [{f}]"]).args(flags).output().expect("cargo runs");
+    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
+    String::from_utf8_lossy(&listed.stdout).lines().map(|line| line.replace(" (*)", "")).collect()
+}
+
+#[test]
+fn a_plain_build_reuses_a_build_of_the_program_alone() {
+    let (alone, plain) = (features(&["--package", "headcount-cli"]), features(&[]));
+    let rebuilt: Vec<_> = alone.difference(&plain).collect();
+    assert!(rebuilt.is_empty(), "the workspace enables more features of {rebuilt:#?}");
+}

@@ -69,7 +69,7 @@ pub struct SocketStats {
     pub send_errors: u64,
     /// Datagrams dropped because the socket's send buffer was full.
     pub send_blocked: u64,
-    /// Errors while receiving datagrams.
+    /// Errors while receiving datagrams, and failures of fast crash detection to share the node's UDP port.
     pub receive_errors: u64,
     /// Incoming datagrams and streams that were dropped because a queue of the transport was full.
     pub inbox_dropped: u64,

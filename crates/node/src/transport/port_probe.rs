@@ -3,6 +3,9 @@
 //! Only a connected socket learns of ICMP's "port unreachable". A socket with a port of its own would start a new flow,
 //! which a stateful firewall may reject although the process behind it runs. So the probe shares the node's address
 //! and port. While it is open, it receives that peer's datagrams, and hands them back to the node.
+//!
+//! The node's socket allows sharing only while the probe's socket binds. In that moment, another process that sets the
+//! same option could bind the port too.
 
 use std::io;
 use std::net::{self, SocketAddr};
@@ -14,8 +17,9 @@ use tokio::net::UdpSocket;
 use crate::transport::Inbox;
 use crate::transport::udp::configure_and_bind;
 
-/// Datagrams that probes have received, each with its source.
-pub(super) type Diverted = Inbox<(Vec<u8>, SocketAddr)>;
+/// Datagrams that probes have received, each with its source, and the errors of probes that could not share the port.
+/// The node counts and logs these errors like those of its own socket.
+pub(super) type Diverted = Inbox<io::Result<(Vec<u8>, SocketAddr)>>;
 
 /// At most this many wait for the node. A probe ends at its first datagram, so there are rarely more than a few.
 pub(super) const DIVERTED_MAX: usize = 256;
@@ -27,7 +31,11 @@ pub(super) fn is_refused(
     to: SocketAddr,
     diverted: Arc<Diverted>,
 ) -> impl Future<Output = bool> + Send + use<> {
-    let socket = share_port(own, to);
+    let socket = share_port(own).inspect_err(|error| {
+        let text = format!("fast crash detection cannot share the node's UDP port: {error}");
+        diverted.push(Err(io::Error::new(error.kind(), text)));
+    });
+    let socket = socket.and_then(|socket| socket.connect(to).map(|()| socket));
     let probe = async move {
         let socket = UdpSocket::from_std(socket?)?;
         socket.send(&[]).await?;
@@ -35,21 +43,55 @@ pub(super) fn is_refused(
         let (socket, mut buffer) = (socket.into_std()?, vec![0; usize::from(u16::MAX)]);
         for _ in 0..DIVERTED_MAX {
             let Ok((length, from)) = socket.recv_from(&mut buffer) else { break };
-            diverted.push((buffer[..length].to_vec(), from));
+            diverted.push(Ok((buffer[..length].to_vec(), from)));
         }
         io::Result::Ok(())
     };
     async move { probe.await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) }
 }
 
-/// A second socket at the address of `own`, connected to `to`.
-fn share_port(own: &net::UdpSocket, to: SocketAddr) -> io::Result<net::UdpSocket> {
-    let local = own.local_addr()?;
+/// A second socket at the address of `own`.
+fn share_port(own: &net::UdpSocket) -> io::Result<net::UdpSocket> {
+    match bind_beside(own, Socket::set_reuse_address) {
+        // macOS and the BSDs share a unicast address only with `SO_REUSEPORT`. That is the second choice, because Linux
+        // spreads the datagrams of all peers over such sockets.
+        #[cfg(all(
+            unix,
+            not(any(target_os = "solaris", target_os = "illumos", target_os = "cygwin"))
+        ))]
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            bind_beside(own, Socket::set_reuse_port)
+        }
+        shared => shared,
+    }
+}
+
+/// Binds a socket to the address of `own`, while both have the option that `set_sharing` sets.
+fn bind_beside(
+    own: &net::UdpSocket,
+    set_sharing: fn(&Socket, bool) -> io::Result<()>,
+) -> io::Result<net::UdpSocket> {
+    let (local, own) = (own.local_addr()?, SockRef::from(own));
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
-    socket.set_reuse_address(true)?;
-    // Both sockets must allow it. The node's does so only for this moment, so that no other process can take its port.
-    SockRef::from(own).set_reuse_address(true)?;
-    let bound = configure_and_bind(&socket, local).and_then(|()| socket.connect(&to.into()));
-    SockRef::from(own).set_reuse_address(false)?;
+    set_sharing(&socket, true)?;
+    set_sharing(&own, true)?;
+    let bound = configure_and_bind(&socket, local);
+    set_sharing(&own, false)?;
     bound.map(|()| socket.into())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_is_shared_by_reuse_port_if_reuse_address_fails() {
+        let own = net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        // This socket lacks `SO_REUSEADDR`, so Linux applies the rule of macOS.
+        let _other = bind_beside(&own, Socket::set_reuse_port).unwrap();
+        let shared = share_port(&own).unwrap();
+        assert_eq!(shared.local_addr().unwrap(), own.local_addr().unwrap());
+        let own = SockRef::from(&own);
+        assert!(!own.reuse_port().unwrap() && !own.reuse_address().unwrap());
+    }
 }

@@ -107,7 +107,7 @@ impl Transport for Udp {
     }
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        if let Some((datagram, from)) = self.diverted.pop() {
+        if let Some((datagram, from)) = self.diverted.pop().transpose()? {
             let length = datagram.len().min(buffer.len());
             buffer[..length].copy_from_slice(&datagram[..length]);
             return Ok((length, canonical(from)));
@@ -261,9 +261,13 @@ mod tests {
         TcpListener::bind(address).await.expect("the stream port is free again");
     }
 
+    async fn bounded<T>(wait: impl Future<Output = T>) -> T {
+        tokio::time::timeout(Duration::from_secs(30), wait).await.expect("it ends in time")
+    }
+
     async fn from_of_next(udp: &mut Udp) -> SocketAddr {
         loop {
-            udp.readable().await;
+            bounded(udp.readable()).await;
             if let Ok((_, from)) = udp.receive(&mut [0; 16]) {
                 return from;
             }
@@ -288,7 +292,7 @@ mod tests {
             let source = IpAddr::from(source);
             assert_eq!(is_default_source(source, to), is_default);
             let _stream = connect(source, to).await.expect("it listens");
-            assert_eq!(listener.accept().await.expect("a connection").1.ip(), source);
+            assert_eq!(bounded(listener.accept()).await.expect("a connection").1.ip(), source);
         }
     }
 
@@ -318,6 +322,23 @@ mod tests {
         assert_eq!(within(30_000).await, Ok(true));
     }
 
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_port_that_cannot_be_shared_gives_one_receive_error() {
+        let mut udp = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
+        let other = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("a socket");
+        other.set_reuse_address(true).expect("a socket");
+        SockRef::from(&udp.std_udp).set_reuse_address(true).expect("a socket");
+        other.bind(&udp.local().into()).expect("both allow it");
+        other.set_reuse_address(false).expect("a socket");
+
+        assert!(!bounded(udp.refuses_datagrams(udp.local())).await);
+        bounded(udp.readable()).await;
+        let mut error = || udp.receive(&mut [0; 16]).expect_err("no datagram");
+        assert!(error().to_string().starts_with("fast crash detection cannot share"));
+        assert_eq!(error().kind(), io::ErrorKind::WouldBlock);
+    }
+
     /// A stateful firewall may reject new flows, and let the one of the pings pass.
     #[tokio::test]
     async fn a_port_probe_uses_the_flow_of_the_pings_and_loses_no_datagram() {
@@ -326,10 +347,10 @@ mod tests {
             let peer = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
             let address = peer.local_addr().expect("bound");
             let probe = tokio::spawn(udp.refuses_datagrams(address));
-            let (_, from) = peer.recv_from(&mut [0]).await.expect("the probe");
+            let (_, from) = bounded(peer.recv_from(&mut [0])).await.expect("the probe");
             assert_eq!(from.port(), udp.local().port());
             peer.send_to(b"ack", from).await.expect("sent");
-            assert!(!probe.await.expect("no panic"));
+            assert!(!bounded(probe).await.expect("no panic"));
             assert_eq!(from_of_next(&mut udp).await, address);
             assert!(!SockRef::from(&udp.std_udp).reuse_address().expect("a socket"));
         }

@@ -10,6 +10,7 @@ use crate::lead::Voter;
 use crate::support::{Running, assert_refused, eventually, signal};
 
 /// The guard of a `headcount lead`.
+#[cfg(target_os = "linux")]
 fn guard(program: &Running) -> Option<u32> {
     let id = program.id();
     let children = read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
@@ -21,6 +22,7 @@ fn leads(voter: &Voter) -> u64 {
     voter.leader()
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn the_guard_demotes_the_service_of_a_killed_program() {
     let voter = Voter::start();
@@ -33,6 +35,7 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
     eventually("the guard gives the seat back", || voter.token().is_none());
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
     let voter = Voter::start();
@@ -51,6 +54,7 @@ fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
     assert_eq!(voter.written("log"), log);
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_guard_that_stands_still_is_replaced_and_the_service_is_demoted() {
     let voter = Voter::start();
@@ -114,6 +118,7 @@ fn a_full_log_delays_neither_fencing_nor_the_exit() {
     assert_eq!(candidate.wait(), Some(0));
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_full_log_does_not_delay_the_replacement_of_a_stalled_guard() {
     let (voter, (log, _reader)) = (Voter::start(), full_log());
@@ -123,6 +128,7 @@ fn a_full_log_does_not_delay_the_replacement_of_a_stalled_guard() {
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_state_file_that_cannot_be_written_does_not_prevent_a_demotion() {
     let voter = Voter::start();

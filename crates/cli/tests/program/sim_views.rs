@@ -137,6 +137,12 @@ fn a_scenario_that_is_too_large_is_refused() {
     let file = folder.path().join("large.toml");
     File::create(&file).and_then(|file| file.set_len(100_000_000)).expect("written");
     assert_refused(&["sim", "run", file.to_str().expect("text")], &["100000000 bytes", "4 MiB"]);
+}
+
+/// Only Linux enforces `ulimit -v`.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_scenario_that_needs_too_much_memory_is_refused() {
     let join = r#"faults=[{kind="join",at="1s",count=20000}]"#;
     for args in [
         &["run", "--nodes", "1000000"][..],

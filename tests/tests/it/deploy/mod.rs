@@ -4,6 +4,7 @@
 mod docker;
 #[cfg(feature = "system-tests")]
 mod kubernetes;
+#[cfg(target_os = "linux")]
 mod lead;
 mod metrics;
 #[cfg(feature = "system-tests")]

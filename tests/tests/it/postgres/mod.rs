@@ -6,6 +6,8 @@ mod clients;
 mod closed;
 #[cfg(feature = "system-tests")]
 mod failovers;
+// The scripts need a newer bash than macOS has.
+#[cfg(target_os = "linux")]
 mod files;
 mod group;
 #[cfg(feature = "system-tests")]

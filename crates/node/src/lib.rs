@@ -112,6 +112,8 @@ pub mod transport;
 pub mod view;
 
 pub use builder::Builder;
+#[doc(no_inline)]
+pub use bytes::Bytes;
 pub use compat::*;
 pub use error::{CallError, NodeError};
 pub use headcount_analytics as analytics;

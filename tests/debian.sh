@@ -48,8 +48,8 @@ cmp "$root/README.md" tarball/README.md
 for file in README.md THIRD-PARTY-NOTICES; do
     zcat "deb/usr/share/doc/headcount/$file.gz" | cmp - "tarball/$file"
 done
-# A copyright line, an indirect dependency with a second license, and a crate that has no license file.
-for notice in 'Copyright .* Tokio Contributors' '^matchit .*LICENSE.httprouter' '^openraft '; do
+# A copyright line, an indirect dependency with a second license, a crate that has no license file, and Rust's library.
+for notice in 'Copyright .* Tokio Contributors' '^matchit .*LICENSE.httprouter' '^openraft ' 'library/backtrace'; do
     grep --quiet "$notice" tarball/THIRD-PARTY-NOTICES
 done
 echo "the Debian package and the tarball have the expected files"

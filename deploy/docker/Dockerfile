@@ -1,6 +1,9 @@
 # docker build --tag headcount:0.1.5 --file deploy/docker/Dockerfile .
 # With a prebuilt ./headcount, as in a release's tarball, add: --target prebuilt
 FROM rust:1.95-slim-bookworm AS build
+# For deploy/notices.py. Any version will do.
+# hadolint ignore=DL3008
+RUN apt-get update && apt-get install --yes --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # The build has no git history. For `headcount --version`: --build-arg HEADCOUNT_BUILD_COMMIT=$(git rev-parse --short HEAD)
@@ -8,7 +11,8 @@ ARG HEADCOUNT_BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --package headcount-cli \
-    && cp target/release/headcount /headcount
+    && cp target/release/headcount /headcount \
+    && python3 deploy/notices.py >THIRD-PARTY-NOTICES
 
 # Has the C library, and neither a shell nor a package manager. Its user has the id 65532.
 FROM gcr.io/distroless/cc-debian12:nonroot AS runtime
@@ -19,6 +23,8 @@ CMD ["agent"]
 
 FROM runtime AS prebuilt
 COPY --chmod=755 headcount /usr/local/bin/headcount
+COPY LICENSE-* THIRD-PARTY-NOTICES* /usr/share/doc/headcount/
 
 FROM runtime
 COPY --from=build /headcount /usr/local/bin/headcount
+COPY --from=build /src/LICENSE-* /src/THIRD-PARTY-NOTICES /usr/share/doc/headcount/

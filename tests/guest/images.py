@@ -53,6 +53,9 @@ def load_rust(guest):
     cargo = root / "bin/cargo"
     cargo.write_text("#!/bin/sh\nmkdir -p target/release && cp /prebuilt target/release/headcount\n")
     cargo.chmod(0o755)
+    for name in ("apt-get", "python3"):
+        (root / "bin" / name).write_text("#!/bin/sh\n")
+        (root / "bin" / name).chmod(0o755)
     load(guest, root, "rust:1.95-slim-bookworm")
 
 

@@ -18,7 +18,7 @@ def started(guest):
     guest.put("/usr/local/bin/headcount", PROGRAM.read_bytes(), "755")
     (tarball,) = WORK.glob("*.tar.gz")
     guest.run(
-        "mkdir repository; tar -xz -C repository --strip-components=1 --wildcards '*/deploy'",
+        "mkdir repository; tar -xz -C repository --strip-components=1 --wildcards '*/deploy' '*/LICENSE-*'",
         input=tarball.read_bytes(),
     )
     guest.run("systemctl start docker")

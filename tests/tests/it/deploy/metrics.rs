@@ -37,6 +37,8 @@ fn the_rules_hold() {
     }
 }
 
+/// The dashboard shows the metrics of the process, which only Linux has.
+#[cfg(target_os = "linux")]
 #[test]
 fn rules_and_dashboard_name_only_series_that_an_agent_has() {
     let agent = Agent::start("a", &[]);

@@ -165,7 +165,9 @@ fn missing<'a>(
         let mut kinds = kinds.filter_map(|item| item.strip_prefix(path)?.strip_prefix('='));
         kinds.any(|now| now == "null" || kind == "null")
     };
-    released.without(now).filter(move |(subject, item)| !is_null(subject, item))
+    // Only on Linux does the agent have the metrics of its process.
+    let applies = |item: &str| cfg!(target_os = "linux") || !item.starts_with("process_");
+    released.without(now).filter(move |(subject, item)| applies(item) && !is_null(subject, item))
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
 use crate::stats::SocketStats;
-use crate::transport::Transport;
+use crate::transport::{PortNotShared, Transport};
 
 /// After this many consecutive errors, a transport is not asked for [`ERROR_PAUSE`].
 const CONSECUTIVE_ERRORS_MAX: u32 = 8;
@@ -24,6 +24,7 @@ pub(crate) struct Endpoint<T> {
     send_errors: ErrorBackoff,
     receive_errors: ErrorBackoff,
     accept_errors: ErrorBackoff,
+    has_logged_port_sharing: bool,
 }
 
 impl<T: Transport> Endpoint<T> {
@@ -34,6 +35,7 @@ impl<T: Transport> Endpoint<T> {
             send_errors: ErrorBackoff::new("send", problems),
             receive_errors: ErrorBackoff::new("receive", problems),
             accept_errors: ErrorBackoff::new("accept", problems),
+            has_logged_port_sharing: false,
         }
     }
 
@@ -50,16 +52,26 @@ impl<T: Transport> Endpoint<T> {
 
     /// Receives one datagram; `None` if there is none or receiving failed.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
-        match self.transport.receive(buffer) {
-            Ok(received) => {
-                self.receive_errors.reset();
-                Some(received)
-            }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            Err(error) => {
-                self.stats.receive_errors += 1;
+        loop {
+            let error = match self.transport.receive(buffer) {
+                Ok(received) => {
+                    self.receive_errors.reset();
+                    return Some(received);
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+                Err(error) => error,
+            };
+            self.stats.receive_errors += 1;
+            if !error.get_ref().is_some_and(|cause| cause.is::<PortNotShared>()) {
                 self.receive_errors.record(&error, None);
-                None
+                return None;
+            }
+            if !std::mem::replace(&mut self.has_logged_port_sharing, true) {
+                // Not a `Problem`: the operator cannot change the rules of the host, and normal detection applies.
+                tracing::event!(
+                    tracing::Level::WARN,
+                    "{error}; a crash takes the full detection time to detect"
+                );
             }
         }
     }

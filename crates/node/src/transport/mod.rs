@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use inbox::Inbox;
+pub(crate) use port_probe::PortNotShared;
 pub(crate) use sockets::Sockets;
 pub use tcp::Tcp;
 pub use udp::Udp;

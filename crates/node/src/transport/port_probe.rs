@@ -18,8 +18,12 @@ use crate::transport::Inbox;
 use crate::transport::udp::configure_and_bind;
 
 /// Datagrams that probes have received, each with its source, and the errors of probes that could not share the port.
-/// The node counts and logs these errors like those of its own socket.
 pub(super) type Diverted = Inbox<io::Result<(Vec<u8>, SocketAddr)>>;
+
+/// A probe could not bind to the node's port. The node's own socket still works.
+#[derive(Debug, thiserror::Error)]
+#[error("fast crash detection cannot share the node's UDP port: {0}")]
+pub(crate) struct PortNotShared(String);
 
 /// At most this many wait for the node. A probe ends at its first datagram, so there are rarely more than a few.
 pub(super) const DIVERTED_MAX: usize = 256;
@@ -32,8 +36,7 @@ pub(super) fn is_refused(
     diverted: Arc<Diverted>,
 ) -> impl Future<Output = bool> + Send + use<> {
     let socket = share_port(own).inspect_err(|error| {
-        let text = format!("fast crash detection cannot share the node's UDP port: {error}");
-        diverted.push(Err(io::Error::new(error.kind(), text)));
+        diverted.push(Err(io::Error::other(PortNotShared(error.to_string()))));
     });
     let socket = socket.and_then(|socket| socket.connect(to).map(|()| socket));
     let probe = async move {

@@ -324,8 +324,8 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn a_port_that_cannot_be_shared_gives_one_receive_error() {
-        let mut udp = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
+    async fn a_port_that_cannot_be_shared_is_counted_and_delays_no_datagram() {
+        let udp = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
         let other = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("a socket");
         other.set_reuse_address(true).expect("a socket");
         SockRef::from(&udp.std_udp).set_reuse_address(true).expect("a socket");
@@ -333,10 +333,12 @@ mod tests {
         other.set_reuse_address(false).expect("a socket");
 
         assert!(!bounded(udp.refuses_datagrams(udp.local())).await);
-        bounded(udp.readable()).await;
-        let mut error = || udp.receive(&mut [0; 16]).expect_err("no datagram");
-        assert!(error().to_string().starts_with("fast crash detection cannot share"));
-        assert_eq!(error().kind(), io::ErrorKind::WouldBlock);
+        drop(other);
+        let (own, problems) = (udp.local(), crate::problem::ReportedProblems::default());
+        udp.diverted.push(Ok((b"ack".to_vec(), own)));
+        let mut endpoint = crate::driver::endpoint::Endpoint::new(udp, &problems);
+        assert_eq!(endpoint.receive(&mut [0; 16]), Some((3, own)));
+        assert_eq!((endpoint.stats.receive_errors, problems.list().len()), (1, 0));
     }
 
     /// A stateful firewall may reject new flows, and let the one of the pings pass.

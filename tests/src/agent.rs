@@ -2,7 +2,9 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::SystemTime;
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -11,6 +13,9 @@ use crate::eventually;
 use crate::http::request;
 use crate::program::program;
 use crate::usage::Usage;
+
+/// An agent prints its addresses within this time, even on a busy machine.
+const START_TIME: Duration = Duration::from_secs(90);
 
 /// A running agent on loopback. Dropping it kills the process without a leave, and prints its log
 /// if the test failed.
@@ -74,8 +79,10 @@ impl Agent {
             http: String::new(),
             socket: None,
         };
-        let mut line = String::new();
-        BufReader::new(stdout).read_line(&mut line).expect("the agent prints its addresses");
+        let (sender, lines) = mpsc::channel();
+        thread::spawn(move || sender.send(BufReader::new(stdout).lines().next()));
+        let line = lines.recv_timeout(START_TIME).ok().flatten().and_then(Result::ok);
+        let line = line.expect("the agent prints its addresses");
         let field = |key: &str| {
             let mut words = line.split_whitespace();
             words.find_map(|word| word.strip_prefix(key)?.strip_prefix('=')).map(str::to_owned)

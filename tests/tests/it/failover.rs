@@ -222,7 +222,11 @@ impl Host {
     /// The guard of `headcount lead`.
     fn guard(&self) -> Option<u32> {
         let id = self.lead.as_ref()?.id();
-        let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
+        let children = match cfg!(target_os = "linux") {
+            true => fs::read(format!("/proc/{id}/task/{id}/children")).ok()?,
+            false => Command::new("pgrep").args(["-P", &id.to_string()]).output().ok()?.stdout,
+        };
+        let children = String::from_utf8(children).ok()?;
         children.split_whitespace().next()?.parse().ok()
     }
 

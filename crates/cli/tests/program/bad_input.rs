@@ -127,9 +127,12 @@ fn a_history_file_that_cannot_be_written_is_refused() {
 
 #[test]
 fn an_unreachable_agent_is_reported_with_its_address() {
-    // A loopback address that only this process uses, with a port that nothing listens on.
+    // On Linux, a loopback address that only this process uses, with a port that nothing listens on.
     let [.., high, middle, low] = std::process::id().to_be_bytes();
-    let address = format!("127.{}.{middle}.{low}:9", high | 0x80);
+    let address = match cfg!(target_os = "linux") {
+        true => format!("127.{}.{middle}.{low}:9", high | 0x80),
+        false => "127.0.0.1:9".to_owned(),
+    };
     for command in ["members", "view", "health", "doctor", "quorum", "report", "keys", "bans"] {
         let ended = headcount(&[command, "--agent", &address]);
         assert_eq!((ended.code, ended.stdout.as_str()), (Some(3), ""), "{command}");

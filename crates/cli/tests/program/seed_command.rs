@@ -1,6 +1,7 @@
 //! An agent whose seeds come from a command.
 
 use std::fs;
+use std::net::SocketAddr;
 
 use serde_json::Value;
 
@@ -18,9 +19,11 @@ fn a_failure_reaches_doctor_and_keeps_the_last_seeds() {
         let next = folder.path().join("next");
         fs::write(&next, text).and_then(|()| fs::rename(&next, &script)).expect("written");
     };
-    // A loopback address that only this process uses, so that the seed can start later.
+    // On Linux, a loopback address that only this process uses, so that the seed can start later.
     let [.., high, middle, low] = std::process::id().to_be_bytes();
-    let seed = format!("127.{}.{middle}.{low}:21587", high | 0x80);
+    let host =
+        if cfg!(target_os = "linux") { [127, high | 0x80, middle, low] } else { [127, 0, 0, 1] };
+    let seed = SocketAddr::from((host, 21_587)).to_string();
     write(&format!("echo {seed}"));
     let agent = Agent::start("a", &["--seed-command", &format!("sh '{}'", script.display())]);
     eventually("it tries the seed", || doctor_says(&agent, &seed));

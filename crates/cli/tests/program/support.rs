@@ -194,9 +194,11 @@ impl Agent {
             .spawn()
             .expect("the program is built");
         let mut process = Running(child);
-        let mut line = String::new();
         let stdout = process.0.stdout.take().expect("piped");
-        BufReader::new(stdout).read_line(&mut line).expect("text");
+        let (sender, lines) = std::sync::mpsc::channel();
+        thread::spawn(move || sender.send(BufReader::new(stdout).lines().next()));
+        let line = lines.recv_timeout(Duration::from_secs(90)).expect("the agent starts in time");
+        let line = line.expect("a line").expect("text");
         let fields = line.trim().strip_prefix("listening ").expect("the first line").split(' ');
         let value = |key: &str| fields.clone().find_map(|field| field.strip_prefix(key));
         assert_eq!(value("name="), Some(name));

@@ -326,9 +326,9 @@ mod tests {
 
         let mut stream = a.connect(b.local()).await.expect("it listens");
         stream.write_all(b"a frame").await.expect("it is open");
-        let (incoming, _) = b.accept().await.expect("a stream");
         let mut frame = [0; 7];
-        incoming.await.expect("open").read_exact(&mut frame).await.expect("a frame");
+        let read = async { b.accept().await?.0.await?.read_exact(&mut frame).await };
+        timeout(Duration::from_secs(20), read).await.expect("in time").expect("a frame");
         assert_eq!(&frame, b"a frame");
     }
 

@@ -18,7 +18,11 @@ fn closed_port() -> SocketAddr {
     static CALLS: AtomicU8 = AtomicU8::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
     let call = CALLS.fetch_add(1, Ordering::Relaxed);
-    SocketAddr::from(([127, high | 0x80, low, call], 7_946))
+    match cfg!(target_os = "linux") {
+        true => SocketAddr::from(([127, high | 0x80, low, call], 7_946)),
+        // Other systems have only one loopback address.
+        false => SocketAddr::from(([127, 0, 0, 1], 21_600 + u16::from(call))),
+    }
 }
 
 /// Seeds that accept connections and never send anything.

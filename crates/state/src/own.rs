@@ -11,6 +11,8 @@
 //!   larger life of a live process that        name conflict lost: this process is displaced
 //!     knows of this one and has the
 //!     larger instance
+//!   larger live life at another address,      this process was replaced: it is displaced
+//!     and the owner was out of contact
 //!   evicted                                   stay out until the eviction expires, or until
 //!                                             another process took the name and died
 //! ```
@@ -38,9 +40,13 @@ use crate::update::Update;
 pub(crate) struct Own {
     pub(crate) id: MemberId,
     pub(crate) life: Life,
+    /// The incarnation of the owner's last claim.
+    incarnation: u32,
     standing: Standing,
     /// The owner's attributes. Its record has those of the winner while the owner is displaced.
     attributes: Attributes,
+    /// Until this time, the owner yields its name to a successor.
+    yields_until: Time,
 }
 
 /// Whether this node is a member of the cluster, and if not, why.
@@ -86,8 +92,10 @@ impl Own {
         Own {
             id: attributes.name.id(),
             life: attributes.version.life,
+            incarnation: 0,
             standing: Standing::Member,
             attributes: attributes.clone(),
+            yields_until: Time::ZERO,
         }
     }
 
@@ -109,6 +117,13 @@ impl Table {
     /// Whether the owner is a member. Only members take part in probing and gossip.
     pub fn is_member(&self) -> bool {
         self.own.standing == Standing::Member
+    }
+
+    /// The owner has been out of contact, so another process may have replaced it. Until this time, the owner yields
+    /// its name to a live process with a larger life.
+    #[doc(hidden)]
+    pub fn expect_successor(&mut self, until: Time) {
+        self.own.yields_until = until;
     }
 
     /// The owner's attributes.
@@ -259,16 +274,34 @@ impl Table {
             self.take_new_generation(now, Some(received), Some(instance));
         } else if instance == self.own.life.instance {
             self.take_new_generation(now, Some(received), mine.over);
-        } else if self.rules.namesakes_yield
-            && received.is_live()
-            && received.over == Some(self.own.life.instance)
-            && instance > self.own.life.instance
-        {
+        } else if !received.is_live() {
+            self.succeed(now, received);
+        } else if self.rules.namesakes_yield && self.yields_to(now, update) {
             return self.become_displaced(now, update);
         } else {
             self.take_new_generation(now, Some(received), Some(instance));
         }
         Outcome::Own(OwnChange::NewGeneration)
+    }
+
+    /// Whether the owner leaves its name to another live process with a larger life. The process with the largest life
+    /// never yields, so a name conflict always has a winner.
+    fn yields_to(&self, now: Time, update: &Update) -> bool {
+        let (rival, own) = (update.claim, self.own.life.instance);
+        let has_lost_tie_break = rival.over == Some(own) && rival.life().instance > own;
+        // A process that had the owner's address is a predecessor, and no longer runs.
+        let address = update.attributes.as_ref().map(|attributes| attributes.address);
+        let is_successor =
+            now < self.own.yields_until && address != Some(self.own.attributes.address);
+        has_lost_tie_break || is_successor
+    }
+
+    /// Takes the name from a process that seems dead. One generation is skipped, because that process may still run
+    /// and refute its failure.
+    fn succeed(&mut self, now: Time, predecessor: Claim) {
+        let Life { generation, instance } = predecessor.life();
+        self.own.life.generation = self.own.life.generation.max(generation.saturating_add(1));
+        self.take_new_generation(now, None, Some(instance));
     }
 
     /// The next instance of this process, after another one published `life` with the present instance.
@@ -382,15 +415,19 @@ impl Table {
     pub fn take_name(&mut self, now: Time) -> Option<OwnChange> {
         let winner = self.get(self.own.id).filter(|_| self.own.is_displaced())?.claim;
         self.own.standing = Standing::Member;
-        self.take_new_generation(now, Some(winner), Some(winner.life().instance));
+        self.succeed(now, winner);
         Some(OwnChange::Returned)
     }
 
-    /// Takes the name back although the winner may be alive, because its record is too old to
-    /// count. If the winner lives, the name conflict is resolved anew.
-    pub(crate) fn reclaim_name(&mut self) {
+    /// Renews the owner's claim after the table has dropped its stale records. A displaced owner becomes a member
+    /// again, but does not raise its version, because the winner may still be alive.
+    pub(crate) fn start_over(&mut self, now: Time) {
         if self.own.is_displaced() {
             self.own.standing = Standing::Member;
+            self.publish(now, self.own.incarnation, Status::Alive, None);
+        } else {
+            let recorded = self.get(self.own.id).map(|record| record.claim);
+            self.take_new_generation(now, recorded, None);
         }
     }
 
@@ -429,6 +466,7 @@ impl Table {
 
     /// Makes a new claim of the owner about itself.
     fn publish(&mut self, now: Time, incarnation: u32, status: Status, over: Option<Instance>) {
+        self.own.incarnation = incarnation;
         let version = Version::new(self.own.life, incarnation, status);
         let claim = Claim { id: self.own.id, version, over };
         self.put_own(now, claim, Provenance::own(now));

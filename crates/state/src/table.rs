@@ -400,8 +400,8 @@ impl Table {
         due.into_iter().flatten().min()
     }
 
-    /// Drops all other live records and takes a new generation. Returns the dropped members. Their
-    /// addresses go to the roster.
+    /// Drops all other live records and takes a new generation, or returns with the old one if the owner is displaced.
+    /// Returns the dropped members. Their addresses go to the roster.
     ///
     /// For a node whose records may be about members that died long ago: it was isolated for longer
     /// than graveyards remember, or it was displaced and hears nobody any more.
@@ -414,9 +414,7 @@ impl Table {
                 self.keep_address(now, *id, address);
             }
         }
-        let recorded = self.get(own).map(|record| record.claim);
-        self.reclaim_name();
-        self.take_new_generation(now, recorded, None);
+        self.start_over(now);
         self.recent.clear();
         others
     }

@@ -210,15 +210,17 @@ fn a_stale_table_drops_live_records_and_keeps_tombstones() {
 }
 
 #[test]
-fn a_displaced_owner_with_a_stale_table_takes_its_name_back() {
+fn a_displaced_owner_with_a_stale_table_returns_with_its_last_version() {
     let mut table = table();
+    merge(&mut table, &bare_update("me", life(10, 5), 3, Status::Suspect));
+    let last = recorded(&table, "me");
     let mut winner = full_update("me", life(12, 9), 0, Status::Alive);
     winner.claim.over = Some(life(10, 5).instance);
     merge(&mut table, &winner);
     assert!(matches!(table.standing(), Standing::Displaced { .. }));
     table.drop_stale_records(NOW);
     assert_eq!(table.standing(), Standing::Member);
-    assert_eq!(recorded(&table, "me").map(|v| v.life()), Some(life(13, 5)));
+    assert_eq!(recorded(&table, "me"), last, "it stays below the winner");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn the_owner_supersedes_a_larger_life_and_names_its_instance() {
         let mut table = table();
         let outcome = merge(&mut table, &bare_update("me", life(20, 9), 0, status));
         assert_eq!(outcome, Outcome::Own(OwnChange::NewGeneration), "{status}");
-        assert_eq!(mine(&table), alive(life(21, ME), 0));
+        assert_eq!(mine(&table), alive(life(if status.is_live() { 21 } else { 22 }, ME), 0));
         let over = table.get(id("me")).unwrap().claim.over;
         assert_eq!(over, Instance::from_u64(9));
     }
@@ -111,8 +111,55 @@ fn the_owner_is_not_displaced_by_a_smaller_or_dead_process_or_one_that_does_not_
         let outcome = merge(&mut table, &update);
         assert_eq!(outcome, Outcome::Own(OwnChange::NewGeneration), "{update:?}");
         assert_eq!(table.standing(), Standing::Member);
-        assert_eq!(mine(&table), alive(life(13, ME), 0));
+        assert_eq!(mine(&table), alive(life(if update.claim.is_live() { 13 } else { 14 }, ME), 0));
     }
+}
+
+/// A table whose owner has been out of contact until just now.
+fn out_of_contact() -> Table {
+    let mut table = table();
+    table.expect_successor(NOW + Duration::from_secs(1));
+    table
+}
+
+#[test]
+fn an_owner_that_was_out_of_contact_yields_to_any_larger_live_life_at_another_address() {
+    for update in [conflicting(12, 4, 0), conflicting(12, 4, ME), conflicting(12, 9, 8)] {
+        let mut table = out_of_contact();
+        let by = update.claim.life().instance;
+        assert_eq!(merge(&mut table, &update), Outcome::Own(OwnChange::Displaced { by }));
+    }
+    let bare = bare_update("me", life(12, 4), 0, Status::Suspect);
+    assert_eq!(merge(&mut out_of_contact(), &bare), Outcome::NeedsAttributes);
+}
+
+#[test]
+fn an_owner_that_was_out_of_contact_does_not_yield_to_a_predecessor_or_forever() {
+    let mut at_own_address = attributes("me", life(12, 4), 0);
+    at_own_address.address = table().own_attributes().address;
+    let predecessors = [
+        with_attributes(conflicting(12, 4, 0), at_own_address),
+        full_update("me", life(12, 4), 0, Status::Failed),
+        conflicting(9, 4, 0),
+    ];
+    for update in predecessors {
+        let mut table = out_of_contact();
+        merge(&mut table, &update);
+        assert_eq!(table.standing(), Standing::Member, "{update:?}");
+    }
+    let mut table = out_of_contact();
+    table.merge(NOW + Duration::from_secs(1), &conflicting(12, 4, 0), Trust::Accept);
+    assert_eq!(table.standing(), Standing::Member);
+}
+
+#[test]
+fn a_failed_process_does_not_overtake_its_successor_by_refuting_the_failure() {
+    let failed = bare_update("me", life(12, 9), 0, Status::Failed);
+    let mut old = Table::new(attributes("me", life(12, 9), 0), Default::default(), NOW);
+    let mut successor = table();
+    merge(&mut old, &failed);
+    merge(&mut successor, &failed);
+    assert!(mine(&old) < mine(&successor));
 }
 
 #[test]
@@ -155,9 +202,9 @@ fn a_displaced_owner_returns_when_the_winner_is_dead() {
         let dead = bare_update("me", life(12, 9), 0, status);
         assert_eq!(merge(&mut table, &dead), Outcome::Own(OwnChange::Returned), "{status}");
         assert_eq!(table.standing(), Standing::Member);
-        assert_eq!(mine(&table), alive(life(13, ME), 0));
+        assert_eq!(mine(&table), alive(life(14, ME), 0));
         assert_eq!(table.get(id("me")).unwrap().attributes.name.as_str(), "me");
-        assert_eq!(table.get(id("me")).unwrap().attributes.version.life, life(13, ME));
+        assert_eq!(table.get(id("me")).unwrap().attributes.version.life, life(14, ME));
     }
 }
 
@@ -311,7 +358,7 @@ fn an_owner_that_takes_its_name_back_names_the_dead_winner() {
     let mut table = table();
     merge(&mut table, &conflicting(11, 9, ME));
     merge(&mut table, &bare_update("me", life(11, 9), 0, Status::Failed));
-    assert_eq!((mine(&table), over(&table)), (alive(life(12, ME), 0), Some(9)));
+    assert_eq!((mine(&table), over(&table)), (alive(life(13, ME), 0), Some(9)));
 }
 
 #[test]

@@ -153,7 +153,16 @@ fn restart(world: &mut World, slot: usize) {
     }
 }
 
+/// The process notices that it is out of contact. Tables must converge however long it remembers that.
+fn lose_contact(world: &mut World, slot: usize) {
+    let memory = [Duration::ZERO, Duration::from_secs(30), GRAVE_TTL][world.rng.random_range(0..3)];
+    if let Some(process) = &mut world.slots[slot].process {
+        process.table.expect_successor(process.now + memory);
+    }
+}
+
 fn isolate(world: &mut World, slot: usize) {
+    lose_contact(world, slot);
     world.slots[slot].side = 10 + slot;
     world.findings.fault("isolation");
 }
@@ -161,6 +170,7 @@ fn isolate(world: &mut World, slot: usize) {
 fn partition(world: &mut World) {
     for at in 0..world.slots.len() {
         world.slots[at].side = usize::from(world.rng.random_bool(0.5));
+        lose_contact(world, at);
     }
     world.findings.fault("partition");
 }

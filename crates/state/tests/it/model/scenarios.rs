@@ -1,11 +1,11 @@
-//! Fixed schedules: false failures after a healed network partition and a forgotten failure.
+//! Fixed schedules: a healed network partition, a forgotten failure, and a replaced process that returns.
 
 use std::time::Duration;
 
-use headcount_state::Status;
+use headcount_state::{Standing, Status};
 
 use crate::model::calm;
-use crate::model::process::TOMBSTONE_TTL;
+use crate::model::process::{GRAVE_TTL, TOMBSTONE_TTL};
 use crate::model::switches::Switches;
 use crate::model::world::World;
 
@@ -81,4 +81,32 @@ fn forgetting_a_refuted_failure_causes_no_false_failures() {
     assert_eq!(false_failures_after_forgetting(kept), 0);
     let dropped = Switches::without("failure-ends-generation,verification");
     assert_eq!(false_failures_after_forgetting(dropped), 1);
+}
+
+#[test]
+fn a_replaced_process_that_was_out_of_contact_never_disturbs_its_successor() {
+    let (old, accuser, successor) = (0, 1, 3);
+    for seed in 0..100 {
+        let mut world = World::with_spare_slot(seed, 3);
+        let name = world.slots[old].name.id();
+        world.slots[old].side = 1;
+        let process = world.slots[old].process.as_mut().unwrap();
+        process.table.expect_successor(process.now + GRAVE_TTL);
+        world.probe(accuser, name, Status::Failed);
+        // The report of its failure waits in the socket of the old process.
+        world.send_now(accuser, old, name);
+        world.clock += 100;
+        world.start(successor);
+        let life = world.process(successor).unwrap().table.own_life();
+
+        for _ in 0..3 {
+            calm::run(&mut world);
+            assert!(world.findings.violations.is_empty(), "seed {seed}: {:?}", world.findings);
+            let table = &world.process(successor).unwrap().table;
+            assert_eq!((table.standing(), table.own_life()), (Standing::Member, life), "{seed}");
+            // The old process is cut off again, until it starts over.
+            let process = world.slots[old].process.as_mut().unwrap();
+            process.table.drop_stale_records(process.now);
+        }
+    }
 }

@@ -75,6 +75,15 @@ impl World {
         world
     }
 
+    /// The same with a further slot, which has the name of the first and no process yet.
+    pub(crate) fn with_spare_slot(seed: u64, members: usize) -> World {
+        let rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let mut world = World::empty(rng, members + 1, members, Switches::all(), false);
+        (0..members).for_each(|slot| world.start(slot));
+        world.introduce();
+        world
+    }
+
     fn empty(
         mut rng: Xoshiro256PlusPlus,
         slots: usize,

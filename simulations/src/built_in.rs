@@ -88,6 +88,8 @@ pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "reconnect-among-dead",
     "reconnect-without-udp",
     "repeated-outages",
+    "replaced-after-partition",
+    "replaced-after-stall",
     "restart-same-name-new-address",
     "rumour-storm",
     "rumour-storm-churn",

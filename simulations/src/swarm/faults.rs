@@ -129,3 +129,18 @@ pub(super) const LASTING_FAULTS: &[(usize, &str)] = &[
     (1, "{ kind = 'cut', at = $at, from = $few, to = $many }"),
     (1, "{ kind = 'duplicate', at = $at, rate = 0.3 }"),
 ];
+
+/// Every twelfth scenario draws one of these too: a process is replaced while it is out of contact.
+pub(super) const REPLACEMENTS: &[(usize, &str)] = &[
+    (
+        1,
+        "{ kind = 'freeze', at = $at, until = $until, nodes = ['$one'], \
+         timers = '<stopped|blocked|running>' }, \
+         { kind = 'namesake', at = $between, nodes = ['$one'] }",
+    ),
+    (
+        1,
+        "{ kind = 'partition', at = $at, until = $until, sides = [<['$one']|$few>] }, \
+         { kind = 'namesake', at = $between, nodes = ['$one'] }",
+    ),
+];

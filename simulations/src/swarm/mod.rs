@@ -21,7 +21,7 @@ use crate::scenario::{
     ExtraFaultKind, Fault, HangUp, MetricRule, Scenario, ScenarioError, SeedsFault, WriteFault,
 };
 use dice::Dice;
-use faults::{EXTRA_FAULTS, FAULTS, LASTING_FAULTS};
+use faults::{EXTRA_FAULTS, FAULTS, LASTING_FAULTS, REPLACEMENTS};
 
 /// The faults begin this many seconds after the start, when the cluster has formed.
 const QUIET_S: usize = 15;
@@ -64,6 +64,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let extra_faults = draw_faults(&mut extra_dice, EXTRA_FAULTS, count);
     let has_liveness = liveness::is_drawn_by(seed);
     faults.extend(draw_faults(&mut extra_dice, LASTING_FAULTS, usize::from(has_liveness)));
+    faults.extend(draw_faults(&mut extra_dice, REPLACEMENTS, usize::from(seed % 12 == 5)));
     // A short detection time multiplies the work of a run, as the number of nodes does.
     let short_times = if nodes > SMALL_MAX { "5s|4s" } else { "1s|2s" };
     let text = format!(

@@ -59,6 +59,16 @@ fn every_quick_scenario_has_the_expected_result() {
     }
 }
 
+/// Instance ids differ with the seed, and must not decide which process keeps the name.
+#[test]
+fn a_replaced_process_leaves_the_name_to_its_successor_with_every_seed() {
+    for scenario in ["replaced-after-stall", "replaced-after-partition"].map(load) {
+        for report in (1..=100).map(|seed| run(&scenario, seed)) {
+            assert!(report.passed(), "{report}");
+        }
+    }
+}
+
 /// All names in backticks in a cell.
 fn names_in(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)

@@ -1,7 +1,7 @@
 //! Name conflicts: two live processes of one name, of which this one is displaced.
 //!
 //! ```text
-//!   displaced as a newcomer         ──> ping the owner of the name each period ── no answer for 3 periods,
+//!   displaced without any peer      ──> ping the owner of the name each period ── no answer for 3 periods,
 //!                                       or for half of one if its port refuses ──> take the name
 //!   displaced, members heard lately ──> they observe the owner of the name; their claims count
 //!   displaced, nobody heard lately  ──> ping the owner each period ── silent as long as a suspicion
@@ -26,14 +26,14 @@ const NEWCOMER_PERIODS: u32 = 3;
 pub(crate) struct NameConflict {
     /// When the owner last answered, or the watch began.
     last_ack: Time,
-    /// This node is a newcomer, and the owner has not answered it yet.
+    /// This node had no peers when it was displaced, and the owner has not answered it yet.
     unproven: bool,
     /// The owner's port refused a stream.
     refused: bool,
 }
 
 impl FailureDetector {
-    /// This newcomer stands aside: checks whether the owner of its name is alive.
+    /// This node was displaced, and has no peer to ask: checks whether the owner of its name is alive.
     pub(crate) fn begin_name_check(&mut self, cx: &mut Context<'_>) {
         self.name_conflict =
             Some(NameConflict { last_ack: cx.now, unproven: true, refused: false });

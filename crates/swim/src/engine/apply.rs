@@ -15,7 +15,7 @@ use headcount_state::{
 };
 use headcount_wire::Target;
 
-use crate::detector::Conclusion;
+use crate::detector::{Conclusion, FailureDetector};
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::lifecycle::{LifeCycle, MemberChange};
@@ -314,6 +314,9 @@ impl Engine {
             self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
         }
         self.follow_wills(now);
+        if matches!(change, OwnChange::Displaced { .. }) && self.ground.peers.is_empty() {
+            self.detect(now, FailureDetector::begin_name_check);
+        }
     }
 
     /// Keeps the peers for gossip and probes in step with the live members.

@@ -100,7 +100,7 @@ pub struct Engine {
     serving: Serving,
     /// The load that heartbeats report, in percent.
     load: Option<u8>,
-    /// Whether this process has ever known another live member.
+    /// Whether this process has known another live member since it started, or started over.
     met_others: bool,
     isolation: Isolation,
     #[cfg(feature = "calibration")]

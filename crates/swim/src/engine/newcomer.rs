@@ -7,14 +7,14 @@
 //!       an answer ────────────────> it waits until the owner is dead
 //!       none, or from another one ─> it takes the name
 //! ```
-//! A process that has known other members does not stand aside: `headcount-state` resolves its conflict.
+//! `headcount-state` resolves the conflicts of a process that has known other members. If that process loses and has no
+//! peers that could observe the winner, it checks the winner in the same way.
 //!
 //! The newcomer pings, because a seed would need state for each newcomer. The merge rule cannot prefer
 //! the older process, because it must not depend on the order of claims.
 
 use headcount_state::{Time, Update};
 
-use crate::detector::FailureDetector;
 use crate::engine::Engine;
 
 impl Engine {
@@ -25,7 +25,6 @@ impl Engine {
         let change = if is_newcomer { self.ground.table.stand_aside(now, update) } else { None };
         if let Some(change) = change {
             self.own_changed(now, change);
-            self.detect(now, FailureDetector::begin_name_check);
         }
         change.is_some()
     }

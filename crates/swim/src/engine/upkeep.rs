@@ -21,6 +21,10 @@ use crate::view::agreement::AGREEMENT_PERIODS;
 /// A node that knows other members is isolated if it hears none of them for this many periods.
 const ISOLATED_PERIODS: u32 = 3;
 
+/// A node that was out of contact yields its name for this many periods. It learns of a successor from its first table
+/// exchange, which takes far less.
+const YIELD_PERIODS: u32 = 30;
+
 impl Engine {
     /// Runs before every input. If this node has heard nobody for longer than graveyards last, its
     /// table may show members as alive that the others have long forgotten as dead. It drops them
@@ -33,14 +37,23 @@ impl Engine {
             }
         }
         let silence = now.since(self.ground.last_heard);
+        if silence > self.ground.config.period * ISOLATED_PERIODS {
+            self.expect_successor(now);
+        }
         if silence >= self.ground.config.limits.grave_ttl && !self.ground.peers.is_empty() {
             self.forget_stale_members(now);
         }
     }
 
-    /// Starts over as the only member. The addresses of the others are still contacted.
+    /// This node has stalled, is isolated, or misses half of the members. Another process may have replaced it.
+    fn expect_successor(&mut self, now: Time) {
+        self.ground.table.expect_successor(now + self.ground.config.period * YIELD_PERIODS);
+    }
+
+    /// Starts over as the only member, and joins again as a newcomer. The addresses of the others are still contacted.
     fn forget_stale_members(&mut self, now: Time) {
         let was_displaced = own_record(&self.ground.table).is_none();
+        self.met_others = false;
         self.ground.last_heard = now;
         self.ground.outbox.clear();
         self.abandon_sessions();
@@ -76,6 +89,10 @@ impl Engine {
             self.ground.timers.set(Timer::Look, Some(isolated_at));
         }
         self.check_isolation(now, self.ground.last_heard + patience < now);
+        let (live, missing) = self.ground.independent_members();
+        if missing >= live {
+            self.expect_successor(now);
+        }
         self.follow_doubts(now);
         self.facts.members.expire(now, self.ground.config.missing_ttl);
         self.report_partitions(now, patience);

@@ -180,6 +180,7 @@ impl FailureDetector {
         self.own.resumes = cx.now + self.timing.floor();
         cx.stats.quarantines += 1;
         if stall > self.timing.detection_time {
+            self.restart_verifications();
             return self.drop_observations(cx);
         }
         cx.pings.excuse_observations(cx.now);

@@ -154,6 +154,15 @@ impl FailureDetector {
         }
     }
 
+    /// After a long stall of this node. The pings that went unanswered before it say nothing about the present.
+    pub(super) fn restart_verifications(&mut self) {
+        for id in self.records.select(|record| record.verification().is_some()) {
+            if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(id) {
+                (open.pings, open.acks, open.length) = (0, 0, Length::Full);
+            }
+        }
+    }
+
     /// Ends a verification whose claim the record has overtaken. True if there was one.
     pub(super) fn close_overtaken_verification(
         &mut self,

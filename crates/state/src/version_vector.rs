@@ -29,10 +29,20 @@ pub enum VectorOrder {
     Concurrent,
 }
 
+/// Builds a vector from the versions that a table reports, such as the table of another node.
+impl FromIterator<(MemberId, (Version, AttributesVersion))> for VersionVector {
+    fn from_iter<I>(entries: I) -> VersionVector
+    where
+        I: IntoIterator<Item = (MemberId, (Version, AttributesVersion))>,
+    {
+        VersionVector { entries: entries.into_iter().collect() }
+    }
+}
+
 impl VersionVector {
     pub(crate) fn of<'a>(records: impl Iterator<Item = Record<'a>>) -> VersionVector {
         let entry = |r: Record<'_>| (r.id(), (r.claim.version, r.attributes.version));
-        VersionVector { entries: records.map(entry).collect() }
+        records.map(entry).collect()
     }
 
     /// The number of members.

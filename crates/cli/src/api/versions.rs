@@ -5,7 +5,9 @@ use std::fmt;
 
 use headcount::Member;
 use headcount::view::{RemoteDocument, show_id};
-use headcount_state::{Instance, Life, Status, Time, Version};
+use headcount_state::{
+    AttributesVersion, Instance, Life, MemberId, Status, Time, Version, VersionVector,
+};
 use serde::{Deserialize, Serialize};
 
 /// What a member sees, with its version vector. Clients know it as [`RemoteDocument`], which cannot grow itself.
@@ -26,12 +28,12 @@ pub(crate) struct MemberVersion {
     instance: String,
     incarnation: u32,
     status: String,
-    attributes: AttributesVersion,
+    attributes: AttributesFields,
 }
 
-/// Compared field by field, as [`headcount_state::AttributesVersion`] is.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct AttributesVersion {
+/// An [`AttributesVersion`] in JSON.
+#[derive(Debug, Serialize, Deserialize)]
+struct AttributesFields {
     generation: u64,
     instance: String,
     counter: u32,
@@ -44,6 +46,12 @@ impl VersionedView {
         let entry = |member: &Member| Some((member.name().to_string(), MemberVersion::of(member)?));
         VersionedView { view, versions: records.iter().filter_map(entry).collect() }
     }
+
+    /// The version vector, restricted to the members in `names`. `None` if a version cannot be read.
+    pub(crate) fn vector(&self, names: &[&str]) -> Option<VersionVector> {
+        let known = names.iter().filter_map(|name| self.versions.get_key_value(*name));
+        known.map(|(name, version)| Some((MemberId::of(name), version.parse()?))).collect()
+    }
 }
 
 impl MemberVersion {
@@ -54,7 +62,7 @@ impl MemberVersion {
             instance: show_id(member.life().instance.as_u64()),
             incarnation: member.incarnation(),
             status: member.status().as_str().to_owned(),
-            attributes: AttributesVersion {
+            attributes: AttributesFields {
                 generation: attributes.life.generation,
                 instance: show_id(attributes.life.instance.as_u64()),
                 counter: attributes.counter,
@@ -63,15 +71,15 @@ impl MemberVersion {
         })
     }
 
-    /// Whether the claim or the attributes are newer than those of `other`. `None` if a version cannot be read.
-    pub(crate) fn has_news_for(&self, other: &MemberVersion) -> Option<bool> {
-        Some(self.claim()? > other.claim()? || self.attributes > other.attributes)
-    }
-
-    fn claim(&self) -> Option<Version> {
+    fn parse(&self) -> Option<(Version, AttributesVersion)> {
+        let life = |generation, instance: &str| {
+            let instance = Instance::from_u64(u64::from_str_radix(instance, 16).ok()?)?;
+            Some(Life { generation, instance })
+        };
         let status = Status::ALL.into_iter().find(|status| status.as_str() == self.status)?;
-        let instance = Instance::from_u64(u64::from_str_radix(&self.instance, 16).ok()?)?;
-        Some(Version::new(Life { generation: self.generation, instance }, self.incarnation, status))
+        let claim = Version::new(life(self.generation, &self.instance)?, self.incarnation, status);
+        let AttributesFields { generation, ref instance, counter, digest } = self.attributes;
+        Some((claim, AttributesVersion { life: life(generation, instance)?, counter, digest }))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headcount::view::MemberView;
+use headcount_state::VectorOrder;
 use serde::Serialize;
 
 use crate::api::versions::{MemberVersion, VersionedView};
@@ -60,17 +61,13 @@ enum Newer {
 }
 
 impl Newer {
-    /// A view that lacks a member has no version of it, and is behind.
-    fn of(one: Option<&MemberVersion>, other: Option<&MemberVersion>) -> Option<Newer> {
-        let has_news = match (one, other) {
-            (Some(one), Some(other)) => (one.has_news_for(other)?, other.has_news_for(one)?),
-            _ => (one.is_some(), other.is_some()),
-        };
-        match has_news {
-            (true, true) => Some(Newer::Both),
-            (true, false) => Some(Newer::One),
-            (false, true) => Some(Newer::Other),
-            (false, false) => None,
+    /// Compares the version vectors over the members in `names`. A view that lacks a member is behind.
+    fn of(one: &VersionedView, other: &VersionedView, names: &[&str]) -> Option<Newer> {
+        match one.vector(names)?.compare(&other.vector(names)?) {
+            VectorOrder::After => Some(Newer::One),
+            VectorOrder::Before => Some(Newer::Other),
+            VectorOrder::Concurrent => Some(Newer::Both),
+            VectorOrder::Equal => None,
         }
     }
 
@@ -108,6 +105,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 /// In what the views of two members differ, and why.
 fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> String {
     let found = differences(one, other);
+    let order = order(&found, one, other);
     let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
     let mut lines = Vec::new();
@@ -119,7 +117,7 @@ fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> Stri
         count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
     };
     lines.push(terminal.wrap(&summary, 2));
-    lines.extend(order(&found, here, there).map(|order| terminal.wrap(&order, 2)));
+    lines.extend(order.map(|order| terminal.wrap(&order, 2)));
     for difference in found.iter().take(LINES_MAX) {
         lines.push(terminal.wrap(&format!("  {}", difference.describe(here, there)), 4));
         for (node, version) in [(here, difference.one_version), (there, difference.other_version)] {
@@ -135,13 +133,15 @@ fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> Stri
 }
 
 /// How the version vectors relate. `None` without a difference.
-fn order(found: &[Difference<'_>], here: &str, there: &str) -> Option<String> {
-    let join = |one: Option<Newer>, other: Option<Newer>| {
-        if one? == other? { one } else { Some(Newer::Both) }
-    };
+fn order(found: &[Difference<'_>], one: &VersionedView, other: &VersionedView) -> Option<String> {
+    if found.is_empty() {
+        return None;
+    }
+    let names: Vec<&str> = found.iter().map(|it| it.name).collect();
+    let is_explained = found.iter().all(|it| it.newer.is_some());
     let has_versions = found.iter().any(|it| it.one_version.or(it.other_version).is_some());
-    Some(match found.iter().map(|difference| difference.newer).reduce(join)? {
-        Some(newer) => newer.describe(here, there),
+    Some(match Newer::of(one, other, &names).filter(|_| is_explained) {
+        Some(newer) => newer.describe(&one.view.node, &other.view.node),
         None if has_versions => "the order is unknown".to_owned(),
         None => {
             "the order is unknown: the agent is too old to tell versions; try --node".to_owned()
@@ -168,7 +168,7 @@ fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Dif
             other,
             one_version,
             other_version,
-            newer: Newer::of(one_version, other_version),
+            newer: Newer::of(here, there, &[name]),
         }
     };
     pairs.map(difference).collect()

@@ -50,6 +50,7 @@ mod attributes;
 mod claim;
 mod delay_map;
 mod evidence;
+mod graveyard;
 mod id;
 mod id_index;
 mod id_order;
@@ -57,6 +58,8 @@ mod keys;
 mod memory;
 mod merge;
 mod own;
+#[cfg(feature = "planted-bugs")]
+mod planted;
 mod provenance;
 mod recent;
 mod record;
@@ -86,9 +89,9 @@ pub use keys::{KeyId, KeyIds};
 pub use memory::tree_bytes;
 pub use merge::{Change, ChangeKind, Merged, Outcome, Refusal, Trust};
 pub use own::{OwnAttributes, OwnChange, Standing};
-pub use record::Record;
 #[cfg(feature = "planted-bugs")]
-pub use rules::Rules;
+pub use planted::Rules;
+pub use record::Record;
 pub use sketch::OlderAt;
 pub use summary::Summary;
 pub use table::{Expired, Limits, Occupancy, Table};

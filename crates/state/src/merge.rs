@@ -217,15 +217,7 @@ impl Table {
     fn apply_dead(&mut self, now: Time, update: &Update, trust: Trust) -> Outcome {
         let claim = update.claim;
         let Some(record) = self.get(claim.id) else {
-            if !self.rules.strangers_sink {
-                return self.record_unknown_dead(now, update);
-            }
-            // A failure keeps its incarnation, so that the member can still refute it.
-            self.bury(now, claim, claim.status() != Status::Failed);
-            if matches!(claim.status(), Status::Left | Status::Evicted) {
-                self.drop_address(claim.id);
-            }
-            return Outcome::Buried;
+            return self.bury_unknown(now, update);
         };
         let refutable = matches!(claim.status(), Status::Failed | Status::Closed);
         if record.is_live() && refutable && trust == Trust::VerifyFirst {
@@ -241,18 +233,6 @@ impl Table {
         let attributes = newest_attributes(Some(record), update, |_| true).unwrap_or(known);
         self.put(now, claim, attributes, Provenance::received(now, update));
         Outcome::Changed(Change { id: claim.id, kind })
-    }
-
-    /// A planted bug: makes a record of a dead claim about an unknown member, and so gossips it.
-    fn record_unknown_dead(&mut self, now: Time, update: &Update) -> Outcome {
-        match &update.attributes {
-            None => Outcome::NeedsAttributes,
-            Some(attributes) => {
-                let attributes = Arc::clone(attributes);
-                self.put(now, update.claim, attributes, Provenance::received(now, update));
-                Outcome::Changed(Change { id: update.claim.id, kind: ChangeKind::Joined })
-            }
-        }
     }
 }
 

@@ -31,6 +31,7 @@ use crate::id::{Instance, MemberId};
 use crate::keys::KeyIds;
 use crate::merge::{Change, ChangeKind, Outcome, is_published_by};
 use crate::provenance::Provenance;
+use crate::rules::holds;
 use crate::table::Table;
 use crate::time::Time;
 use crate::update::Update;
@@ -265,7 +266,7 @@ impl Table {
     /// Supersedes a larger life of the owner's name, or gives way to its process.
     fn merge_larger_life(&mut self, now: Time, update: &Update, mine: Claim) -> Outcome {
         let received = update.claim;
-        if !self.rules.owner_climbs {
+        if !holds!(self.rules, owner_climbs) {
             return Outcome::Outdated;
         }
         let instance = received.life().instance;
@@ -276,7 +277,7 @@ impl Table {
             self.take_new_generation(now, Some(received), mine.over);
         } else if !received.is_live() {
             self.succeed(now, received);
-        } else if self.rules.namesakes_yield && self.yields_to(now, update) {
+        } else if holds!(self.rules, namesakes_yield) && self.yields_to(now, update) {
             return self.become_displaced(now, update);
         } else {
             self.take_new_generation(now, Some(received), Some(instance));
@@ -316,11 +317,14 @@ impl Table {
     fn refute(&mut self, now: Time, received: Claim, mine: Claim) -> Outcome {
         let by_incarnation = match received.status() {
             Status::Alive | Status::Suspect => true,
-            Status::Failed => !self.rules.failure_ends_generation,
+            Status::Failed => !holds!(self.rules, failure_ends_generation),
             _ => false,
         };
         match received.version.incarnation().checked_add(1) {
-            Some(_) if received.status() == Status::Suspect && !self.rules.suspicion_refuted => {
+            Some(_)
+                if received.status() == Status::Suspect
+                    && !holds!(self.rules, suspicion_refuted) =>
+            {
                 Outcome::Outdated
             }
             Some(incarnation) if by_incarnation => {
@@ -372,7 +376,7 @@ impl Table {
         now: Time,
         id: MemberId,
     ) -> Option<OwnChange> {
-        if id != self.own.id || !self.own.is_displaced() || !self.rules.loser_returns {
+        if id != self.own.id || !self.own.is_displaced() || !holds!(self.rules, loser_returns) {
             return None;
         }
         if self.get(id)?.is_live() { None } else { self.take_name(now) }

@@ -18,7 +18,7 @@ use crate::recent::RecentChanges;
 use crate::record::Record;
 use crate::roster::Roster;
 use crate::rows::Rows;
-use crate::rules::Rules;
+use crate::rules::{Rules, holds};
 use crate::sketch::sketch_element;
 use crate::summary::Summary;
 use crate::time::Time;
@@ -135,12 +135,6 @@ impl Table {
         table.put(now, claim, Arc::new(attributes), Provenance::own(now));
         table.recent.clear();
         table
-    }
-
-    /// Drops or restores merge rules, to show that a test notices.
-    #[cfg(feature = "planted-bugs")]
-    pub fn set_rules(&mut self, rules: Rules) {
-        self.rules = rules;
     }
 
     /// The largest generation that this table accepts now: 8.7 years ahead of the latest time that the owner's clock
@@ -390,7 +384,7 @@ impl Table {
     /// Moves a dead member from its record to the graveyard.
     fn forget(&mut self, now: Time, id: MemberId) -> bool {
         let Some((claim, _)) = self.drop_record(id) else { return false };
-        self.bury(now, claim, self.rules.forgetting_closes);
+        self.bury(now, claim, holds!(self.rules, forgetting_closes));
         true
     }
 

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::item::{Held, Item, Owner};
 use crate::limits::{Limits, is_reserved};
-use crate::rules::Rules;
+use crate::rules::{Rules, holds};
 
 /// A key in the key-value store. Cheap to clone.
 pub type Key = Arc<str>;
@@ -196,7 +196,7 @@ impl Content {
     fn has_too_many_deletions(&self, limits: &Limits, rules: Rules) -> bool {
         let whole_bytes = ENTRY_BYTES + self.bytes + self.deletions_bytes;
         whole_bytes > limits.delta_bytes()
-            || (self.deletions.len() > rules.deletions_kept
+            || (self.deletions.len() > rules.deletions_kept()
                 && self.deletions_bytes > self.bytes / 2)
     }
 
@@ -215,8 +215,8 @@ impl Content {
     /// Applies a delta that continues this revision. Returns false, and changes nothing, if the outcome is not what
     /// the owner had: then this content is of another past of a process that was resumed from an old copy.
     pub(crate) fn apply(&mut self, delta: &Delta, rules: Rules) -> bool {
-        let floor = if rules.owner_forgets { delta.floor } else { delta.to };
-        if rules.sums_match
+        let floor = if holds!(rules, owner_forgets) { delta.floor } else { delta.to };
+        if holds!(rules, sums_match)
             && !(self.holds_start(delta) && self.sum_after(delta, floor) == delta.sum)
         {
             return false;

@@ -1,38 +1,37 @@
-//! The rules that keep all members' copies equal.
+//! Marks the rules that a test can switch off. Without the feature `planted-bugs`, there are no switches, and each
+//! condition is the constant `true`.
 
-/// The rules in force.
-///
-/// All rules always hold. The switches exist so that tests can drop a rule and show that a checker notices
-/// (feature `planted-bugs`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "planted-bugs"), expect(unreachable_pub, reason = "public to tests"))]
-pub struct Rules {
-    /// A member has the keys of one process: the one in the member table.
-    pub one_process: bool,
-    /// A delta applies only if it is newer.
-    pub revisions_rise: bool,
-    /// A delta applies only if the outcome is what the owner had.
-    pub sums_match: bool,
-    /// Only the owner forgets deletions.
-    pub owner_forgets: bool,
-    /// The owner remembers this many deletions, and more if it has many keys.
-    pub deletions_kept: usize,
-    /// An owner that resumed from an old copy of itself goes on above the revisions that others hold.
-    pub resumed_owner_climbs: bool,
-    /// Of two writes to an entry of a shared map, the later one wins.
-    pub latest_wins: bool,
+#[cfg(feature = "planted-bugs")]
+pub(crate) use crate::planted::Rules;
+
+#[cfg(not(feature = "planted-bugs"))]
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rules {}
+
+/// Whether a rule holds.
+#[cfg(feature = "planted-bugs")]
+macro_rules! holds {
+    ($rules:expr, $rule:ident) => {
+        $rules.$rule
+    };
 }
 
-impl Default for Rules {
-    fn default() -> Rules {
-        Rules {
-            one_process: true,
-            revisions_rise: true,
-            sums_match: true,
-            owner_forgets: true,
-            deletions_kept: 1_024,
-            resumed_owner_climbs: true,
-            latest_wins: true,
-        }
+#[cfg(not(feature = "planted-bugs"))]
+macro_rules! holds {
+    ($rules:expr, $rule:ident) => {{
+        let _ = $rules;
+        true
+    }};
+}
+
+pub(crate) use holds;
+
+/// The owner remembers this many deletions, and more if it has many keys.
+pub(crate) const DELETIONS_KEPT: usize = 1_024;
+
+#[cfg(not(feature = "planted-bugs"))]
+impl Rules {
+    pub(crate) fn deletions_kept(self) -> usize {
+        DELETIONS_KEPT
     }
 }

@@ -8,6 +8,7 @@ use headcount_state::Time;
 use crate::content::{Key, detached};
 use crate::error::Error;
 use crate::item::Held;
+use crate::rules::holds;
 use crate::shared::{MapName, SharedEntry};
 use crate::store::{Received, Store};
 
@@ -96,7 +97,7 @@ impl Store {
         let is_over = entry.expires_ms().is_some_and(|at| at <= unix_ms);
         let held = self.shared.get(id);
         let is_later = held.is_none_or(|held| held.held().lacks(&entry.held()));
-        if is_over || (!is_later && self.rules.latest_wins) {
+        if is_over || (!is_later && holds!(self.rules, latest_wins)) {
             return Received::Old;
         }
         self.last_change += 1;

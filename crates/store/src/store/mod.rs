@@ -21,7 +21,7 @@ use crate::content::{Content, Delta, Key};
 use crate::forgotten::Forgotten;
 use crate::item::{Held, Owner};
 use crate::limits::Limits;
-use crate::rules::Rules;
+use crate::rules::{Rules, holds};
 use crate::shared::Shared;
 use crate::snapshot::Keys;
 use crate::topic::Sent;
@@ -150,7 +150,7 @@ impl Store {
         }
         self.exchange.set_peer(id, is_live);
         let is_new = known.is_none();
-        if is_new || is_other && self.rules.one_process {
+        if is_new || is_other && holds!(self.rules, one_process) {
             let content = self.forgotten.take(Owner { member: id, instance }).unwrap_or_default();
             let new = Member { content, ..Member::new(name.clone(), instance) };
             if is_new {
@@ -286,12 +286,12 @@ impl Store {
         let Owner { member: id, instance } = delta.owner;
         let Some(member) = self.members.get(&id) else { return Received::Stranger };
         let (before, rules) = (member.content.revision(), self.rules);
-        if member.instance != instance && rules.one_process {
+        if member.instance != instance && holds!(rules, one_process) {
             return Received::Stranger;
         }
         // After a resumed owner, the same revision may have another content.
         let replaces = member.needs_whole && delta.from == 0 && delta.to == before;
-        if delta.to <= before && rules.revisions_rise && !replaces {
+        if delta.to <= before && holds!(rules, revisions_rise) && !replaces {
             return Received::Old;
         }
         if id == self.own.member {
@@ -319,7 +319,7 @@ impl Store {
     /// Peers hold a revision that this process has not written, or has written otherwise: it was resumed from an
     /// old copy, such as a snapshot of its machine. It goes on above that revision.
     fn resumed(&mut self, revision: u64) {
-        if self.rules.resumed_owner_climbs {
+        if holds!(self.rules, resumed_owner_climbs) {
             let id = self.own.member;
             self.change(id, |own| Arc::make_mut(&mut own.content).climb_above(revision));
             self.exchange.news.add(id.as_u64(), 0);

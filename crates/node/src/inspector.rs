@@ -10,9 +10,7 @@ use headcount_seal::stream::Preamble;
 use headcount_seal::{KeyList, Keyring, Sealer};
 use headcount_state::{KeyIds, MemberId, Name, Time, is_control};
 use headcount_swim::{Ban, Member};
-use headcount_wire::{
-    ClusterId, Refusal, Request, RequestHeader, decode_view_reply_with, encode_request_with,
-};
+use headcount_wire::{ClusterId, Refusal, Request, RequestHeader, ViewMessage};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -151,7 +149,7 @@ impl Inspector {
     async fn ask(&self, addresses: &[SocketAddr]) -> Result<Vec<u8>, InspectError> {
         let mut header = RequestHeader::default();
         header.is_inspection = true;
-        let request = encode_request_with(ClusterId::of(&self.cluster), &header, &Request::View);
+        let request = Request::View.encode(ClusterId::of(&self.cluster), &header);
         let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(addresses)).collect();
         let exchange = async {
             let mut connection = Connection::open(&self.keys, attempts).await?;
@@ -202,7 +200,7 @@ impl Inspector {
     }
 
     fn decode(&self, reply: &[u8]) -> Result<Inspection, InspectError> {
-        let (reply, details) = decode_view_reply_with(reply).map_err(invalid)?;
+        let ViewMessage { reply, details, .. } = ViewMessage::decode(reply).map_err(invalid)?;
         let table = RemoteView::new(reply, details.as_deref(), NOW);
         let RemoteDocument { node, joined, view_id, mut members, contacts } =
             RemoteDocument::at(&table, NOW);

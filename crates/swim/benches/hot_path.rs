@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use headcount_seal::{Key, KeyList, Keyring, Sealer};
 use headcount_state::{Limits, Table, Time, Trust, Update};
 use headcount_swim::{AttributesPool, Config, Engine};
-use headcount_wire::{Body, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, decode_datagram_with};
+use headcount_wire::{Body, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Heartbeat};
 
 use members::{address, attributes, cluster, heartbeat, identity, ping, update};
 
@@ -58,7 +58,7 @@ fn encode_ping(times: u32) -> Duration {
 fn decode_ping(times: u32) -> Duration {
     let bytes = DatagramBuilder::new(cluster(), DEFAULT_BUDGET, &heartbeat(1), &ping(1)).finish();
     let pool = AttributesPool::new(0);
-    repeat(times, |_| decode_datagram_with(cluster(), black_box(&bytes), &pool))
+    repeat(times, |_| DatagramMessage::decode(cluster(), black_box(&bytes), Some(&pool)))
 }
 
 fn receive_ping_send_ack(times: u32) -> Duration {
@@ -122,7 +122,7 @@ fn decode_20_records(times: u32) -> Duration {
     let all: Vec<Update> = (1..=20).map(update).collect();
     assert_eq!(datagram.pack(&all), all.len());
     let (bytes, pool) = (datagram.finish(), AttributesPool::new(64));
-    repeat(times, |_| decode_datagram_with(cluster(), black_box(&bytes), &pool))
+    repeat(times, |_| DatagramMessage::decode(cluster(), black_box(&bytes), Some(&pool)))
 }
 
 fn merge_20_known_records(times: u32) -> Duration {

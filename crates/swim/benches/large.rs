@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use headcount_state::{Attributes, Status, Time, Update};
 use headcount_swim::{Config, Engine};
-use headcount_wire::{Body, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, Target, decode_datagram};
+use headcount_wire::{Body, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Heartbeat, Target};
 
 use members::{address, cluster, heartbeat, identity, member_at, ping, target, update};
 
@@ -162,7 +162,9 @@ impl Measured {
             while self.engine.poll_event().is_some() {}
             took += before.elapsed();
             let Some(transmit) = transmit else { return took };
-            let Ok(datagram) = decode_datagram(cluster(), &transmit.bytes) else { continue };
+            let Ok(datagram) = DatagramMessage::decode(cluster(), &transmit.bytes, None) else {
+                continue;
+            };
             let Body::Ping { nonce, target: Some(_) } = datagram.body else { continue };
             let target = target(member_at(transmit.to));
             let ack = Body::Ack { nonce, responder: None, not_me: false };

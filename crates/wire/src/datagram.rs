@@ -137,15 +137,21 @@ pub struct TablePart {
     pub reply: bool,
 }
 
-/// A decoded, valid datagram.
+/// A decoded, valid datagram. [`DatagramBuilder`] encodes datagrams.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Datagram {
+#[non_exhaustive]
+pub struct DatagramMessage {
     /// The sender's state.
     pub heartbeat: Heartbeat,
     /// The message.
     pub body: Body,
     /// Claims about members, in the order in which the sender added them.
     pub updates: Vec<Update>,
+    /// The wills that came with the updates. They may be forged.
+    pub proofs: Vec<Will>,
+    /// The hash of the sender's facts, or 0.
+    #[doc(hidden)]
+    pub facts_hash: u32,
 }
 
 /// Builds a datagram within a budget of bytes. Encodes each update once.
@@ -220,62 +226,33 @@ impl DatagramBuilder {
     }
 }
 
-/// Checks and decodes a datagram of `cluster`.
-///
-/// # Errors
-/// [`DecodeError`] if any part of the datagram is invalid.
-pub fn decode_datagram(cluster: ClusterId, bytes: &[u8]) -> Result<Datagram, DecodeError> {
-    decode_datagram_with(cluster, bytes, &AttributesPool::new(0))
-}
-
-/// Like [`decode_datagram`], with a cache of attributes.
-///
-/// # Errors
-/// As [`decode_datagram`].
-pub fn decode_datagram_with(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<Datagram, DecodeError> {
-    decode_datagram_with_proofs(cluster, bytes, pool).map(|(datagram, _)| datagram)
-}
-
-/// Like [`decode_datagram_with`]. Also returns the wills that came with the updates, which may be forged.
-///
-/// # Errors
-/// As [`decode_datagram`].
-pub fn decode_datagram_with_proofs(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<(Datagram, Vec<Will>), DecodeError> {
-    decode_datagram_with_facts_hash(cluster, bytes, pool)
-        .map(|(datagram, proofs, _)| (datagram, proofs))
-}
-
-/// Like [`decode_datagram_with_proofs`]. Also returns the hash of the sender's facts, or 0.
-#[doc(hidden)]
-pub fn decode_datagram_with_facts_hash(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<(Datagram, Vec<Will>, u32), DecodeError> {
-    if bytes.len() > MAX_BUDGET {
-        return Err(DecodeError::TooLong);
-    }
-    let payload = header::open(cluster, bytes)?;
-    let (datagram, proofs, facts_hash) = match read_fast(payload, pool) {
-        Some(datagram) => (datagram, Vec::new(), 0),
-        None => read(payload)?,
-    };
-    match datagram.updates.len() > MAX_UPDATES {
-        true => Err(DecodeError::invalid("updates")),
-        false => Ok((datagram, proofs, facts_hash)),
+impl DatagramMessage {
+    /// Checks and decodes a datagram of `cluster`. A `pool` saves time and memory, and never changes the result.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if any part of the datagram is invalid.
+    pub fn decode(
+        cluster: ClusterId,
+        bytes: &[u8],
+        pool: Option<&AttributesPool>,
+    ) -> Result<DatagramMessage, DecodeError> {
+        if bytes.len() > MAX_BUDGET {
+            return Err(DecodeError::TooLong);
+        }
+        let payload = header::open(cluster, bytes)?;
+        let datagram = match read_fast(payload, pool) {
+            Some(datagram) => datagram,
+            None => read(payload)?,
+        };
+        match datagram.updates.len() > MAX_UPDATES {
+            true => Err(DecodeError::invalid("updates")),
+            false => Ok(datagram),
+        }
     }
 }
 
 /// Decodes any payload.
-pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>, u32), DecodeError> {
+pub(crate) fn read(payload: &[u8]) -> Result<DatagramMessage, DecodeError> {
     let datagram = proto::Datagram::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(datagram.heartbeat)?;
     let body = Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?;
@@ -286,17 +263,19 @@ pub(crate) fn read(payload: &[u8]) -> Result<(Datagram, Vec<Will>, u32), DecodeE
         proofs.extend(secret.map(|secret| Will::new(update.claim.id, secret)));
         updates.push(update);
     }
-    Ok((Datagram { heartbeat, body, updates }, proofs, datagram.facts_hash))
+    Ok(DatagramMessage { heartbeat, body, updates, proofs, facts_hash: datagram.facts_hash })
 }
 
 /// Decodes a frequent message that a Headcount node encoded. Same result as [`read`], in less time.
 /// `None` for everything else.
-pub(crate) fn read_fast(payload: &[u8], pool: &AttributesPool) -> Option<Datagram> {
+pub(crate) fn read_fast(payload: &[u8], pool: Option<&AttributesPool>) -> Option<DatagramMessage> {
     let Payload { heartbeat, body, updates } = fast::datagram(payload, pool)?;
-    Some(Datagram {
+    Some(DatagramMessage {
         heartbeat: Heartbeat::from_proto(Some(heartbeat)).ok()?,
         body: Body::from_proto(body).ok()?,
         updates,
+        proofs: Vec::new(),
+        facts_hash: 0,
     })
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use headcount_state::{Attributes, Life, Update};
 
-use crate::pool::AttributesPool;
+use crate::pool::{self, AttributesPool};
 use crate::proto;
 use crate::proto::datagram::Body;
 use crate::update;
@@ -29,7 +29,7 @@ pub(crate) struct Payload<B> {
     pub(crate) updates: Vec<Update>,
 }
 
-pub(crate) fn datagram(payload: &[u8], pool: &AttributesPool) -> Option<Payload<Body>> {
+pub(crate) fn datagram(payload: &[u8], pool: Option<&AttributesPool>) -> Option<Payload<Body>> {
     let mut fields = Fields(payload);
     let heartbeat = heartbeat(fields.nested(1)?)?;
     let body = match fields.0.first()? >> 3 {
@@ -59,7 +59,10 @@ pub(crate) fn datagram(payload: &[u8], pool: &AttributesPool) -> Option<Payload<
 }
 
 /// Decodes a chunk. Its body comes after the updates.
-pub(crate) fn chunk(payload: &[u8], pool: &AttributesPool) -> Option<Payload<proto::Chunk>> {
+pub(crate) fn chunk(
+    payload: &[u8],
+    pool: Option<&AttributesPool>,
+) -> Option<Payload<proto::Chunk>> {
     let mut fields = Fields(payload);
     let heartbeat = heartbeat(fields.nested(1)?)?;
     let updates = fields.updates(pool)?;
@@ -98,7 +101,7 @@ fn table_part(mut fields: Fields<'_>) -> Option<proto::TablePart> {
     fields.end(part)
 }
 
-fn update(mut fields: Fields<'_>, pool: &AttributesPool) -> Option<Update> {
+fn update(mut fields: Fields<'_>, pool: Option<&AttributesPool>) -> Option<Update> {
     let mut message = proto::Update {
         id: fields.fixed64(1)?,
         generation: fields.varint(2)?,
@@ -116,7 +119,10 @@ fn update(mut fields: Fields<'_>, pool: &AttributesPool) -> Option<Update> {
     let witnesses = fields.optional(12)?.map_or(&[][..], |witnesses| witnesses.0);
     fields.end(())?;
     let decode = |life: Life| -> Option<Result<Arc<Attributes>, _>> {
-        attributes.map(|attributes| pool.decode(life, attributes.0))
+        attributes.map(|attributes| match pool {
+            Some(pool) => pool.decode(life, attributes.0),
+            None => pool::decode(life, attributes.0),
+        })
     };
     update::from_parts(&message, witnesses, decode).ok()
 }
@@ -137,7 +143,7 @@ impl<'a> Fields<'a> {
         self.0.is_empty().then_some(value)
     }
 
-    fn updates(&mut self, pool: &AttributesPool) -> Option<Vec<Update>> {
+    fn updates(&mut self, pool: Option<&AttributesPool>) -> Option<Vec<Update>> {
         let mut updates = Vec::new();
         while let Some(fields) = self.optional(15)? {
             updates.push(update(fields, pool)?);
@@ -232,7 +238,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::datagram::{self, Body as DomainBody, Datagram};
+    use crate::datagram::{self, Body as DomainBody, DatagramMessage};
     use crate::encode::Message;
     use crate::parameters::Parameters;
     use crate::stream::{Frame, Hello, Purpose, Refuse, RefuseCode};
@@ -373,7 +379,7 @@ mod tests {
         )
     }
 
-    fn is_frequent(datagram: &Datagram) -> bool {
+    fn is_frequent(datagram: &DatagramMessage) -> bool {
         matches!(
             datagram.body,
             DomainBody::Ping { .. }
@@ -397,8 +403,8 @@ mod tests {
             }
             let pool = AttributesPool::new(8);
             for _ in 0..2 {
-                if let Some(datagram) = datagram::read_fast(&bytes, &pool) {
-                    prop_assert_eq!(datagram::read(&bytes), Ok((datagram, Vec::new(), 0)));
+                if let Some(datagram) = datagram::read_fast(&bytes, Some(&pool)) {
+                    prop_assert_eq!(datagram::read(&bytes), Ok(datagram));
                 }
             }
         }
@@ -406,14 +412,14 @@ mod tests {
         #[test]
         fn the_fast_decoder_accepts_all_frequent_messages(bytes in payload()) {
             let pool = AttributesPool::new(8);
-            if let Some((datagram, ..)) = datagram::read(&bytes).ok().filter(|(it, ..)| is_frequent(it)) {
-                prop_assert_eq!(datagram::read_fast(&bytes, &pool), Some(datagram));
+            if let Some(datagram) = datagram::read(&bytes).ok().filter(is_frequent) {
+                prop_assert_eq!(datagram::read_fast(&bytes, Some(&pool)), Some(datagram));
             }
         }
 
         #[test]
         fn datagrams_are_encoded_like_prost_does(bytes in payload()) {
-            let Ok((Datagram { heartbeat, body, updates }, ..)) = datagram::read(&bytes) else {
+            let Ok(DatagramMessage { heartbeat, body, updates, .. }) = datagram::read(&bytes) else {
                 return Ok(());
             };
             let mut encoded = Vec::new();

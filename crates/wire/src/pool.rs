@@ -101,7 +101,8 @@ impl Generations {
     }
 }
 
-fn decode(life: Life, bytes: &[u8]) -> Result<Arc<Attributes>, DecodeError> {
+/// Decodes the attributes in an update about `life`, without a cache.
+pub(crate) fn decode(life: Life, bytes: &[u8]) -> Result<Arc<Attributes>, DecodeError> {
     let message = proto::Attributes::decode(bytes)?;
     update::attributes_from_proto(message, life).map(Arc::new)
 }

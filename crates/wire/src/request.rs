@@ -46,7 +46,7 @@ pub struct RequestHeader {
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// What the receiver sees. The reply is a [`ViewReply`](crate::ViewReply).
+    /// What the receiver sees. The reply is a [`ViewMessage`](crate::ViewMessage).
     View,
     /// The keys that the caller lacks, by what it holds. The reply is a [`Message`], too. A member that leaves also
     /// sends its entries of shared maps this way.
@@ -60,42 +60,45 @@ pub enum Request {
     },
 }
 
+impl Request {
+    /// Encodes the request to a member of `cluster`, with its head.
+    pub fn encode(&self, cluster: ClusterId, header: &RequestHeader) -> Vec<u8> {
+        let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
+        let (caller, callee, depth) =
+            (text(&header.caller), text(&header.callee), header.depth.into());
+        let kind = match self {
+            Request::View => Kind::View(proto::ViewRequest { details: header.is_inspection }),
+            Request::Store(message) => Kind::Store(store::to_proto(message)),
+            Request::Call { service, body } => {
+                Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
+            }
+        };
+        with_head(cluster, &proto::Request { kind: Some(kind), caller, callee, depth })
+    }
+
+    /// Checks and decodes a request without its head.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if any part of it is invalid.
+    pub fn decode(bytes: &[u8]) -> Result<(RequestHeader, Request), DecodeError> {
+        let proto::Request { caller, callee, depth, kind } = proto::Request::decode(bytes)?;
+        let name = |text: &str, field| {
+            let name = (!text.is_empty()).then(|| Name::new(text));
+            name.transpose().map_err(|_| DecodeError::invalid(field))
+        };
+        let header = RequestHeader {
+            caller: name(&caller, "request.caller")?,
+            callee: name(&callee, "request.callee")?,
+            depth: u8::try_from(depth).unwrap_or(u8::MAX),
+            is_inspection: matches!(kind, Some(Kind::View(proto::ViewRequest { details: true }))),
+        };
+        Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
+    }
+}
+
 /// Whether a stream that begins with these bytes has a request.
 pub fn is_request(first: [u8; 4]) -> bool {
     first == PREFIX
-}
-
-/// Encodes a request to a member of `cluster`, with its head.
-pub fn encode_request(cluster: ClusterId, request: &Request) -> Vec<u8> {
-    encode_request_from(cluster, None, request)
-}
-
-/// As [`encode_request`], with the name of the caller. A caller that names itself may get a [`CallFailure`].
-pub fn encode_request_from(
-    cluster: ClusterId,
-    caller: Option<&Name>,
-    request: &Request,
-) -> Vec<u8> {
-    let header = RequestHeader { caller: caller.cloned(), ..RequestHeader::default() };
-    encode_request_with(cluster, &header, request)
-}
-
-/// As [`encode_request`], with the optional fields.
-pub fn encode_request_with(
-    cluster: ClusterId,
-    header: &RequestHeader,
-    request: &Request,
-) -> Vec<u8> {
-    let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
-    let (caller, callee, depth) = (text(&header.caller), text(&header.callee), header.depth.into());
-    let kind = match request {
-        Request::View => Kind::View(proto::ViewRequest { details: header.is_inspection }),
-        Request::Store(message) => Kind::Store(store::to_proto(message)),
-        Request::Call { service, body } => {
-            Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
-        }
-    };
-    with_head(cluster, &proto::Request { kind: Some(kind), caller, callee, depth })
 }
 
 pub(crate) fn with_head(cluster: ClusterId, request: &proto::Request) -> Vec<u8> {
@@ -112,41 +115,6 @@ pub fn decode_request_head(head: [u8; REQUEST_HEAD_BYTES]) -> (ClusterId, usize)
     let mut rest = &head[PREFIX.len()..];
     let cluster = ClusterId::from_u64(rest.get_u64_le());
     (cluster, usize::try_from(rest.get_u32()).unwrap_or(usize::MAX))
-}
-
-/// Checks and decodes a request without its head.
-///
-/// # Errors
-/// [`DecodeError`] if any part of it is invalid.
-pub fn decode_request(bytes: &[u8]) -> Result<Request, DecodeError> {
-    decode_request_from(bytes).map(|(_, request)| request)
-}
-
-/// As [`decode_request`], with the name of the caller if the request has it.
-///
-/// # Errors
-/// [`DecodeError`] if any part of it is invalid.
-pub fn decode_request_from(bytes: &[u8]) -> Result<(Option<Name>, Request), DecodeError> {
-    decode_request_with(bytes).map(|(header, request)| (header.caller, request))
-}
-
-/// As [`decode_request`], with the optional fields.
-///
-/// # Errors
-/// [`DecodeError`] if any part of it is invalid.
-pub fn decode_request_with(bytes: &[u8]) -> Result<(RequestHeader, Request), DecodeError> {
-    let proto::Request { caller, callee, depth, kind } = proto::Request::decode(bytes)?;
-    let name = |text: &str, field| {
-        let name = (!text.is_empty()).then(|| Name::new(text));
-        name.transpose().map_err(|_| DecodeError::invalid(field))
-    };
-    let header = RequestHeader {
-        caller: name(&caller, "request.caller")?,
-        callee: name(&callee, "request.callee")?,
-        depth: u8::try_from(depth).unwrap_or(u8::MAX),
-        is_inspection: matches!(kind, Some(Kind::View(proto::ViewRequest { details: true }))),
-    };
-    Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
 }
 
 fn from_proto(kind: Kind) -> Result<Request, DecodeError> {

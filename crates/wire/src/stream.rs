@@ -117,13 +117,20 @@ pub enum RefuseCode {
     NameInUse,
 }
 
-/// A decoded, valid stream frame.
+/// A stream frame: the sender's state, a [`Frame`], and what is attached to that frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamFrame {
+#[non_exhaustive]
+pub struct FrameMessage {
     /// The sender's state.
     pub heartbeat: Heartbeat,
     /// The message.
     pub frame: Frame,
+    /// Encoded datagrams for a peer that UDP does not reach, attached to a ping or an ack. They must have at most
+    /// [`TUNNEL_BYTES`] together. [`FrameMessage::decode`] does not check their contents.
+    pub datagrams: Vec<Bytes>,
+    /// Facts, attached to a hello, a ping or an ack. The frame must still fit [`MAX_FRAME_BYTES`].
+    #[doc(hidden)]
+    pub facts: Option<FactsMessage>,
 }
 
 /// Builds a chunk of a table within a budget of bytes.
@@ -158,57 +165,61 @@ impl ChunkBuilder {
     }
 }
 
-/// Encodes a frame, including the length before it. The frame has at most [`MAX_FRAME_BYTES`].
-///
-/// Use [`ChunkBuilder`] for chunks: it reports which updates fit. This function drops those that do
-/// not fit, and then clears the flag `last`.
-pub fn encode_frame(cluster: ClusterId, frame: &StreamFrame) -> Bytes {
-    let StreamFrame { heartbeat, frame } = frame;
-    if let Frame::Chunk { updates, last } = frame {
-        let mut chunk = ChunkBuilder::new(cluster, MAX_FRAME_BYTES, heartbeat);
-        let complete = updates.iter().all(|update| chunk.push(update));
-        return chunk.finish(*last && complete);
+impl FrameMessage {
+    /// A frame with nothing attached.
+    pub fn new(heartbeat: Heartbeat, frame: Frame) -> FrameMessage {
+        FrameMessage { heartbeat, frame, datagrams: Vec::new(), facts: None }
     }
-    let mut writer = FrameWriter::stream(cluster);
-    writer.payload().heartbeat_field(heartbeat);
-    writer.payload().frame(frame);
-    if let Frame::Refuse(Refuse { others, .. }) = frame {
-        for other in others.iter().take(MAX_REFUSE_OTHERS) {
-            writer.push(other, &[], MAX_FRAME_BYTES);
+
+    /// Encodes the frame, including the length before it. The frame has at most [`MAX_FRAME_BYTES`].
+    ///
+    /// Use [`ChunkBuilder`] for chunks: it reports which updates fit. This function drops those that do
+    /// not fit, and then clears the flag `last`.
+    pub fn encode(&self, cluster: ClusterId) -> Bytes {
+        if let Frame::Chunk { updates, last } = &self.frame {
+            let mut chunk = ChunkBuilder::new(cluster, MAX_FRAME_BYTES, &self.heartbeat);
+            let complete = updates.iter().all(|update| chunk.push(update));
+            return chunk.finish(*last && complete);
         }
+        let mut writer = self.write_without_updates(cluster);
+        if let Frame::Refuse(Refuse { others, .. }) = &self.frame {
+            for other in others.iter().take(MAX_REFUSE_OTHERS) {
+                writer.push(other, &[], MAX_FRAME_BYTES);
+            }
+        }
+        writer.finish()
     }
-    writer.finish()
+
+    pub(crate) fn write_without_updates(&self, cluster: ClusterId) -> FrameWriter {
+        let mut writer = FrameWriter::stream(cluster);
+        writer.payload().heartbeat_field(&self.heartbeat);
+        writer.payload().frame(&self.frame);
+        self.datagrams.iter().for_each(|datagram| writer.payload().datagram_element(datagram));
+        if let Some(facts) = &self.facts {
+            writer.payload().facts_field(facts);
+        }
+        writer
+    }
+
+    /// Checks and decodes a stream frame of `cluster`, without the length before it. A `pool` saves time and memory,
+    /// and never changes the result.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if any part of the frame is invalid.
+    pub fn decode(
+        cluster: ClusterId,
+        bytes: &[u8],
+        pool: Option<&AttributesPool>,
+    ) -> Result<FrameMessage, DecodeError> {
+        if bytes.len() > MAX_FRAME_BYTES {
+            return Err(DecodeError::TooLong);
+        }
+        let payload = header::open(cluster, bytes)?;
+        read_fast(payload, pool).map_or_else(|| read(payload), Ok)
+    }
 }
 
-/// Encodes a ping or an ack with whole datagrams, for a peer that UDP does not reach. The datagrams
-/// must have at most [`TUNNEL_BYTES`] together. Older releases skip them.
-pub fn encode_frame_with_datagrams(
-    cluster: ClusterId,
-    frame: &StreamFrame,
-    datagrams: &[Bytes],
-) -> Bytes {
-    let mut writer = FrameWriter::stream(cluster);
-    writer.payload().heartbeat_field(&frame.heartbeat);
-    writer.payload().frame(&frame.frame);
-    datagrams.iter().for_each(|datagram| writer.payload().datagram_element(datagram));
-    writer.finish()
-}
-
-/// Encodes a hello, a ping or an ack with facts. Together they must fit [`MAX_FRAME_BYTES`].
-#[doc(hidden)]
-pub fn encode_frame_with_facts(
-    cluster: ClusterId,
-    frame: &StreamFrame,
-    facts: &FactsMessage,
-) -> Bytes {
-    let mut writer = FrameWriter::stream(cluster);
-    writer.payload().heartbeat_field(&frame.heartbeat);
-    writer.payload().frame(&frame.frame);
-    writer.payload().facts_field(facts);
-    writer.finish()
-}
-
-/// Decodes the length before a frame: the number of bytes to pass to [`decode_frame`].
+/// Decodes the length before a frame: the number of bytes to pass to [`FrameMessage::decode`].
 ///
 /// # Errors
 /// [`DecodeError::TooLong`] above [`MAX_FRAME_BYTES`], and [`DecodeError::TooShort`] if not even a
@@ -222,62 +233,16 @@ pub fn frame_length(prefix: [u8; LENGTH_BYTES]) -> Result<usize, DecodeError> {
     }
 }
 
-/// Checks and decodes a stream frame of `cluster`, without the length before it.
-///
-/// # Errors
-/// [`DecodeError`] if any part of the frame is invalid.
-pub fn decode_frame(cluster: ClusterId, bytes: &[u8]) -> Result<StreamFrame, DecodeError> {
-    decode_frame_with(cluster, bytes, &AttributesPool::new(0))
-}
-
-/// Like [`decode_frame`], with a cache of attributes.
-///
-/// # Errors
-/// As [`decode_frame`].
-pub fn decode_frame_with(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<StreamFrame, DecodeError> {
-    decode_frame_with_datagrams(cluster, bytes, pool).map(|(frame, _)| frame)
-}
-
-/// Like [`decode_frame_with`]. Also returns the datagrams that the frame carries, not yet decoded.
-///
-/// # Errors
-/// As [`decode_frame`].
-pub fn decode_frame_with_datagrams(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<(StreamFrame, Vec<Bytes>), DecodeError> {
-    decode_frame_with_facts(cluster, bytes, pool).map(|(frame, datagrams, _)| (frame, datagrams))
-}
-
-/// Like [`decode_frame_with_datagrams`]. Also returns the facts that the frame carries.
-#[doc(hidden)]
-pub fn decode_frame_with_facts(
-    cluster: ClusterId,
-    bytes: &[u8],
-    pool: &AttributesPool,
-) -> Result<(StreamFrame, Vec<Bytes>, Option<FactsMessage>), DecodeError> {
-    if bytes.len() > MAX_FRAME_BYTES {
-        return Err(DecodeError::TooLong);
-    }
-    let payload = header::open(cluster, bytes)?;
-    read_fast(payload, pool).map_or_else(|| read(payload), |chunk| Ok((chunk, Vec::new(), None)))
-}
-
 /// Decodes a chunk that a Headcount node encoded. Same result as [`read`], in less time. `None` for
 /// everything else.
-fn read_fast(payload: &[u8], pool: &AttributesPool) -> Option<StreamFrame> {
+fn read_fast(payload: &[u8], pool: Option<&AttributesPool>) -> Option<FrameMessage> {
     let Payload { heartbeat, body, updates } = fast::chunk(payload, pool)?;
     let heartbeat = Heartbeat::from_proto(Some(heartbeat)).ok()?;
-    Some(StreamFrame { heartbeat, frame: Frame::Chunk { updates, last: body.last } })
+    Some(FrameMessage::new(heartbeat, Frame::Chunk { updates, last: body.last }))
 }
 
 /// Decodes any payload.
-fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>, Option<FactsMessage>), DecodeError> {
+fn read(payload: &[u8]) -> Result<FrameMessage, DecodeError> {
     let decoded = proto::StreamFrame::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(decoded.heartbeat)?;
     let frame = match decoded.frame.ok_or(DecodeError::invalid("frame"))? {
@@ -297,7 +262,7 @@ fn read(payload: &[u8]) -> Result<(StreamFrame, Vec<Bytes>, Option<FactsMessage>
     };
     let datagrams = decoded.datagrams.into_iter().map(Bytes::from).collect();
     let facts = decoded.facts.map(FactsMessage::from_proto).transpose()?;
-    Ok((StreamFrame { heartbeat, frame }, datagrams, facts))
+    Ok(FrameMessage { heartbeat, frame, datagrams, facts })
 }
 
 fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {

@@ -41,52 +41,55 @@ pub struct LinkReport {
     pub jitter: Duration,
 }
 
-/// Encodes a reply, without the length before it.
-pub fn encode_view_reply(reply: &ViewReply) -> Vec<u8> {
-    encode_view_reply_with(reply, None)
+/// The reply to [`Request::View`](crate::Request::View).
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ViewMessage {
+    /// What the member sees.
+    pub reply: ViewReply,
+    /// The details for an inspector. [`ViewMessage::decode`] does not check them.
+    #[doc(hidden)]
+    pub details: Option<String>,
 }
 
-/// As [`encode_view_reply`], with the details for an inspector.
-#[doc(hidden)]
-pub fn encode_view_reply_with(reply: &ViewReply, details: Option<String>) -> Vec<u8> {
-    let ViewReply { name, view_id, joined, links, updates } = reply;
-    let message = proto::ViewReply {
-        name: name.to_string(),
-        view_id: *view_id,
-        joined: *joined,
-        links: links.iter().map(link_to_proto).collect(),
-        details,
-        updates: Vec::new(),
-    };
-    let mut bytes = message.encode_to_vec();
-    updates.iter().for_each(|update| Message(&mut bytes).update_element(update));
-    bytes
-}
+impl ViewMessage {
+    /// A reply with nothing attached.
+    pub fn new(reply: ViewReply) -> ViewMessage {
+        ViewMessage { reply, details: None }
+    }
 
-/// Checks and decodes a reply.
-///
-/// # Errors
-/// [`DecodeError`] if any part of it is invalid.
-pub fn decode_view_reply(bytes: &[u8]) -> Result<ViewReply, DecodeError> {
-    decode_view_reply_with(bytes).map(|(reply, _)| reply)
-}
+    /// Encodes the reply, without the length before it.
+    pub fn encode(self) -> Vec<u8> {
+        let ViewReply { name, view_id, joined, links, updates } = self.reply;
+        let message = proto::ViewReply {
+            name: name.to_string(),
+            view_id,
+            joined,
+            links: links.iter().map(link_to_proto).collect(),
+            details: self.details,
+            updates: Vec::new(),
+        };
+        let mut bytes = message.encode_to_vec();
+        updates.iter().for_each(|update| Message(&mut bytes).update_element(update));
+        bytes
+    }
 
-/// As [`decode_view_reply`], with the details for an inspector if the reply has them. They are not checked.
-///
-/// # Errors
-/// As [`decode_view_reply`].
-#[doc(hidden)]
-pub fn decode_view_reply_with(bytes: &[u8]) -> Result<(ViewReply, Option<String>), DecodeError> {
-    let proto::ViewReply { name, view_id, joined, links, details, updates } =
-        proto::ViewReply::decode(bytes)?;
-    let reply = ViewReply {
-        name: Name::new(&name).map_err(|_| DecodeError::invalid("view_reply.name"))?,
-        view_id,
-        joined,
-        links: links.into_iter().map(link_from_proto).collect::<Result<_, _>>()?,
-        updates: update::all_from_proto(updates)?,
-    };
-    Ok((reply, details))
+    /// Checks and decodes a reply.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if any part of it is invalid.
+    pub fn decode(bytes: &[u8]) -> Result<ViewMessage, DecodeError> {
+        let proto::ViewReply { name, view_id, joined, links, details, updates } =
+            proto::ViewReply::decode(bytes)?;
+        let reply = ViewReply {
+            name: Name::new(&name).map_err(|_| DecodeError::invalid("view_reply.name"))?,
+            view_id,
+            joined,
+            links: links.into_iter().map(link_from_proto).collect::<Result<_, _>>()?,
+            updates: update::all_from_proto(updates)?,
+        };
+        Ok(ViewMessage { reply, details })
+    }
 }
 
 fn link_to_proto(link: &LinkReport) -> proto::Link {

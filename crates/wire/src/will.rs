@@ -62,7 +62,7 @@ impl fmt::Debug for Will {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{REQUEST_HEAD_BYTES, Request, decode_request, encode_request};
+    use crate::{REQUEST_HEAD_BYTES, Request, RequestHeader};
 
     fn will() -> Will {
         Will::new(MemberId::from_u64(1).expect("not zero"), [171; Will::SECRET_BYTES])
@@ -79,8 +79,8 @@ mod tests {
         let bytes = &will().encode_request(cluster)[REQUEST_HEAD_BYTES..];
         assert_eq!(Will::decode_request(bytes), Some(will()));
         assert_eq!(Will::decode_request(&bytes[..bytes.len() - 1]), None);
-        assert!(decode_request(bytes).is_err());
-        let view = encode_request(cluster, &Request::View);
+        assert!(Request::decode(bytes).is_err());
+        let view = Request::View.encode(cluster, &RequestHeader::default());
         assert_eq!(Will::decode_request(&view[REQUEST_HEAD_BYTES..]), None);
     }
 

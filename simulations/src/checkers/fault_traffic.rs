@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 use headcount_swim::Config;
-use headcount_wire::{Body, ClusterId, decode_datagram};
+use headcount_wire::{Body, ClusterId, DatagramMessage};
 
 use crate::checkers::Metrics;
 use crate::scenario::{Fault, Scenario};
@@ -92,7 +92,7 @@ impl FaultTraffic {
         let at = at.since(Time::ZERO);
         for count in [&mut self.calm, &mut self.faults] {
             if count.spans.iter().any(|span| span.contains(&at))
-                && let Ok(datagram) = decode_datagram(self.cluster, datagram)
+                && let Ok(datagram) = DatagramMessage::decode(self.cluster, datagram, None)
             {
                 count.add(at.as_micros() / self.period.as_micros(), node, &datagram.body);
             }

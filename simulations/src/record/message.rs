@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Update};
 use headcount_wire::{
-    AttributesPool, Body, ClusterId, Finding, Frame, Heartbeat, Purpose, Target, decode_datagram,
-    decode_frame_with_datagrams,
+    Body, ClusterId, DatagramMessage, Finding, Frame, FrameMessage, Heartbeat, Purpose, Target,
 };
 use serde::Serialize;
 
@@ -65,7 +64,7 @@ pub(super) struct Decoded {
 
 impl Decoded {
     pub(super) fn datagram(bytes: &[u8], cluster: ClusterId, names: &Names) -> Decoded {
-        let datagram = match decode_datagram(cluster, bytes) {
+        let datagram = match DatagramMessage::decode(cluster, bytes, None) {
             Ok(datagram) => datagram,
             Err(error) => return Decoded::unreadable(&error.to_string()),
         };
@@ -76,14 +75,14 @@ impl Decoded {
 
     /// `frame` does not include its length prefix.
     pub(super) fn frame(frame: &[u8], cluster: ClusterId, names: &Names) -> Decoded {
-        let (frame, datagrams) =
-            match decode_frame_with_datagrams(cluster, frame, &AttributesPool::new(0)) {
+        let FrameMessage { heartbeat, frame, datagrams, .. } =
+            match FrameMessage::decode(cluster, frame, None) {
                 Ok(frame) => frame,
                 Err(error) => return Decoded::unreadable(&error.to_string()),
             };
-        let mut builder = MessageBuilder::from(frame.heartbeat);
+        let mut builder = MessageBuilder::from(heartbeat);
         let mut updates = Vec::new();
-        match frame.frame {
+        match frame {
             Frame::Hello(hello) => {
                 builder.kind = "hello";
                 builder.note = match hello.purpose {

@@ -7,9 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{AttributesVersion, MemberId, Status, Time, Update};
-use headcount_wire::{
-    AttributesPool, Body, ClusterId, Frame, decode_datagram, decode_frame_with_datagrams,
-};
+use headcount_wire::{Body, ClusterId, DatagramMessage, Frame, FrameMessage};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -144,7 +142,8 @@ impl UpdateSpread {
     pub(super) fn sent(&mut self, at: Time, node: usize, to: usize, bytes: &[u8]) {
         self.advance(at);
         let asked = self.received.last().filter(|it| (it.node, it.from) == (node, to));
-        let datagram = asked.and_then(|asked| decode_datagram(self.cluster, &asked.bytes).ok());
+        let datagram =
+            asked.and_then(|asked| DatagramMessage::decode(self.cluster, &asked.bytes, None).ok());
         if datagram.is_some_and(|it| route_of(&it.body) == Route::Exchange) {
             self.exchange_answers.insert(xxh3_64(bytes));
         }
@@ -258,24 +257,23 @@ impl UpdateSpread {
         if !message.is_frame {
             return self.datagram(&message.bytes).into_iter().collect();
         }
-        let pool = AttributesPool::new(0);
-        let Ok((frame, tunnelled)) =
-            decode_frame_with_datagrams(self.cluster, &message.bytes, &pool)
+        let Ok(FrameMessage { heartbeat, frame, datagrams: tunnelled, .. }) =
+            FrameMessage::decode(self.cluster, &message.bytes, None)
         else {
             return Vec::new();
         };
-        let (route, updates) = match frame.frame {
+        let (route, updates) = match frame {
             Frame::Hello(hello) => (Route::Exchange, hello.own.into_iter().collect()),
             Frame::Refuse(refuse) => (Route::Exchange, refuse.others),
             Frame::Chunk { updates, .. } => (Route::Exchange, updates),
             Frame::Ping { .. } | Frame::Ack { .. } => (Route::Ping, Vec::new()),
         };
-        let own = Content { route, sender: frame.heartbeat.sender.id, updates };
+        let own = Content { route, sender: heartbeat.sender.id, updates };
         tunnelled.iter().filter_map(|bytes| self.datagram(bytes)).chain([own]).collect()
     }
 
     fn datagram(&self, bytes: &[u8]) -> Option<Content> {
-        let datagram = decode_datagram(self.cluster, bytes).ok()?;
+        let datagram = DatagramMessage::decode(self.cluster, bytes, None).ok()?;
         let route = match route_of(&datagram.body) {
             Route::Gossip if self.exchange_answers.contains(&xxh3_64(bytes)) => Route::Exchange,
             route => route,

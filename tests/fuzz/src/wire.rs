@@ -63,21 +63,20 @@ pub fn datagrams() -> Vec<Vec<u8>> {
 /// Stream frames of every kind.
 pub fn frames() -> Vec<Vec<u8>> {
     let frames = samples::frames().map(|(_, frame)| frame);
-    let [hello, .., ack] = &frames;
-    let extended = [
-        wire::encode_frame_with_facts(CLUSTER, hello, &facts()),
-        wire::encode_frame_with_datagrams(CLUSTER, ack, &[samples::rich_datagram().into()]),
-    ];
-    let plain = frames.iter().map(|frame| wire::encode_frame(CLUSTER, frame));
-    plain.chain(extended).map(|frame| payload(&frame[LENGTH_BYTES..])).collect()
+    let [mut hello, .., mut ack] = frames.clone();
+    hello.facts = Some(facts());
+    ack.datagrams = vec![samples::rich_datagram().into()];
+    let all = frames.into_iter().chain([hello, ack]);
+    all.map(|frame| payload(&frame.encode(CLUSTER)[LENGTH_BYTES..])).collect()
 }
 
 /// Requests and replies of every kind.
 pub fn requests() -> Vec<Vec<u8>> {
     let name = Name::new("a").unwrap();
     let call = wire::Request::Call { service: "service".to_owned(), body: "body".into() };
+    let header = wire::RequestHeader::default();
     let requests = [wire::Request::View, wire::Request::Store(store_message()), call]
-        .map(|request| wire::encode_request(CLUSTER, &request).split_off(wire::REQUEST_HEAD_BYTES));
+        .map(|request| request.encode(CLUSTER, &header).split_off(wire::REQUEST_HEAD_BYTES));
     let time = Duration::from_millis(3);
     let link = wire::LinkReport {
         member: name.id(),
@@ -95,7 +94,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         updates: members(),
     };
     let replies = [
-        wire::encode_view_reply(&view),
+        wire::ViewMessage::new(view).encode(),
         wire::encode_store_message(&store_message()),
         wire::encode_call_failure(&wire::CallFailure::Failed("why".to_owned())),
         wire::encode_refusal(&wire::Refusal::OtherMember(name)),

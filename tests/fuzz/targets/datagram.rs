@@ -4,25 +4,30 @@
 
 use headcount_fuzz::seed;
 use headcount_fuzz::wire::{CLUSTER, datagrams, framed, framed_for_prost};
-use headcount_wire::{self as wire, AttributesPool, DatagramBuilder};
+use headcount_wire::{self as wire, AttributesPool, DatagramBuilder, DatagramMessage};
 
 libfuzzer_sys::fuzz_target!(init: seed("datagram", datagrams()), |input: &[u8]| check(input));
 
 fn check(input: &[u8]) {
     let pool = AttributesPool::new(8);
-    let decode = |bytes: &[u8]| wire::decode_datagram_with_facts_hash(CLUSTER, bytes, &pool).ok();
+    let decode = |bytes: &[u8]| DatagramMessage::decode(CLUSTER, bytes, Some(&pool)).ok();
     // Reaches the checks of the header.
     decode(input);
     let expected = decode(&framed_for_prost(input));
     assert_eq!(decode(&framed(input)), expected);
-    let Some((datagram, ..)) = &expected else { return };
+    let Some(datagram) = &expected else { return };
     assert_eq!(decode(&framed(input)), expected, "with attributes from the pool");
 
     let mut builder =
         DatagramBuilder::new(CLUSTER, wire::MAX_BUDGET, &datagram.heartbeat, &datagram.body);
     builder.pack(&datagram.updates);
     let encoded = builder.finish();
-    assert_eq!(wire::decode_datagram(CLUSTER, &encoded).as_ref(), Ok(datagram));
+    let DatagramMessage { heartbeat, body, updates, .. } =
+        DatagramMessage::decode(CLUSTER, &encoded, None).unwrap();
+    assert_eq!(
+        (&heartbeat, &body, &updates),
+        (&datagram.heartbeat, &datagram.body, &datagram.updates)
+    );
 
     let (mut compact, mut restored) = (Vec::new(), Vec::new());
     let seq = wire::to_compact(&encoded, &mut compact).unwrap();

@@ -10,7 +10,7 @@ use headcount_fuzz::seed;
 use headcount_fuzz::wire::{CLUSTER, addressed_life, datagrams, framed, members};
 use headcount_state::Time;
 use headcount_swim::{Config, Engine, Identity};
-use headcount_wire::{DEFAULT_BUDGET, decode_datagram};
+use headcount_wire::{DEFAULT_BUDGET, DatagramMessage};
 
 /// Unlike a length, a separator stays right when the fuzzer inserts or removes bytes.
 const SEPARATOR: &[u8] = b"STEP";
@@ -72,7 +72,7 @@ fn advance(engine: &mut Engine, mut now: Time, by: Duration) -> Time {
 fn drain(engine: &mut Engine, now: Time) {
     while let Some(transmit) = engine.poll_transmit(now) {
         assert!(transmit.bytes.len() <= DEFAULT_BUDGET);
-        decode_datagram(CLUSTER, &transmit.bytes).unwrap();
+        DatagramMessage::decode(CLUSTER, &transmit.bytes, None).unwrap();
     }
     while engine.poll_event().is_some() {}
 }

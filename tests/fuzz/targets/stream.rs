@@ -4,7 +4,7 @@
 
 use headcount_fuzz::seed;
 use headcount_fuzz::wire::{CLUSTER, framed, framed_for_prost, frames, requests};
-use headcount_wire::{self as wire, AttributesPool};
+use headcount_wire::{self as wire, AttributesPool, FrameMessage, Request, ViewMessage};
 
 libfuzzer_sys::fuzz_target!(
     init: seed("stream", [frames(), requests()].concat()),
@@ -13,21 +13,18 @@ libfuzzer_sys::fuzz_target!(
 
 fn check(input: &[u8]) {
     let pool = AttributesPool::new(8);
-    let decode = |bytes: &[u8]| wire::decode_frame_with_facts(CLUSTER, bytes, &pool).ok();
+    let decode = |bytes: &[u8]| FrameMessage::decode(CLUSTER, bytes, Some(&pool)).ok();
     assert_eq!(decode(&framed(input)), decode(&framed_for_prost(input)));
 
-    if let Ok((header, request)) = wire::decode_request_with(input) {
-        let encoded = wire::encode_request_with(CLUSTER, &header, &request);
-        assert_eq!(
-            wire::decode_request_with(&encoded[wire::REQUEST_HEAD_BYTES..]),
-            Ok((header, request))
-        );
+    if let Ok((header, request)) = Request::decode(input) {
+        let encoded = request.encode(CLUSTER, &header);
+        assert_eq!(Request::decode(&encoded[wire::REQUEST_HEAD_BYTES..]), Ok((header, request)));
     }
     if let Ok(message) = wire::decode_store_message(input) {
         assert_eq!(wire::decode_store_message(&wire::encode_store_message(&message)), Ok(message));
     }
-    if let Ok(reply) = wire::decode_view_reply(input) {
-        assert_eq!(wire::decode_view_reply(&wire::encode_view_reply(&reply)), Ok(reply));
+    if let Ok(reply) = ViewMessage::decode(input) {
+        assert_eq!(ViewMessage::decode(&reply.clone().encode()), Ok(reply));
     }
     if let Ok(failure) = wire::decode_call_failure(input) {
         assert_eq!(wire::decode_call_failure(&wire::encode_call_failure(&failure)), Ok(failure));

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use futures_util::future::BoxFuture;
 use headcount::NodeError;
 use headcount::transport::{Transport, Udp};
-use headcount_wire::{REQUEST_HEAD_BYTES, Request, decode_request, is_request};
+use headcount_wire::{REQUEST_HEAD_BYTES, Request, is_request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -134,7 +134,7 @@ impl Transport for FaultyTransport {
 fn is_view_request(first: &[u8]) -> bool {
     let body = first.get(REQUEST_HEAD_BYTES..).unwrap_or_default();
     first.first_chunk().is_some_and(|prefix| is_request(*prefix))
-        && matches!(decode_request(body), Ok(Request::View))
+        && matches!(Request::decode(body), Ok((_, Request::View)))
 }
 
 /// The other end of a connection.

@@ -11,9 +11,7 @@ use headcount_state::{
     Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, Name, Serving, Status, Tags,
     Update, Version,
 };
-use headcount_wire::{
-    ClusterId, Frame, Heartbeat, Hello, PROTOCOL, Purpose, StreamFrame, Target, encode_frame,
-};
+use headcount_wire::{ClusterId, Frame, FrameMessage, Heartbeat, Hello, PROTOCOL, Purpose, Target};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -315,7 +313,7 @@ fn a_table_of_1000_members_is_read_whole() {
     let chunks = chunks.map(|(index, it)| Frame::Chunk { updates: it.to_vec(), last: index == 3 });
     let mut stream = TcpStream::connect(cluster.nodes[0].address()).expect("it listens");
     for frame in [Frame::Hello(hello)].into_iter().chain(chunks) {
-        let bytes = encode_frame(ClusterId::of("shop"), &StreamFrame { heartbeat, frame });
+        let bytes = FrameMessage::new(heartbeat, frame).encode(ClusterId::of("shop"));
         stream.write_all(&bytes).expect("it reads");
     }
     eventually("it knows all", || cluster.nodes[0].members().len() == 1_000);

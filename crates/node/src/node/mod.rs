@@ -11,7 +11,7 @@ use std::time::Duration;
 use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
-use headcount_wire::{Request, decode_view_reply_with};
+use headcount_wire::{Request, ViewMessage};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
@@ -576,8 +576,8 @@ impl Node {
         }
         let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
         let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
-        let (reply, details) =
-            decode_view_reply_with(&reply).map_err(|error| no_answer(error.to_string()))?;
+        let ViewMessage { reply, details, .. } =
+            ViewMessage::decode(&reply).map_err(|error| no_answer(error.to_string()))?;
         if reply.name.as_str() != name {
             return Err(no_answer(format!("another member, {}, is at its address", reply.name)));
         }

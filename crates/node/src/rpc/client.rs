@@ -9,7 +9,6 @@ use headcount_state::Name;
 use headcount_swim::Member;
 use headcount_wire::{
     ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader,
-    encode_request_with,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -218,7 +217,7 @@ impl Requester {
         let mut header = RequestHeader::default();
         (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
         header.depth = depth;
-        encode_request_with(self.cluster, &header, request).into()
+        request.encode(self.cluster, &header).into()
     }
 
     fn upkeep(&self, member: &Member, class: Class) -> Upkeep {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use headcount_heartbeat::LinkCondition;
 use headcount_state::{MemberId, Name, Time};
 use headcount_swim::Member;
-use headcount_wire::{LinkReport, ViewReply, encode_view_reply_with};
+use headcount_wire::{LinkReport, ViewMessage, ViewReply};
 use serde::{Deserialize, Serialize};
 
 use crate::listing::Listing;
@@ -81,8 +81,9 @@ pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewRepl
 
 /// The encoded reply to another member.
 pub(crate) fn encoded_reply(name: &Name, shared: &Shared) -> Vec<u8> {
-    let details = serde_json::to_string(&Release { release: RELEASE.to_owned() }).ok();
-    encode_view_reply_with(&reply(name, shared, &shared.listing()), details)
+    let mut message = ViewMessage::new(reply(name, shared, &shared.listing()));
+    message.details = serde_json::to_string(&Release { release: RELEASE.to_owned() }).ok();
+    message.encode()
 }
 
 impl RemoteView {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use headcount_state::Name;
 use headcount_wire::{
     CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request,
-    RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, decode_request_with,
-    encode_call_failure, encode_refusal, encode_store_message,
+    RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, encode_call_failure, encode_refusal,
+    encode_store_message,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -138,7 +138,7 @@ impl Answers {
         let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire_many(units));
         let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
         let bytes = read(connection, length, MAX_REQUEST_BYTES).await?;
-        let Ok((header, request)) = decode_request_with(&bytes) else {
+        let Ok((header, request)) = Request::decode(&bytes) else {
             return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
         };
         drop((bytes, large));

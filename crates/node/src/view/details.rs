@@ -5,7 +5,7 @@
 
 use headcount_state::Name;
 use headcount_swim::{Ban, Member};
-use headcount_wire::encode_view_reply_with;
+use headcount_wire::ViewMessage;
 use serde::{Deserialize, Serialize};
 
 use super::{HealthView, View};
@@ -42,9 +42,10 @@ pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
     let bans = node.bans().into_iter().map(ban).collect();
     let details = Details { view, health, bans, release: remote_view::RELEASE.to_owned() };
-    let table = remote_view::reply(name, node.shared(), &listing);
+    let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
     // Fails only for a map whose keys are no strings, and there is none.
-    encode_view_reply_with(&table, serde_json::to_string(&details).ok())
+    message.details = serde_json::to_string(&details).ok();
+    message.encode()
 }
 
 fn has_observations(member: &Member) -> bool {

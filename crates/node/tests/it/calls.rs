@@ -10,9 +10,7 @@ use headcount::testing::{Memory, Network};
 use headcount::transport::Transport;
 use headcount::{CallError, CallFailure, Node, NodeError};
 use headcount_store::{MapName, Message, SharedEntry, Update};
-use headcount_wire::{
-    ClusterId, Request, RequestHeader, STAYS_OPEN_BIT, encode_request, encode_request_with,
-};
+use headcount_wire::{ClusterId, Request, RequestHeader, STAYS_OPEN_BIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -190,7 +188,10 @@ async fn an_older_caller_gets_its_answer_or_a_closed_connection() {
     for (body, expected) in [("", &b"\0\0\0\x01?"[..]), ("fail", b"")] {
         let request = Request::Call { service: "greet".to_owned(), body: body.into() };
         let mut stream = older.connect(node.address()).await.expect("it listens");
-        stream.write_all(&encode_request(ClusterId::of("calls"), &request)).await.expect("sent");
+        stream
+            .write_all(&request.encode(ClusterId::of("calls"), &RequestHeader::default()))
+            .await
+            .expect("sent");
         let mut reply = Vec::new();
         stream.read_to_end(&mut reply).await.expect("it closes");
         assert_eq!(reply, expected);
@@ -209,8 +210,7 @@ async fn only_members_can_hand_over_entries_of_shared_maps() {
         let message = Message { updates: vec![Update::Entry(entry)], ..Message::default() };
         let mut header = RequestHeader::default();
         header.caller = headcount::Name::new(caller).ok();
-        let request =
-            encode_request_with(ClusterId::of("calls"), &header, &Request::Store(message));
+        let request = Request::Store(message).encode(ClusterId::of("calls"), &header);
         let mut stream = socket.connect(node.address()).await.expect("it listens");
         stream.write_all(&request).await.expect("sent");
         stream.read_to_end(&mut Vec::new()).await.expect("it closes");

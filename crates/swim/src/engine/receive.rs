@@ -11,9 +11,7 @@ use std::net::SocketAddr;
 
 use headcount_health::PeerHeartbeat;
 use headcount_state::{MemberId, Standing, Status, Time};
-use headcount_wire::{
-    Body, Datagram, DecodeError, Heartbeat, Process, Target, Will, decode_datagram_with_facts_hash,
-};
+use headcount_wire::{Body, DatagramMessage, DecodeError, Heartbeat, Process, Target};
 
 use crate::detector::observers::investigation::Opinion;
 use crate::detector::observers::query::Query;
@@ -51,10 +49,8 @@ impl Engine {
         self.wake(now);
         self.ground.stats.datagrams_received += 1;
         self.ground.stats.bytes_received += bytes.len() as u64;
-        match decode_datagram_with_facts_hash(self.ground.config.cluster, bytes, &self.attributes) {
-            Ok((datagram, proofs, facts_hash)) => {
-                self.receive_datagram(now, Source::Datagram(from), datagram, &proofs, facts_hash)
-            }
+        match DatagramMessage::decode(self.ground.config.cluster, bytes, Some(&self.attributes)) {
+            Ok(datagram) => self.receive_datagram(now, Source::Datagram(from), datagram),
             Err(error) => self.count_refused(&error),
         }
         self.update_timers(now);
@@ -68,11 +64,9 @@ impl Engine {
         &mut self,
         now: Time,
         source: Source,
-        datagram: Datagram,
-        proofs: &[Will],
-        facts_hash: u32,
+        datagram: DatagramMessage,
     ) {
-        let Datagram { heartbeat, body, updates } = datagram;
+        let DatagramMessage { heartbeat, body, updates, proofs, facts_hash, .. } = datagram;
         let (sender, from) = (heartbeat.sender.id, source.address());
         self.reconnect.heard(from, heartbeat.sender, self.ground.own);
         if heartbeat.sender == self.ground.own {

@@ -2,12 +2,8 @@
 
 use std::net::SocketAddr;
 
-use bytes::Bytes;
 use headcount_state::{Time, Update};
-use headcount_wire::{
-    FactsMessage, Frame, Hello, Purpose, Refuse, RefuseCode, StreamFrame, decode_frame_with_facts,
-    encode_frame, encode_frame_with_datagrams, encode_frame_with_facts,
-};
+use headcount_wire::{FactsMessage, Frame, FrameMessage, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::engine::Engine;
 use crate::engine::receive::Source;
@@ -55,10 +51,10 @@ impl Engine {
         self.wake(now);
         self.ground.stats.stream_bytes_received += frame.len() as u64;
         let Some((role, address)) = self.ground.streams.get(id) else { return };
-        match decode_frame_with_facts(self.ground.config.cluster, frame, &self.attributes) {
-            Ok((frame, datagrams, facts)) => {
-                self.hear_frame(now, role, address, &frame);
-                self.receive_frame(now, id, address, frame, &datagrams, facts.as_ref());
+        match FrameMessage::decode(self.ground.config.cluster, frame, Some(&self.attributes)) {
+            Ok(message) => {
+                self.hear_frame(now, role, address, &message);
+                self.receive_frame(now, id, address, message);
             }
             Err(error) => {
                 self.count_refused(&error);
@@ -103,7 +99,8 @@ impl Engine {
     }
 
     fn next_step(&mut self, now: Time, id: StreamId) -> StreamStep {
-        let frame = match self.sessions.next_step(&mut self.ground.at(now), id) {
+        let step = self.sessions.next_step(&mut self.ground.at(now), id);
+        let (frame, datagrams, facts) = match step {
             Step::Receive => return StreamStep::Receive,
             Step::Close => return StreamStep::Close,
             Step::Chunk => {
@@ -122,34 +119,22 @@ impl Engine {
                     _ => self.facts.summary(now),
                 };
                 let hello = Hello { parameters, bans, unix_ms, ..hello };
-                return self.send_with_facts(now, Frame::Hello(hello), &facts);
+                (Frame::Hello(hello), Vec::new(), Some(facts))
             }
             Step::Fetch(ping, cursor) => {
-                return self.send_with_facts(
-                    now,
-                    ping,
-                    &self.facts.request(now, cursor, self.own_scope()),
-                );
+                (ping, Vec::new(), Some(self.facts.request(now, cursor, self.own_scope())))
             }
-            Step::Page(ack, page) => return self.send_with_facts(now, ack, &page),
-            Step::Tunnel(frame, datagrams) => {
-                let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
-                let cluster = self.ground.config.cluster;
-                return StreamStep::Send(encode_frame_with_datagrams(cluster, &frame, &datagrams));
-            }
-            Step::Frame(frame) => frame,
+            Step::Page(ack, page) => (ack, Vec::new(), Some(*page)),
+            Step::Tunnel(frame, datagrams) => (frame, datagrams, None),
+            Step::Frame(frame) => (frame, Vec::new(), None),
         };
-        let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
-        StreamStep::Send(encode_frame(self.ground.config.cluster, &frame))
-    }
-
-    fn send_with_facts(&mut self, now: Time, frame: Frame, facts: &FactsMessage) -> StreamStep {
-        let frame = StreamFrame { heartbeat: self.heartbeat(now, true), frame };
-        StreamStep::Send(encode_frame_with_facts(self.ground.config.cluster, &frame, facts))
+        let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
+        (message.datagrams, message.facts) = (datagrams, facts);
+        StreamStep::Send(message.encode(self.ground.config.cluster))
     }
 
     /// Takes note of the sender of a frame.
-    fn hear_frame(&mut self, now: Time, role: Role, address: SocketAddr, frame: &StreamFrame) {
+    fn hear_frame(&mut self, now: Time, role: Role, address: SocketAddr, frame: &FrameMessage) {
         let sender = frame.heartbeat.sender;
         self.reconnect.heard(address, sender, self.ground.own);
         if sender == self.ground.own {
@@ -175,11 +160,10 @@ impl Engine {
         now: Time,
         id: StreamId,
         address: SocketAddr,
-        frame: StreamFrame,
-        datagrams: &[Bytes],
-        facts: Option<&FactsMessage>,
+        message: FrameMessage,
     ) {
-        let StreamFrame { heartbeat, frame } = frame;
+        let FrameMessage { heartbeat, frame, datagrams, facts, .. } = message;
+        let (datagrams, facts) = (datagrams.as_slice(), facts.as_ref());
         match self.sessions.receive(&self.ground.at(now), id, heartbeat.sender, frame) {
             Received::Nothing => {}
             Received::Caller(hello) => {

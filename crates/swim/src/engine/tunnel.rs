@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use headcount_state::{MemberId, Time};
-use headcount_wire::{Body, TUNNEL_BYTES, decode_datagram_with_facts_hash};
+use headcount_wire::{Body, DatagramMessage, TUNNEL_BYTES};
 
 use crate::engine::Engine;
 use crate::engine::receive::Source;
@@ -19,13 +19,10 @@ impl Engine {
         datagrams: &[Bytes],
     ) {
         for bytes in datagrams {
-            match decode_datagram_with_facts_hash(
-                self.ground.config.cluster,
-                bytes,
-                &self.attributes,
-            ) {
-                Ok((datagram, proofs, facts_hash)) if datagram.heartbeat.sender.id == peer => {
-                    self.receive_datagram(now, source, datagram, &proofs, facts_hash);
+            match DatagramMessage::decode(self.ground.config.cluster, bytes, Some(&self.attributes))
+            {
+                Ok(datagram) if datagram.heartbeat.sender.id == peer => {
+                    self.receive_datagram(now, source, datagram);
                 }
                 Ok(_) => self.ground.stats.malformed_rejected += 1,
                 Err(error) => self.count_refused(&error),

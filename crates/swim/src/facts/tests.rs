@@ -7,10 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{Claim, Name, Status, Update, Version};
-use headcount_wire::{
-    AttributesPool, BanFact, Frame, Hello, PROTOCOL, Parameters, Purpose, StreamFrame,
-    decode_frame_with_facts, encode_frame_with_facts,
-};
+use headcount_wire::{BanFact, Frame, FrameMessage, Hello, PROTOCOL, Parameters, Purpose};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -136,9 +133,9 @@ fn sent_with_largest_hello(message: &FactsMessage) -> FactsMessage {
         bans,
         unix_ms: 0,
     };
-    let frame = StreamFrame { heartbeat: heartbeat(0), frame: Frame::Hello(hello) };
-    let bytes = encode_frame_with_facts(cluster, &frame, message);
-    decode_frame_with_facts(cluster, &bytes[4..], &AttributesPool::new(0)).unwrap().2.unwrap()
+    let mut frame = FrameMessage::new(heartbeat(0), Frame::Hello(hello));
+    frame.facts = Some(message.clone());
+    FrameMessage::decode(cluster, &frame.encode(cluster)[4..], None).unwrap().facts.unwrap()
 }
 
 #[test]

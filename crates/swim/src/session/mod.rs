@@ -37,8 +37,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use headcount_state::{MemberId, Update};
 use headcount_wire::{
-    ChunkBuilder, ClusterId, DecodeError, FactsMessage, Frame, Heartbeat, Hello, Process, Purpose,
-    Refuse, RefuseCode, Target, decode_frame,
+    ChunkBuilder, ClusterId, DecodeError, FactsMessage, Frame, FrameMessage, Heartbeat, Hello,
+    Process, Purpose, Refuse, RefuseCode, Target,
 };
 
 use crate::event::SeedError;
@@ -350,11 +350,12 @@ fn continue_table(cx: &mut Context<'_>, session: &mut Session) -> Step {
 
 /// The reason for which a node of another cluster refuses this one.
 fn foreign_refusal(frame: &[u8]) -> Option<String> {
-    let Err(DecodeError::ForeignCluster(theirs)) = decode_frame(ClusterId::from_u64(0), frame)
+    let Err(DecodeError::ForeignCluster(theirs)) =
+        FrameMessage::decode(ClusterId::from_u64(0), frame, None)
     else {
         return None;
     };
-    match decode_frame(ClusterId::from_u64(theirs), frame).ok()?.frame {
+    match FrameMessage::decode(ClusterId::from_u64(theirs), frame, None).ok()?.frame {
         Frame::Refuse(refuse) => Some(refuse.detail),
         _ => None,
     }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use headcount_wire::{Frame, RefuseCode, decode_frame};
+use headcount_wire::{Frame, FrameMessage, RefuseCode};
 
 use crate::event::SeedError;
 use crate::ground::Ground;
@@ -49,7 +49,7 @@ impl End {
             Step::Chunk => {
                 let chunk =
                     self.sessions.next_chunk(cx, self.stream, &heartbeat(0)).expect("a chunk");
-                decode_frame(cx.config.cluster, &chunk[4..]).expect("a frame").frame
+                FrameMessage::decode(cx.config.cluster, &chunk[4..], None).expect("a frame").frame
             }
         };
         match to.sessions.receive(&to.ground.at(START), to.stream, cx.own, frame) {

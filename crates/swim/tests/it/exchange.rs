@@ -7,7 +7,9 @@ use std::time::Duration;
 use crate::net::{self, Net, address, config};
 use headcount_state::{Instance, Life, MemberId, Status, Update, VersionVector};
 use headcount_swim::{Config, Engine, Exchange, StreamEnd, StreamId, StreamStep};
-use headcount_wire::{Body, Datagram, Frame, RefuseCode, TablePart, decode_frame, update_bytes};
+use headcount_wire::{
+    Body, DatagramMessage, Frame, FrameMessage, RefuseCode, TablePart, update_bytes,
+};
 use proptest::prelude::*;
 
 /// A record: generation, incarnation, counter of the attributes, and status.
@@ -140,7 +142,7 @@ fn many_differences_take_more_symbols_but_no_stream() {
     exchange(&mut net, 3);
     assert_eq!(sync(&mut net, 0), sync(&mut net, 1));
     assert_eq!(net.engine(0).table().live_len(), 3_502);
-    let is_more = |d: &Datagram| matches!(d.body, Body::More { count: 1.., .. });
+    let is_more = |d: &DatagramMessage| matches!(d.body, Body::More { count: 1.., .. });
     assert!(net.log.iter().any(|(_, _, datagram)| is_more(datagram)));
     assert_eq!(net.engine(0).stats().stream_bytes_sent, 0);
     let records: usize =
@@ -284,7 +286,7 @@ fn a_table_that_has_more_than_doubled_since_the_hello_takes_from_the_budget_agai
         let StreamStep::Send(frame) = net.engine(1).stream_next(now, server_end) else {
             panic!("an answer")
         };
-        match decode_frame(cluster, &frame[4..]).expect("a frame").frame {
+        match FrameMessage::decode(cluster, &frame[4..], None).expect("a frame").frame {
             Frame::Chunk { .. } => None,
             Frame::Refuse(refuse) => Some((refuse.code, refuse.others.len())),
             other => panic!("{other:?}"),

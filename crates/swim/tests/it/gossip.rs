@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::net::{self, Net, address, config, id, identity, name};
 use headcount_state::{OwnAttributes, Status, Tags, Time};
 use headcount_swim::{Config, Engine, Event, Exchange};
-use headcount_wire::{Body, ClusterId, TablePart, decode_datagram};
+use headcount_wire::{Body, ClusterId, DatagramMessage, TablePart};
 
 fn tags(value: &str) -> OwnAttributes {
     OwnAttributes::Tags(Tags::from([("color".to_owned(), value.to_owned())]))
@@ -156,7 +156,8 @@ fn after_its_last_copy_of_a_claim_a_node_compares_hashes_with_the_next_three_mem
     while let Some(at) = engine.poll_timeout().filter(|at| *at < now + Duration::from_secs(2)) {
         engine.tick(at);
         while let Some(transmit) = engine.poll_transmit(at) {
-            let datagram = decode_datagram(config().cluster, &transmit.bytes).expect("valid");
+            let datagram =
+                DatagramMessage::decode(config().cluster, &transmit.bytes, None).expect("valid");
             copies += datagram.updates.iter().filter(|update| update.claim.id == id(7)).count();
             if datagram.body == Body::Compare && copies == 4 && compared.len() < 3 {
                 let is_target = |node: &usize| address(*node) == transmit.to;

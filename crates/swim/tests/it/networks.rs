@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use headcount_state::{OwnAttributes, Serving, Status};
 use headcount_swim::{Event, StreamStep};
-use headcount_wire::{
-    AttributesPool, Body, Frame, Target, decode_datagram, decode_frame_with_datagrams,
-};
+use headcount_wire::{Body, DatagramMessage, Frame, FrameMessage, Target};
 
 use crate::net::{self, Net, config, id};
 
@@ -114,10 +112,12 @@ fn a_tunnel_is_an_ordinary_stream_ping_with_whole_datagrams() {
     let StreamStep::Send(bytes) = net.engine(0).stream_next(due, open.id) else {
         panic!("no frame")
     };
-    let (cluster, pool) = (config().cluster, AttributesPool::new(0));
-    let (frame, datagrams) =
-        decode_frame_with_datagrams(cluster, &bytes[4..], &pool).expect("a valid frame");
-    assert!(matches!(frame.frame, Frame::Ping { .. }));
+    let cluster = config().cluster;
+    let FrameMessage { frame, datagrams, .. } =
+        FrameMessage::decode(cluster, &bytes[4..], None).expect("a valid frame");
+    assert!(matches!(frame, Frame::Ping { .. }));
     assert!(!datagrams.is_empty());
-    assert!(datagrams.iter().all(|datagram| decode_datagram(cluster, datagram).is_ok()));
+    assert!(
+        datagrams.iter().all(|datagram| DatagramMessage::decode(cluster, datagram, None).is_ok())
+    );
 }

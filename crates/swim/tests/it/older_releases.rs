@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Name};
 use headcount_swim::StreamStep;
-use headcount_wire::{Frame, decode_frame, encode_frame};
+use headcount_wire::{Frame, FrameMessage};
 
 use crate::net::{Net, address, config, id, name};
 
@@ -23,15 +23,15 @@ fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
     // The hellos, and then the tables.
     for _ in 0..2 {
         while let StreamStep::Send(bytes) = engine.stream_next(start, opened) {
-            let mut sent = decode_frame(cluster, &bytes[4..]).expect("a frame");
+            let mut sent = FrameMessage::decode(cluster, &bytes[4..], None).expect("a frame");
             if let Frame::Hello(hello) = &mut sent.frame {
                 hello.protocol.max = 1;
             }
-            seed.stream_frame(now, accepted, &encode_frame(cluster, &sent)[4..]);
+            seed.stream_frame(now, accepted, &sent.encode(cluster)[4..]);
         }
         while let StreamStep::Send(bytes) = seed.stream_next(now, accepted) {
             engine.stream_frame(start, opened, &bytes[4..]);
-            let frame = decode_frame(cluster, &bytes[4..]).expect("a frame").frame;
+            let frame = FrameMessage::decode(cluster, &bytes[4..], None).expect("a frame").frame;
             if let Frame::Chunk { updates, .. } = frame {
                 members.extend(updates.iter().map(|update| update.claim.id));
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::net::{self, Net, address, config, id, identity};
 use headcount_state::{Attributes, Instance, Life, Status, Tags, Update};
 use headcount_swim::{Config, Engine, Event};
-use headcount_wire::{Body, decode_datagram};
+use headcount_wire::{Body, DatagramMessage};
 
 fn update(name: &str, life: (u64, u64), status: Status, tag_bytes: usize) -> Update {
     let (generation, instance) = life;
@@ -107,7 +107,7 @@ fn repeated_requests_for_symbols_get_a_bounded_number() {
     let symbols = |net: &mut Net| -> usize {
         let mut all = 0;
         while let Some(transmit) = net.engine(0).poll_transmit(later) {
-            let datagram = decode_datagram(cluster, &transmit.bytes).expect("valid");
+            let datagram = DatagramMessage::decode(cluster, &transmit.bytes, None).expect("valid");
             if let Body::Sketch(part) = datagram.body {
                 all += part.symbols.len();
             }

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount_state::Time;
-use headcount_wire::{
-    AttributesPool, Body, ClusterId, Finding, Frame, Process, decode_datagram,
-    decode_frame_with_datagrams,
-};
+use headcount_wire::{Body, ClusterId, DatagramMessage, Finding, Frame, FrameMessage, Process};
 
 /// The number of the process that probes, and the process that it probes.
 pub(super) type Pair = (usize, Process);
@@ -40,7 +37,7 @@ impl Probes {
     }
 
     pub(crate) fn datagram_sent(&mut self, now: Time, process: usize, bytes: &[u8]) {
-        match decode_datagram(self.cluster, bytes).map(|datagram| datagram.body) {
+        match DatagramMessage::decode(self.cluster, bytes, None).map(|datagram| datagram.body) {
             Ok(Body::Ping { target: Some(target), .. }) => self.pinged(now, (process, target)),
             Ok(Body::Query { nonce, subject, link_test: false, .. }) => {
                 self.queries.insert((process, nonce), subject.process);
@@ -50,7 +47,7 @@ impl Probes {
     }
 
     pub(crate) fn datagram_received(&mut self, now: Time, process: usize, bytes: &[u8]) {
-        let Ok(datagram) = decode_datagram(self.cluster, bytes) else { return };
+        let Ok(datagram) = DatagramMessage::decode(self.cluster, bytes, None) else { return };
         match datagram.body {
             Body::Ack { responder: None, not_me: false, .. } => {
                 self.acked(now, (process, datagram.heartbeat.sender.process));
@@ -71,12 +68,11 @@ impl Probes {
     /// `frame` does not include its length prefix. Frames that a process sends need no such call: each ping on a stream
     /// repeats one that was sent as a datagram, and may leave long after that one was answered.
     pub(crate) fn frame_received(&mut self, now: Time, process: usize, frame: &[u8]) {
-        let decoded = decode_frame_with_datagrams(self.cluster, frame, &AttributesPool::new(0));
-        let Ok((frame, datagrams)) = decoded else { return };
+        let Ok(frame) = FrameMessage::decode(self.cluster, frame, None) else { return };
         if let Frame::Ack { not_me: false, .. } = frame.frame {
             self.acked(now, (process, frame.heartbeat.sender.process));
         }
-        datagrams.iter().for_each(|datagram| self.datagram_received(now, process, datagram));
+        frame.datagrams.iter().for_each(|datagram| self.datagram_received(now, process, datagram));
     }
 
     pub(super) fn pinged(&mut self, now: Time, pair: Pair) {

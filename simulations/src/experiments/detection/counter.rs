@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::Time;
-use headcount_wire::{Body, ClusterId, decode_datagram};
+use headcount_wire::{Body, ClusterId, DatagramMessage};
 
 use super::roles::Roles;
 use super::sample::Aggregate;
@@ -129,7 +129,7 @@ impl DetectionCounter {
 
     pub(crate) fn sent(&mut self, at: Time, to: usize, bytes: &[u8], cluster: ClusterId) {
         let Some(crash) = self.unpinged.get(&to).copied() else { return };
-        let body = decode_datagram(cluster, bytes).map(|datagram| datagram.body);
+        let body = DatagramMessage::decode(cluster, bytes, None).map(|datagram| datagram.body);
         if matches!(body, Ok(Body::Ping { .. })) {
             self.unpinged.remove(&to);
             self.crashes[crash].1 = Some(at);

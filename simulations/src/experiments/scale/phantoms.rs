@@ -11,7 +11,7 @@ use headcount_state::{
 };
 use headcount_swim::Transmit;
 use headcount_wire::{
-    Body, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, PROTOCOL, Target, decode_datagram,
+    Body, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Heartbeat, PROTOCOL, Target,
 };
 
 use crate::simulation::world::World;
@@ -69,7 +69,7 @@ pub(crate) fn answer_for_phantoms(
         return Some(transmit);
     };
     let cluster = world.config.cluster;
-    let datagram = decode_datagram(cluster, &transmit.bytes).ok()?;
+    let datagram = DatagramMessage::decode(cluster, &transmit.bytes, None).ok()?;
     match datagram.body {
         Body::Ping { nonce, target: Some(process) } => {
             let sender = Target { id: name(number).id(), process };

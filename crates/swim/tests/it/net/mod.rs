@@ -14,9 +14,7 @@ use headcount_state::{
     Serving, Status, Tags, Time, Update, Version,
 };
 use headcount_swim::{Config, Engine, Event, Identity, StreamEnd, StreamId, StreamStep};
-use headcount_wire::{
-    Body, ClusterId, Datagram, DatagramBuilder, Heartbeat, Target, decode_datagram,
-};
+use headcount_wire::{Body, ClusterId, DatagramBuilder, DatagramMessage, Heartbeat, Target};
 
 pub const LATENCY: Duration = Duration::from_millis(1);
 
@@ -24,7 +22,7 @@ pub const LATENCY: Duration = Duration::from_millis(1);
 pub type Rule = Box<dyn Fn(usize, usize) -> bool>;
 
 /// Replaces the heartbeat in a datagram of a node, if it returns one.
-pub type Forgery = Box<dyn Fn(Time, usize, &Datagram) -> Option<Heartbeat>>;
+pub type Forgery = Box<dyn Fn(Time, usize, &DatagramMessage) -> Option<Heartbeat>>;
 
 /// Timeout of streams that get no answer.
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,7 +45,7 @@ pub struct Net {
     /// Datagrams with updates are lost.
     pub drop_updates: bool,
     /// All datagrams sent, decoded, with time and sender.
-    pub log: Vec<(Time, usize, Datagram)>,
+    pub log: Vec<(Time, usize, DatagramMessage)>,
     /// All streams that engines wanted to open, with caller and destination.
     pub calls: Vec<(usize, StreamId, SocketAddr)>,
     in_flight: BTreeMap<(Time, u64), Flight>,
@@ -146,7 +144,7 @@ pub fn datagram(sender: &Engine, cluster: ClusterId, body: &Body, updates: &[Upd
 }
 
 /// The bytes of the same datagram with another heartbeat.
-fn forged(sender: &Engine, heartbeat: &Heartbeat, original: &Datagram) -> Vec<u8> {
+fn forged(sender: &Engine, heartbeat: &Heartbeat, original: &DatagramMessage) -> Vec<u8> {
     let Config { cluster, datagram_budget, .. } = *sender.config();
     let mut datagram = DatagramBuilder::new(cluster, datagram_budget, heartbeat, &original.body);
     datagram.pack(&original.updates);
@@ -330,7 +328,8 @@ impl Net {
             if let Some(transmit) = engine.poll_transmit(now) {
                 assert!(transmit.bytes.len() <= engine.config().datagram_budget);
                 let cluster = engine.config().cluster;
-                let datagram = decode_datagram(cluster, &transmit.bytes).expect("a valid datagram");
+                let datagram = DatagramMessage::decode(cluster, &transmit.bytes, None)
+                    .expect("a valid datagram");
                 let bytes = match (self.forgery)(now, node, &datagram) {
                     Some(heartbeat) => forged(engine, &heartbeat, &datagram),
                     None => transmit.bytes.to_vec(),

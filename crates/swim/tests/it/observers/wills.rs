@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::{Claim, Life, Status, Time, Update, Version};
 use headcount_swim::{Engine, Event, Will, WillId, WillStep};
-use headcount_wire::{Body, DatagramBuilder, decode_datagram};
+use headcount_wire::{Body, DatagramBuilder, DatagramMessage};
 
 use crate::net::{self, LATENCY, Net, address, config, id, identity, name};
 use crate::observers::{count, cut_off, is_failed, secs, times};
@@ -76,7 +76,7 @@ fn life(net: &mut Net) -> Life {
 fn send(net: &mut Net, to: usize, update: &Update, proof: Option<&Will>) {
     let (cluster, body, now) = (config().cluster, Body::Gossip { table: None }, net.now);
     let empty = net::datagram(net.engine(EXECUTOR), cluster, &body, &[]);
-    let heartbeat = decode_datagram(cluster, &empty).expect("valid").heartbeat;
+    let heartbeat = DatagramMessage::decode(cluster, &empty, None).expect("valid").heartbeat;
     let mut datagram = DatagramBuilder::new(cluster, 1_400, &heartbeat, &body);
     assert!(datagram.push_with_proof(update, proof));
     net.engine(to).receive(now, address(EXECUTOR), &datagram.finish());

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use headcount_state::Update;
 use headcount_wire::{
-    Body, ChunkBuilder, DEFAULT_BUDGET, DatagramBuilder, Finding, Heartbeat, MAX_BUDGET,
-    MAX_FRAME_BYTES, MIN_BUDGET, MIN_CHUNK_BYTES, Process, SYMBOL_BYTES, SketchPart, TablePart,
-    Target, Vitals, decode_datagram, sketch_room, update_bytes, wants_room,
+    Body, ChunkBuilder, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Finding, Heartbeat,
+    MAX_BUDGET, MAX_FRAME_BYTES, MIN_BUDGET, MIN_CHUNK_BYTES, Process, SYMBOL_BYTES, SketchPart,
+    TablePart, Target, Vitals, sketch_room, update_bytes, wants_room,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ proptest! {
         }
         let bytes = builder.finish();
         prop_assert!(bytes.len() <= budget);
-        prop_assert_eq!(decode_datagram(CLUSTER, &bytes).unwrap().updates, pushed);
+        prop_assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().updates, pushed);
     }
 
     #[test]
@@ -53,7 +53,7 @@ proptest! {
             if let Some(next) = rest.get(packed) {
                 prop_assert!(update_bytes(next) > builder.remaining(), "stopped too early");
             }
-            let part = decode_datagram(CLUSTER, &builder.finish()).unwrap().updates;
+            let part = DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap().updates;
             prop_assert_eq!(&part[..], &rest[..packed]);
             arrived.extend(part);
         }
@@ -75,7 +75,7 @@ proptest! {
         let left = budget - bytes.len();
         // One more symbol may need one or two more bytes for lengths.
         prop_assert!(left < SYMBOL_BYTES + 2, "{left} bytes were left");
-        let Body::Sketch(sent) = decode_datagram(CLUSTER, &bytes).unwrap().body else {
+        let Body::Sketch(sent) = DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().body else {
             panic!("not a sketch");
         };
         prop_assert_eq!((sent.first, sent.live), (first, live));
@@ -93,7 +93,7 @@ proptest! {
         let bytes = DatagramBuilder::new(CLUSTER, budget, &heartbeat, &body).finish();
         let left = budget - bytes.len();
         prop_assert!(left < 4 + 2, "{left} bytes were left");
-        let Body::Wants { keys: sent } = decode_datagram(CLUSTER, &bytes).unwrap().body else {
+        let Body::Wants { keys: sent } = DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().body else {
             panic!("not a request");
         };
         prop_assert!(sent.len() >= wants_room(budget));
@@ -105,14 +105,14 @@ proptest! {
         let symbols = samples::symbols((MAX_BUDGET / SYMBOL_BYTES + 1) as u32);
         let sketch = Body::Sketch(SketchPart { first: u32::MAX, live: u32::MAX, symbols });
         let builder = DatagramBuilder::new(CLUSTER, budget, &largest_heartbeat(), &sketch);
-        let Body::Sketch(sent) = decode_datagram(CLUSTER, &builder.finish()).unwrap().body else {
+        let Body::Sketch(sent) = DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap().body else {
             panic!("not a sketch");
         };
         prop_assert_eq!(sent.symbols.len(), sketch_room(budget));
 
         let wants = Body::Wants { keys: vec![u32::MAX; MAX_BUDGET / 4 + 1] };
         let builder = DatagramBuilder::new(CLUSTER, budget, &largest_heartbeat(), &wants);
-        let Body::Wants { keys } = decode_datagram(CLUSTER, &builder.finish()).unwrap().body
+        let Body::Wants { keys } = DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap().body
         else {
             panic!("not a request");
         };
@@ -130,7 +130,7 @@ proptest! {
         let packed = builder.pack(&updates);
         let bytes = builder.finish();
         prop_assert!(bytes.len() <= budget);
-        prop_assert_eq!(&decode_datagram(CLUSTER, &bytes).unwrap().updates[..], &updates[..packed]);
+        prop_assert_eq!(&DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().updates[..], &updates[..packed]);
     }
 }
 

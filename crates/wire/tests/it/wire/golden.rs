@@ -1,7 +1,7 @@
 //! The exact bytes of sample messages. If one of these tests fails, nodes of different builds no
 //! longer understand each other. Then change the code, not the constants.
 
-use headcount_wire::{DatagramBuilder, decode_datagram, decode_frame, encode_frame};
+use headcount_wire::{DatagramBuilder, DatagramMessage, FrameMessage};
 
 use crate::wire::round_trip::unprefixed;
 use crate::wire::samples::{self, CLUSTER};
@@ -11,7 +11,7 @@ fn datagrams_keep_their_bytes() {
     for ((name, body), golden) in samples::bodies().into_iter().zip(DATAGRAMS) {
         let builder = DatagramBuilder::new(CLUSTER, 512, &samples::heartbeat(), &body);
         assert_eq!(hex(&builder.finish()), golden, "{name}");
-        let datagram = decode_datagram(CLUSTER, &bytes(golden)).unwrap();
+        let datagram = DatagramMessage::decode(CLUSTER, &bytes(golden), None).unwrap();
         assert_eq!((datagram.heartbeat, datagram.body), (samples::heartbeat(), body), "{name}");
     }
 }
@@ -19,16 +19,16 @@ fn datagrams_keep_their_bytes() {
 #[test]
 fn frames_keep_their_bytes() {
     for ((name, frame), golden) in samples::frames().into_iter().zip(FRAMES) {
-        assert_eq!(hex(&encode_frame(CLUSTER, &frame)), golden, "{name}");
+        assert_eq!(hex(&frame.encode(CLUSTER)), golden, "{name}");
         let golden = bytes(golden);
-        assert_eq!(decode_frame(CLUSTER, unprefixed(&golden)), Ok(frame), "{name}");
+        assert_eq!(FrameMessage::decode(CLUSTER, unprefixed(&golden), None), Ok(frame), "{name}");
     }
 }
 
 #[test]
 fn a_datagram_with_records_keeps_its_bytes() {
     assert_eq!(hex(&samples::rich_datagram()), RICH);
-    let datagram = decode_datagram(CLUSTER, &bytes(RICH)).unwrap();
+    let datagram = DatagramMessage::decode(CLUSTER, &bytes(RICH), None).unwrap();
     let records = [samples::record(7), samples::suspicion(), samples::full_record()];
     assert_eq!(datagram.updates, records);
 }
@@ -36,7 +36,7 @@ fn a_datagram_with_records_keeps_its_bytes() {
 #[test]
 fn a_datagram_with_a_clock_and_evidence_keeps_its_bytes() {
     assert_eq!(hex(&samples::accusing_datagram()), ACCUSING);
-    let datagram = decode_datagram(CLUSTER, &bytes(ACCUSING)).unwrap();
+    let datagram = DatagramMessage::decode(CLUSTER, &bytes(ACCUSING), None).unwrap();
     assert_eq!(datagram.heartbeat, samples::clocked(samples::idle_heartbeat()));
     assert_eq!(datagram.updates, [samples::failure()]);
 }

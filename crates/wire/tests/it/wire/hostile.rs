@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use headcount_state::{Attributes, Evidence, ProtocolRange, Reason, Update, Witnesses};
 use headcount_wire::{
-    Body, ClusterId, DatagramBuilder, DecodeError, Finding, Frame, Hello, MAX_BUDGET,
-    MAX_FRAME_BYTES, Purpose, Refuse, RefuseCode, SketchPart, StreamFrame, decode_datagram,
-    decode_frame, encode_frame, frame_length, update_bytes,
+    Body, ClusterId, DatagramBuilder, DatagramMessage, DecodeError, Finding, Frame, FrameMessage,
+    Hello, MAX_BUDGET, MAX_FRAME_BYTES, Purpose, Refuse, RefuseCode, SketchPart, frame_length,
+    update_bytes,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -50,21 +50,28 @@ fn invalid<T>(field: &'static str) -> Result<T, DecodeError> {
 #[test]
 fn a_truncated_datagram_is_refused() {
     let whole = samples::rich_datagram();
-    assert!(decode_datagram(CLUSTER, &whole).is_ok());
+    assert!(DatagramMessage::decode(CLUSTER, &whole, None).is_ok());
     for end in 0..whole.len() {
         let expected =
             if end < HEADER_BYTES { DecodeError::TooShort } else { DecodeError::Checksum };
-        assert_eq!(decode_datagram(CLUSTER, &whole[..end]), Err(expected), "cut at {end}");
+        assert_eq!(
+            DatagramMessage::decode(CLUSTER, &whole[..end], None),
+            Err(expected),
+            "cut at {end}"
+        );
     }
 }
 
 #[test]
 fn a_truncated_frame_is_refused() {
     for (name, frame) in samples::frames() {
-        let bytes = encode_frame(CLUSTER, &frame);
+        let bytes = frame.encode(CLUSTER);
         let whole = unprefixed(&bytes);
         for end in 0..whole.len() {
-            assert!(decode_frame(CLUSTER, &whole[..end]).is_err(), "{name} cut at {end}");
+            assert!(
+                FrameMessage::decode(CLUSTER, &whole[..end], None).is_err(),
+                "{name} cut at {end}"
+            );
         }
     }
 }
@@ -72,10 +79,14 @@ fn a_truncated_frame_is_refused() {
 #[test]
 fn a_truncated_payload_with_a_valid_checksum_never_decodes_to_the_original() {
     let whole = samples::rich_datagram();
-    let expected = decode_datagram(CLUSTER, &whole).unwrap();
+    let expected = DatagramMessage::decode(CLUSTER, &whole, None).unwrap();
     for end in HEADER_BYTES..whole.len() {
         let cut = frame_of(&whole[HEADER_BYTES..end]);
-        assert_ne!(decode_datagram(CLUSTER, &cut).ok().as_ref(), Some(&expected), "cut at {end}");
+        assert_ne!(
+            DatagramMessage::decode(CLUSTER, &cut, None).ok().as_ref(),
+            Some(&expected),
+            "cut at {end}"
+        );
     }
 }
 
@@ -85,7 +96,7 @@ fn every_flipped_bit_is_detected() {
     for bit in 0..whole.len() * 8 {
         let mut flipped = whole.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
-        assert!(decode_datagram(CLUSTER, &flipped).is_err(), "bit {bit}");
+        assert!(DatagramMessage::decode(CLUSTER, &flipped, None).is_err(), "bit {bit}");
     }
 }
 
@@ -100,14 +111,14 @@ proptest! {
             damaged[at.index(whole.len())] ^= flip;
         }
         prop_assume!(damaged != whole);
-        prop_assert!(decode_datagram(CLUSTER, &damaged).is_err());
-        prop_assert!(decode_frame(CLUSTER, &damaged).is_err());
+        prop_assert!(DatagramMessage::decode(CLUSTER, &damaged, None).is_err());
+        prop_assert!(FrameMessage::decode(CLUSTER, &damaged, None).is_err());
     }
 
     #[test]
     fn random_bytes_are_refused(bytes in vec(any::<u8>(), 0..2_000)) {
-        prop_assert!(decode_datagram(CLUSTER, &bytes).is_err());
-        prop_assert!(decode_frame(CLUSTER, &bytes).is_err());
+        prop_assert!(DatagramMessage::decode(CLUSTER, &bytes, None).is_err());
+        prop_assert!(FrameMessage::decode(CLUSTER, &bytes, None).is_err());
     }
 
     /// With a valid checksum the damage reaches the fields. Whatever is still accepted must be
@@ -123,20 +134,20 @@ proptest! {
             payload[at] = byte;
         }
         let bytes = frame_of(&payload);
-        let _ = decode_frame(CLUSTER, &bytes);
-        if let Ok(datagram) = decode_datagram(CLUSTER, &bytes) {
+        let _ = FrameMessage::decode(CLUSTER, &bytes, None);
+        if let Ok(datagram) = DatagramMessage::decode(CLUSTER, &bytes, None) {
             let mut builder =
                 DatagramBuilder::new(CLUSTER, MAX_BUDGET, &datagram.heartbeat, &datagram.body);
             prop_assert_eq!(builder.pack(&datagram.updates), datagram.updates.len());
-            prop_assert_eq!(decode_datagram(CLUSTER, &builder.finish()), Ok(datagram));
+            prop_assert_eq!(DatagramMessage::decode(CLUSTER, &builder.finish(), None), Ok(datagram));
         }
     }
 
     #[test]
     fn random_payloads_with_a_valid_checksum_never_panic(payload in vec(any::<u8>(), 0..300)) {
         let bytes = frame_of(&payload);
-        let _ = decode_frame(CLUSTER, &bytes);
-        let _ = decode_datagram(CLUSTER, &bytes);
+        let _ = FrameMessage::decode(CLUSTER, &bytes, None);
+        let _ = DatagramMessage::decode(CLUSTER, &bytes, None);
     }
 }
 
@@ -155,7 +166,7 @@ fn every_datagram() -> Vec<Vec<u8>> {
 fn a_frame_of_another_cluster_is_refused_with_its_id() {
     let foreign = ClusterId::of("another");
     let refused = Err(DecodeError::ForeignCluster(CLUSTER.as_u64()));
-    assert_eq!(decode_datagram(foreign, &samples::rich_datagram()), refused);
+    assert_eq!(DatagramMessage::decode(foreign, &samples::rich_datagram(), None), refused);
 }
 
 #[test]
@@ -163,24 +174,24 @@ fn a_frame_with_a_replaced_cluster_id_fails_its_checksum() {
     let foreign = ClusterId::of("another");
     let mut bytes = samples::rich_datagram();
     bytes[2..10].copy_from_slice(&foreign.as_u64().to_le_bytes());
-    assert_eq!(decode_datagram(foreign, &bytes), Err(DecodeError::Checksum));
+    assert_eq!(DatagramMessage::decode(foreign, &bytes, None), Err(DecodeError::Checksum));
 }
 
 #[test]
 fn other_protocols_and_unknown_formats_are_refused() {
     let mut bytes = samples::rich_datagram();
     bytes[1] = 2;
-    assert_eq!(decode_datagram(CLUSTER, &bytes), Err(DecodeError::UnknownFormat(2)));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), Err(DecodeError::UnknownFormat(2)));
     bytes[0] = b'G';
-    assert_eq!(decode_datagram(CLUSTER, &bytes), Err(DecodeError::NotHeadcount));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), Err(DecodeError::NotHeadcount));
 }
 
 #[test]
 fn oversized_input_is_refused() {
     let datagram = vec![b'H'; MAX_BUDGET + 1];
-    assert_eq!(decode_datagram(CLUSTER, &datagram), Err(DecodeError::TooLong));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &datagram, None), Err(DecodeError::TooLong));
     let frame = vec![b'H'; MAX_FRAME_BYTES + 1];
-    assert_eq!(decode_frame(CLUSTER, &frame), Err(DecodeError::TooLong));
+    assert_eq!(FrameMessage::decode(CLUSTER, &frame, None), Err(DecodeError::TooLong));
 }
 
 #[test]
@@ -195,7 +206,7 @@ fn an_impossible_frame_length_is_refused() {
 #[test]
 fn unknown_fields_are_skipped() {
     let whole = samples::rich_datagram();
-    let expected = decode_datagram(CLUSTER, &whole);
+    let expected = DatagramMessage::decode(CLUSTER, &whole, None);
     // Field 100: a varint, a fixed64, five bytes, and a fixed32.
     let unknown: [&[u8]; 4] = [
         &[0xa0, 0x06, 0x96, 0x01],
@@ -206,8 +217,8 @@ fn unknown_fields_are_skipped() {
     for field in unknown {
         let after = [&whole[HEADER_BYTES..], field].concat();
         let before = [field, &whole[HEADER_BYTES..]].concat();
-        assert_eq!(decode_datagram(CLUSTER, &frame_of(&after)), expected);
-        assert_eq!(decode_datagram(CLUSTER, &frame_of(&before)), expected);
+        assert_eq!(DatagramMessage::decode(CLUSTER, &frame_of(&after), None), expected);
+        assert_eq!(DatagramMessage::decode(CLUSTER, &frame_of(&before), None), expected);
     }
 }
 
@@ -224,27 +235,33 @@ fn unknown_fields_of_a_record_are_skipped() {
     let record = &whole[HEADER_BYTES + head.len()..];
     let grown = [&[record[0], record[1] + 2], &record[2..], &[14 << 3, 1]].concat();
     let grown = frame_of(&[&head[..], &grown].concat());
-    assert_eq!(decode_datagram(CLUSTER, &grown), decode_datagram(CLUSTER, &whole));
+    assert_eq!(
+        DatagramMessage::decode(CLUSTER, &grown, None),
+        DatagramMessage::decode(CLUSTER, &whole, None)
+    );
 }
 
 #[test]
 fn a_payload_without_heartbeat_or_body_is_invalid() {
-    assert_eq!(decode_datagram(CLUSTER, &frame_of(&[])), invalid("heartbeat"));
-    assert_eq!(decode_datagram(CLUSTER, &frame_of(&[1 << 3 | 2, 0])), invalid("heartbeat.id"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &frame_of(&[]), None), invalid("heartbeat"));
+    assert_eq!(
+        DatagramMessage::decode(CLUSTER, &frame_of(&[1 << 3 | 2, 0]), None),
+        invalid("heartbeat.id")
+    );
     let bodiless = frame_of(&head());
-    assert_eq!(decode_datagram(CLUSTER, &bodiless), invalid("body"));
-    assert_eq!(decode_frame(CLUSTER, &bodiless), invalid("frame"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bodiless, None), invalid("body"));
+    assert_eq!(FrameMessage::decode(CLUSTER, &bodiless, None), invalid("frame"));
 }
 
 #[test]
 fn an_empty_message_of_the_store_is_invalid() {
     let empty = frame_of(&[&head()[..], &[13 << 3 | 2, 0]].concat());
-    assert_eq!(decode_datagram(CLUSTER, &empty), invalid("store"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &empty, None), invalid("store"));
 }
 
 #[test]
 fn a_payload_that_is_not_protobuf_is_malformed() {
-    let refused = decode_datagram(CLUSTER, &frame_of(&[0xff; 16]));
+    let refused = DatagramMessage::decode(CLUSTER, &frame_of(&[0xff; 16]), None);
     assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
 }
 
@@ -265,7 +282,7 @@ fn zero_ids_and_instances_are_invalid() {
         (claim.life().instance.as_u64(), "update.instance"),
     ] {
         let zeroed = patched(&bytes, &number.to_le_bytes(), &[0; 8]);
-        assert_eq!(decode_datagram(CLUSTER, &zeroed), invalid(field));
+        assert_eq!(DatagramMessage::decode(CLUSTER, &zeroed, None), invalid(field));
     }
 }
 
@@ -276,7 +293,7 @@ fn an_unknown_status_is_invalid() {
     assert!(builder.push(&samples::suspicion()));
     // Incarnation 3, then status suspect.
     let bytes = patched(&builder.finish(), &[4 << 3, 3, 5 << 3, 1], &[4 << 3, 3, 5 << 3, 6]);
-    assert_eq!(decode_datagram(CLUSTER, &bytes), invalid("update.status"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), invalid("update.status"));
 }
 
 #[test]
@@ -291,7 +308,7 @@ fn a_record_whose_id_is_not_the_hash_of_its_name_is_invalid() {
     let with_id = |id: u64| {
         let id = [[1 << 3 | 1].as_slice(), &id.to_le_bytes()].concat();
         let grown = [&[element[0], element[1] + 9], &element[2..], &id].concat();
-        decode_datagram(CLUSTER, &frame_of(&[head, &grown].concat()))
+        DatagramMessage::decode(CLUSTER, &frame_of(&[head, &grown].concat()), None)
     };
     assert_eq!(with_id(record.claim.id.as_u64()).unwrap().updates, [record]);
     assert_eq!(with_id(7), invalid("update.id"));
@@ -328,7 +345,7 @@ fn a_name_with_a_control_character_is_invalid() {
         DatagramBuilder::new(CLUSTER, 512, &samples::heartbeat(), &Body::Gossip { table: None });
     assert!(builder.push(&samples::record(7)));
     let bytes = patched(&builder.finish(), b"orders-7", b"orders\n7");
-    assert_eq!(decode_datagram(CLUSTER, &bytes), invalid("attributes.name"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), invalid("attributes.name"));
 }
 
 #[test]
@@ -337,14 +354,14 @@ fn a_ping_req_without_a_target_is_invalid() {
     // Field 4: a nonce alone.
     let ask = [4 << 3 | 2, 5, 1 << 3 | 5, 1, 2, 3, 4];
     let bytes = frame_of(&[&head[..], &ask].concat());
-    assert_eq!(decode_datagram(CLUSTER, &bytes), invalid("ping_req.target"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), invalid("ping_req.target"));
 }
 
 #[test]
 fn a_query_without_a_subject_is_invalid() {
     let query = [11 << 3 | 2, 5, 1 << 3 | 5, 1, 2, 3, 4];
     let bytes = frame_of(&[&head()[..], &query].concat());
-    assert_eq!(decode_datagram(CLUSTER, &bytes), invalid("query.subject"));
+    assert_eq!(DatagramMessage::decode(CLUSTER, &bytes, None), invalid("query.subject"));
 }
 
 #[test]
@@ -354,7 +371,7 @@ fn an_unknown_finding_counts_as_abstain() {
     {
         let opinion = [12 << 3 | 2, 2, 2 << 3, number];
         let bytes = frame_of(&[&head()[..], &opinion].concat());
-        let body = decode_datagram(CLUSTER, &bytes).unwrap().body;
+        let body = DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().body;
         assert_eq!(body, Body::Opinion { nonce: 0, finding, word: Duration::ZERO, refused: false });
     }
 }
@@ -369,7 +386,7 @@ fn evidence_of(fields: &[u8]) -> Result<Option<Evidence>, DecodeError> {
     let (head, element) = payload.split_at(head);
     let length = element[1] + fields.len() as u8;
     let bytes = frame_of(&[head, &[element[0], length], &element[2..], fields].concat());
-    decode_datagram(CLUSTER, &bytes).map(|datagram| datagram.updates[0].evidence)
+    DatagramMessage::decode(CLUSTER, &bytes, None).map(|datagram| datagram.updates[0].evidence)
 }
 
 #[test]
@@ -416,7 +433,8 @@ fn only_the_low_14_bits_of_a_larger_clock_count() {
     *payload.last_mut().unwrap() |= 0x80;
     payload.push(1);
     payload[1] += 1;
-    let decoded = decode_datagram(CLUSTER, &frame_of(&[payload, body].concat())).unwrap();
+    let decoded =
+        DatagramMessage::decode(CLUSTER, &frame_of(&[payload, body].concat()), None).unwrap();
     assert_eq!(decoded.heartbeat, heartbeat);
 }
 
@@ -424,7 +442,7 @@ fn only_the_low_14_bits_of_a_larger_clock_count() {
 fn a_stream_ping_without_a_target_is_invalid() {
     let ping = [5 << 3 | 2, 5, 1 << 3 | 5, 1, 2, 3, 4];
     let bytes = frame_of(&[&head()[..], &ping].concat());
-    assert_eq!(decode_frame(CLUSTER, &bytes), invalid("ping.target"));
+    assert_eq!(FrameMessage::decode(CLUSTER, &bytes, None), invalid("ping.target"));
 }
 
 #[test]
@@ -437,10 +455,11 @@ fn truncated_symbols_are_invalid() {
             0 => Ok(usize::from(length / 12)),
             _ => invalid("sketch.symbols"),
         };
-        let decoded = decode_datagram(CLUSTER, &bytes).map(|datagram| match datagram.body {
-            Body::Sketch(SketchPart { symbols, .. }) => symbols.len(),
-            other => panic!("not a sketch: {other:?}"),
-        });
+        let decoded =
+            DatagramMessage::decode(CLUSTER, &bytes, None).map(|datagram| match datagram.body {
+                Body::Sketch(SketchPart { symbols, .. }) => symbols.len(),
+                other => panic!("not a sketch: {other:?}"),
+            });
         assert_eq!(decoded, expected, "{length} bytes");
     }
 }
@@ -450,7 +469,8 @@ fn a_length_beyond_the_end_is_malformed() {
     // Symbols and requested keys with a claimed length of 2^32 - 1 bytes.
     for (body, items) in [(7_u8, 3_u8), (9, 1)] {
         let body = [body << 3 | 2, 6, items << 3 | 2, 0xff, 0xff, 0xff, 0xff, 0x0f];
-        let refused = decode_datagram(CLUSTER, &frame_of(&[&head()[..], &body].concat()));
+        let refused =
+            DatagramMessage::decode(CLUSTER, &frame_of(&[&head()[..], &body].concat()), None);
         assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
     }
 }
@@ -458,7 +478,8 @@ fn a_length_beyond_the_end_is_malformed() {
 #[test]
 fn truncated_keys_are_malformed() {
     let wants = [9 << 3 | 2, 5, 1 << 3 | 2, 3, 1, 2, 3];
-    let refused = decode_datagram(CLUSTER, &frame_of(&[&head()[..], &wants].concat()));
+    let refused =
+        DatagramMessage::decode(CLUSTER, &frame_of(&[&head()[..], &wants].concat()), None);
     assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
 }
 
@@ -477,7 +498,7 @@ fn a_load_without_an_uptime_is_ignored() {
     let body = head.split_off(head.len() - 2);
     head[1] += 2;
     let bytes = frame_of(&[&head[..], &[8 << 3, 42], &body].concat());
-    let heartbeat = decode_datagram(CLUSTER, &bytes).unwrap().heartbeat;
+    let heartbeat = DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().heartbeat;
     assert_eq!(heartbeat, samples::idle_heartbeat());
 }
 
@@ -486,12 +507,12 @@ fn a_refusal_that_names_too_many_members_is_invalid() {
     let others = vec![samples::record(2); 16];
     let refuse = Refuse { code: RefuseCode::Busy, detail: String::new(), others };
     let heartbeat = samples::heartbeat();
-    let bytes = encode_frame(CLUSTER, &StreamFrame { heartbeat, frame: Frame::Refuse(refuse) });
+    let bytes = FrameMessage::new(heartbeat, Frame::Refuse(refuse)).encode(CLUSTER);
     let whole = unprefixed(&bytes);
-    assert!(decode_frame(CLUSTER, whole).is_ok());
+    assert!(FrameMessage::decode(CLUSTER, whole, None).is_ok());
     let another = &whole[whole.len() - update_bytes(&samples::record(2))..];
     let grown = frame_of(&[&whole[HEADER_BYTES..], another].concat());
-    assert_eq!(decode_frame(CLUSTER, &grown), invalid("updates"));
+    assert_eq!(FrameMessage::decode(CLUSTER, &grown, None), invalid("updates"));
 }
 
 #[test]
@@ -505,14 +526,18 @@ fn a_hello_with_an_empty_protocol_range_is_invalid() {
         bans: Vec::new(),
         unix_ms: 0,
     };
-    let frame = StreamFrame { heartbeat: samples::heartbeat(), frame: Frame::Hello(hello) };
-    let bytes = encode_frame(CLUSTER, &frame);
-    assert_eq!(decode_frame(CLUSTER, unprefixed(&bytes)), invalid("hello.protocol_min"));
+    let frame = FrameMessage::new(samples::heartbeat(), Frame::Hello(hello));
+    let bytes = frame.encode(CLUSTER);
+    assert_eq!(
+        FrameMessage::decode(CLUSTER, unprefixed(&bytes), None),
+        invalid("hello.protocol_min")
+    );
 }
 
 fn round_trip(update: &Update) -> Result<Update, DecodeError> {
     let gossip = Body::Gossip { table: None };
     let mut builder = DatagramBuilder::new(CLUSTER, 1_400, &samples::heartbeat(), &gossip);
     assert!(builder.push(update));
-    decode_datagram(CLUSTER, &builder.finish()).map(|mut datagram| datagram.updates.remove(0))
+    DatagramMessage::decode(CLUSTER, &builder.finish(), None)
+        .map(|mut datagram| datagram.updates.remove(0))
 }

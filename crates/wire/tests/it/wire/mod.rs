@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 mod budget;
+mod deprecated;
 mod golden;
 mod hostile;
 mod request;

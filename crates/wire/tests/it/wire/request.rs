@@ -6,9 +6,8 @@ use headcount_state::{Instance, MemberId};
 use headcount_store::{Delta, Entry, Held, Item, MapName, Message, Owner, SharedEntry, Update};
 use headcount_wire::{
     CallFailure, ClusterId, REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader,
-    decode_call_failure, decode_refusal, decode_request, decode_request_from, decode_request_head,
-    decode_request_with, decode_store_message, encode_call_failure, encode_refusal, encode_request,
-    encode_request_from, encode_request_with, encode_store_message, frame_length, is_request,
+    decode_call_failure, decode_refusal, decode_request_head, decode_store_message,
+    encode_call_failure, encode_refusal, encode_store_message, frame_length, is_request,
 };
 use proptest::prelude::*;
 
@@ -49,10 +48,10 @@ fn a_request_names_its_cluster_and_is_no_frame() {
     let held = Message { updates: Vec::new(), ..message() };
     let call = Request::Call { service: "s".to_owned(), body: "b".into() };
     for request in [Request::View, Request::Store(held), call] {
-        let bytes = encode_request(CLUSTER, &request);
+        let bytes = request.encode(CLUSTER, &RequestHeader::default());
         let (head, rest) = bytes.split_at(REQUEST_HEAD_BYTES);
         assert_eq!(decode_request_head(head.try_into().unwrap()), (CLUSTER, rest.len()));
-        assert_eq!(decode_request(rest), Ok(request));
+        assert_eq!(Request::decode(rest), Ok((RequestHeader::default(), request)));
         let first = bytes[..4].try_into().unwrap();
         assert!(is_request(first) && frame_length(first).is_err());
     }
@@ -89,27 +88,28 @@ proptest! {
             *byte = with;
         }
         let _ = decode_store_message(&bytes);
-        let _ = decode_request(&bytes[..at.min(bytes.len())]);
+        let _ = Request::decode(&bytes[..at.min(bytes.len())]);
     }
 }
 
 #[test]
 fn a_caller_must_have_a_valid_name() {
-    let caller = headcount_state::Name::new("a").expect("a name");
-    let bytes = encode_request_from(ClusterId::of("c"), Some(&caller), &Request::View);
+    let mut header = RequestHeader::default();
+    header.caller = Some(headcount_state::Name::new("a").expect("a name"));
+    let bytes = Request::View.encode(ClusterId::of("c"), &header);
     assert_eq!(&bytes[REQUEST_HEAD_BYTES..], b"\x0a\0\x22\x01a");
-    assert_eq!(decode_request_from(b"\x0a\0\x22\x01a").ok(), Some((Some(caller), Request::View)));
-    assert!(decode_request_from(b"\x0a\0\x22\x01\n").is_err());
+    assert_eq!(Request::decode(b"\x0a\0\x22\x01a"), Ok((header, Request::View)));
+    assert!(Request::decode(b"\x0a\0\x22\x01\n").is_err());
 }
 
 #[test]
 fn a_request_may_name_its_callee_and_its_depth() {
     let mut header = RequestHeader::default();
     (header.callee, header.depth) = (headcount_state::Name::new("b").ok(), 2);
-    let bytes = encode_request_with(CLUSTER, &header, &Request::View);
+    let bytes = Request::View.encode(CLUSTER, &header);
     assert_eq!(&bytes[REQUEST_HEAD_BYTES..], b"\x0a\0\x32\x01b\x38\x02");
-    assert_eq!(decode_request_with(&bytes[REQUEST_HEAD_BYTES..]), Ok((header, Request::View)));
-    assert!(decode_request_with(b"\x0a\0\x32\x01\n").is_err());
+    assert_eq!(Request::decode(&bytes[REQUEST_HEAD_BYTES..]), Ok((header, Request::View)));
+    assert!(Request::decode(b"\x0a\0\x32\x01\n").is_err());
 }
 
 #[test]

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use headcount_state::Update;
 use headcount_wire::{
-    Body, ChunkBuilder, Datagram, DatagramBuilder, Finding, Frame, Heartbeat, MAX_BUDGET,
-    MAX_FRAME_BYTES, MAX_REFUSE_DETAIL_BYTES, MAX_REFUSE_OTHERS, Refuse, RefuseCode, StreamFrame,
-    Vitals, decode_datagram, decode_frame, encode_frame, frame_length,
+    Body, ChunkBuilder, DatagramBuilder, DatagramMessage, Finding, Frame, FrameMessage, Heartbeat,
+    MAX_BUDGET, MAX_FRAME_BYTES, MAX_REFUSE_DETAIL_BYTES, MAX_REFUSE_OTHERS, Refuse, RefuseCode,
+    Vitals, frame_length,
 };
 use proptest::prelude::*;
 
@@ -18,10 +18,10 @@ pub(crate) fn unprefixed(bytes: &[u8]) -> &[u8] {
     frame
 }
 
-fn decoded(heartbeat: &Heartbeat, body: &Body, updates: &[Update]) -> Datagram {
+fn decoded(heartbeat: &Heartbeat, body: &Body, updates: &[Update]) -> DatagramMessage {
     let mut builder = DatagramBuilder::new(CLUSTER, MAX_BUDGET, heartbeat, body);
     assert_eq!(builder.pack(updates), updates.len());
-    decode_datagram(CLUSTER, &builder.finish()).unwrap()
+    DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap()
 }
 
 proptest! {
@@ -32,13 +32,13 @@ proptest! {
         updates in strategies::updates(),
     ) {
         let datagram = decoded(&heartbeat, &body, &updates);
-        prop_assert_eq!(datagram, Datagram { heartbeat, body, updates });
+        prop_assert_eq!((datagram.heartbeat, datagram.body, datagram.updates), (heartbeat, body, updates));
     }
 
     #[test]
     fn every_stream_frame_survives_a_round_trip(frame in strategies::stream_frame()) {
-        let bytes = encode_frame(CLUSTER, &frame);
-        prop_assert_eq!(decode_frame(CLUSTER, unprefixed(&bytes)), Ok(frame));
+        let bytes = frame.encode(CLUSTER);
+        prop_assert_eq!(FrameMessage::decode(CLUSTER, unprefixed(&bytes), None), Ok(frame));
     }
 }
 
@@ -116,8 +116,8 @@ fn the_members_named_by_a_refusal_are_truncated() {
 /// Encodes and decodes a refusal.
 fn round_trip(refuse: Refuse) -> Refuse {
     let frame = Frame::Refuse(refuse);
-    let bytes = encode_frame(CLUSTER, &StreamFrame { heartbeat: samples::heartbeat(), frame });
-    match decode_frame(CLUSTER, unprefixed(&bytes)).unwrap().frame {
+    let bytes = FrameMessage::new(samples::heartbeat(), frame).encode(CLUSTER);
+    match FrameMessage::decode(CLUSTER, unprefixed(&bytes), None).unwrap().frame {
         Frame::Refuse(refuse) => refuse,
         other => panic!("not a refusal: {other:?}"),
     }
@@ -134,7 +134,7 @@ fn a_large_table_arrives_in_chunks_exactly_once() {
         let sent = rest.iter().take_while(|update| chunk.push(update)).count();
         rest = &rest[sent..];
         let bytes = chunk.finish(rest.is_empty());
-        let frame = decode_frame(CLUSTER, unprefixed(&bytes)).unwrap().frame;
+        let frame = FrameMessage::decode(CLUSTER, unprefixed(&bytes), None).unwrap().frame;
         let Frame::Chunk { updates, last } = frame else { panic!("not a chunk") };
         assert_eq!(last, rest.is_empty());
         arrived.extend(updates);
@@ -148,8 +148,8 @@ fn a_large_table_arrives_in_chunks_exactly_once() {
 fn a_truncated_chunk_is_not_marked_as_the_last() {
     let updates: Vec<Update> = (0..5_000).map(samples::record).collect();
     let frame = Frame::Chunk { updates: updates.clone(), last: true };
-    let bytes = encode_frame(CLUSTER, &StreamFrame { heartbeat: samples::heartbeat(), frame });
-    let frame = decode_frame(CLUSTER, unprefixed(&bytes)).unwrap().frame;
+    let bytes = FrameMessage::new(samples::heartbeat(), frame).encode(CLUSTER);
+    let frame = FrameMessage::decode(CLUSTER, unprefixed(&bytes), None).unwrap().frame;
     let Frame::Chunk { updates: sent, last } = frame else { panic!("not a chunk") };
     assert!(!last);
     assert!(updates.starts_with(&sent) && sent.len() > 500, "{} rows", sent.len());

@@ -11,8 +11,8 @@ use headcount_state::{
     Version, Witnesses,
 };
 use headcount_wire::{
-    Body, ClusterId, DatagramBuilder, Finding, Frame, Heartbeat, Hello, Purpose, Refuse,
-    RefuseCode, SketchPart, StreamFrame, TablePart, Target, Vitals,
+    Body, ClusterId, DatagramBuilder, Finding, Frame, FrameMessage, Heartbeat, Hello, Purpose,
+    Refuse, RefuseCode, SketchPart, TablePart, Target, Vitals,
 };
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_u64(0x0123_4567_89ab_cdef);
@@ -240,7 +240,7 @@ pub(crate) fn bodies() -> [(&'static str, Body); 11] {
     ]
 }
 
-pub(crate) fn frames() -> [(&'static str, StreamFrame); 5] {
+pub(crate) fn frames() -> [(&'static str, FrameMessage); 5] {
     [
         (
             "hello",
@@ -266,7 +266,7 @@ pub(crate) fn frames() -> [(&'static str, StreamFrame); 5] {
         ("stream ping", Frame::Ping { nonce: 0x0a0b_0c0d, target: target("orders-2").process }),
         ("stream ack", Frame::Ack { nonce: 0x0a0b_0c0d, not_me: true }),
     ]
-    .map(|(name, frame)| (name, StreamFrame { heartbeat: heartbeat(), frame }))
+    .map(|(name, frame)| (name, FrameMessage::new(heartbeat(), frame)))
 }
 
 /// A datagram with several kinds of updates.

@@ -2,8 +2,8 @@
 //! --nocapture`.
 
 use headcount_wire::{
-    Body, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, MIN_BUDGET, TablePart, encode_frame,
-    sketch_room, update_bytes, wants_room,
+    Body, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, MIN_BUDGET, TablePart, sketch_room,
+    update_bytes, wants_room,
 };
 
 use crate::wire::samples::{self, CLUSTER};
@@ -43,7 +43,7 @@ fn messages_keep_their_sizes() {
         rows.push((name, bytes(&samples::heartbeat(), &body)));
     }
     for (name, frame) in samples::frames() {
-        rows.push((name, encode_frame(CLUSTER, &frame).len()));
+        rows.push((name, frame.encode(CLUSTER).len()));
     }
     rows.push(("suspicion", update_bytes(&samples::suspicion())));
     rows.push(("failure, 3 witnesses", update_bytes(&samples::failure())));

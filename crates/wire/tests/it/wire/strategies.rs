@@ -11,8 +11,8 @@ use headcount_state::{
     Witnesses,
 };
 use headcount_wire::{
-    Body, Finding, Frame, Heartbeat, Hello, Parameters, Process, Purpose, Refuse, RefuseCode,
-    SketchPart, StreamFrame, TablePart, Target, Vitals,
+    Body, Finding, Frame, FrameMessage, Heartbeat, Hello, Parameters, Process, Purpose, Refuse,
+    RefuseCode, SketchPart, TablePart, Target, Vitals,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
@@ -190,7 +190,7 @@ fn attributes() -> impl Strategy<Value = Attributes> {
         })
 }
 
-pub(crate) fn stream_frame() -> impl Strategy<Value = StreamFrame> {
+pub(crate) fn stream_frame() -> impl Strategy<Value = FrameMessage> {
     let purpose = proptest::sample::select(vec![Purpose::Join, Purpose::Exchange]);
     let protocol =
         any::<(u32, u32)>().prop_map(|(a, b)| ProtocolRange { min: a.min(b), max: a.max(b) });
@@ -230,5 +230,5 @@ pub(crate) fn stream_frame() -> impl Strategy<Value = StreamFrame> {
         (any::<u32>(), process()).prop_map(|(nonce, target)| Frame::Ping { nonce, target }),
         (any::<u32>(), any::<bool>()).prop_map(|(nonce, not_me)| Frame::Ack { nonce, not_me }),
     ];
-    (heartbeat(), frame).prop_map(|(heartbeat, frame)| StreamFrame { heartbeat, frame })
+    (heartbeat(), frame).prop_map(|(heartbeat, frame)| FrameMessage::new(heartbeat, frame))
 }

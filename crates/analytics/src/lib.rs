@@ -1,5 +1,8 @@
 //! History of the members over weeks, as seen by one observer, and their reliability.
 //!
+//! This crate is meant for users. It works without a node, and [`headcount`](https://docs.rs/headcount) exports it as
+//! `headcount::analytics`.
+//!
 //! A [`History`] records events with wall-clock timestamps, which the caller supplies. It keeps each member's recent
 //! events, and reduces older events to totals. Counts and durations therefore stay exact in bounded memory.
 //!

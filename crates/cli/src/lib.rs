@@ -1,6 +1,7 @@
 //! The `headcount` program: run a local cluster or an agent, query agents, simulate clusters.
 //!
-//! The public modules serve `headcount-lab`, the program of the experiments. They are no stable interface.
+//! Users install the binary. The library is not meant for them: its public modules serve `headcount-lab`, the program
+//! of the experiments.
 
 #![allow(missing_docs, reason = "an interface for one program of this workspace")]
 

@@ -1,5 +1,7 @@
 //! The git commit that the `headcount` binary is built from.
 //!
+//! This crate is internal to the binary, and is not meant for users.
+//!
 //! This is a macro because a build script would recompile its whole package, and all that depend on it, after
 //! every commit. The macro recompiles only the target that calls it.
 

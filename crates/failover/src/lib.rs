@@ -4,7 +4,7 @@
 //! [`Service`] takes events and returns [`Action`]s, which the watchdog process carries out. [`Watch`] decides when
 //! the watchdog itself must be replaced.
 //!
-//! This crate serves the `headcount` program alone. It is not a stable interface.
+//! This crate serves the `headcount` program alone. It is not meant for users, and is not a stable interface.
 
 #![allow(missing_docs, reason = "an interface for one program of this workspace")]
 

@@ -1,5 +1,7 @@
 //! Peer selection: which members a node contacts next.
 //!
+//! This crate is a building block of [`headcount`](https://docs.rs/headcount), and is not meant for direct use.
+//!
 //! [`Peers`] selects from the live members:
 //! - Gossip targets, relays and exchange partners are uniformly random.
 //! - News goes to the next members in id order, and to random peers.

@@ -1,5 +1,7 @@
 //! One leader for each group, although gossip alone can never elect one safely.
 //!
+//! This crate is meant for users who need leader election. `headcount-arbiter` provides the built-in consensus.
+//!
 //! - Headcount sees first that a member is dead, and knows which others are fit.
 //! - An [`Arbiter`], an existing consensus engine, grants the seat of a group for a short *lease*, with a [`Token`]
 //!   that only grows.

@@ -1,6 +1,8 @@
 //! Headcount answers one question for every service in a cluster: who is here right now, and does
 //! everyone agree?
 //!
+//! This is the main crate for users: start here to embed Headcount in a Rust program.
+//!
 //! A [`Node`] makes its process a member of a cluster. It gossips with random peers over UDP and
 //! TCP, on one port number, and shows which members are alive. It runs on a [tokio] runtime with I/O and time enabled.
 //!

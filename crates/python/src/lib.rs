@@ -1,5 +1,7 @@
 //! `headcount._native`, on which the Python package is built. `python/headcount/_native.pyi` has its types.
 //!
+//! This crate is internal: users install the Python package `headcount`.
+//!
 //! Three rules keep it clean under cancellation, signals, `fork` and the interpreter's exit:
 //! - No Rust thread calls Python, so a held GIL stops no node.
 //! - No function waits. It returns a [`source::Source`], and Python waits for a [`bell::Bell`].

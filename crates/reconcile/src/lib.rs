@@ -1,6 +1,8 @@
 //! Rateless set reconciliation: two peers find how their sets differ, at a cost that depends on the
 //! number of differences, not on the size of the sets.
 //!
+//! This crate is meant for users, and works without a node.
+//!
 //! 1. Each entry of a set becomes an element: a key, and a mark for its version ([`SketchElement`]).
 //! 2. A sketch adds the elements up in coded symbols ([`Sketch`]). An element's key decides which symbols
 //!    contain it.

@@ -1,6 +1,8 @@
 //! Headcount's encryption. Only processes that have a key of the cluster can read, send or change
 //! anything.
 //!
+//! This crate is a building block of [`headcount`](https://docs.rs/headcount), and is not meant for direct use.
+//!
 //! - [`KeyList`] is what a key file says, [`Keyring`] the keys of one cluster in use.
 //! - [`Sealer`] seals and opens the datagrams of one process.
 //! - [`stream`] has the handshake of a stream, and encrypts what follows.

@@ -1,5 +1,8 @@
 //! Headcount's member table.
 //!
+//! This crate is a building block of [`headcount`](https://docs.rs/headcount). Users need it directly only to drive
+//! `headcount-swim` or `headcount-store` themselves.
+//!
 //! A table maps member ids to records. A record is a product of two lattices: the claim (alive,
 //! suspect, failed, ...) and the attributes (address, tags, ...). Merging two tables computes their
 //! join, so the order and the number of merges do not matter.

@@ -2,6 +2,9 @@
 //! This crate has the rules and no I/O: a driver passes in the time, the members and what peers send. The README has
 //! an example.
 //!
+//! Most users need the module `store` of [`headcount`](https://docs.rs/headcount) instead. This crate is meant for
+//! users who write their own driver.
+//!
 //! # Rules
 //! - Keys belong to a *process*: after a restart a member has no keys until its new process writes some.
 //! - Each write raises the *revision* of the owner by one, and a batch counts as one write. Equal revisions of a

@@ -1,5 +1,7 @@
 //! Balances requests over the serving members of a [`headcount`] cluster.
 //!
+//! This crate is meant for users of tower or tonic.
+//!
 //! [`ServingMembers`] follows a node's view and gives a balancer the members to use: those that
 //! serve, have the required tags, and are in a suitable zone. It is a
 //! [`tower::discover::Discover`], so tower's power-of-two-choices balancer accepts it directly:

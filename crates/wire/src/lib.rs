@@ -1,5 +1,8 @@
 //! Headcount's wire format: encodes and decodes datagrams and stream frames.
 //!
+//! This crate is a building block of [`headcount`](https://docs.rs/headcount). Users need it directly only to drive
+//! `headcount-swim` themselves.
+//!
 //! A datagram has a fixed header, a [`Heartbeat`], one [`Body`] and as many [`Update`]s as fit its
 //! budget. A stream carries [`Frame`]s of the same structure, or one [`Request`] and its reply.
 //!

@@ -27,6 +27,7 @@ mod version;
 mod watch;
 
 use std::io;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::ExitCode;
 
@@ -94,7 +95,12 @@ enum Command {
     LeadGuard(lead::Args),
     /// Runs one command of a `headcount lead`, whose guard starts it
     #[command(hide = true)]
-    LeadHook { command: String },
+    LeadHook {
+        /// File that identifies the processes of the command while it runs
+        #[arg(long)]
+        record: Option<PathBuf>,
+        command: String,
+    },
     /// Lists the leaders of all groups
     Leaders(leaders::Args),
     /// Makes the leader of a group hand over to another candidate
@@ -178,10 +184,12 @@ fn run(command: Command) -> Result<(), Failure> {
         }
         Command::Lead(args) => block_on(lead::run(args)),
         Command::LeadGuard(args) => block_on(lead::guard(args)),
-        Command::LeadHook { command } => match lead::run_command(&command) {
-            Ok(code) => std::process::exit(code.into()),
-            Err(error) => Err(Failure::input("sh", error)),
-        },
+        Command::LeadHook { record, command } => {
+            match lead::run_command(&command, record.as_deref()) {
+                Ok(code) => std::process::exit(code.into()),
+                Err(error) => Err(Failure::input("sh", error)),
+            }
+        }
         Command::Leaders(args) => block_on(leaders::run(args)),
         Command::Resign(args) => block_on(orders::resign(args)),
         Command::Pause(args) => block_on(orders::pause(args)),

@@ -22,8 +22,9 @@ use super::hook::Running;
 use super::lock::{Lock, Paths, read};
 use super::saver::Saver;
 use super::seats::Seats;
-use super::{Args, RESUME, say};
+use super::{Args, RESUME, say, unfinished};
 use crate::api::groups::{Findings, ReportRequest, printable};
+use crate::child::Survivors;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
@@ -62,6 +63,8 @@ struct Guard {
     running: Option<(Hook, Running)>,
     /// The warnings from the last run of `--check` and of `--position`, and about missing programs.
     warnings: BTreeMap<&'static str, Vec<String>>,
+    /// The processes of unfinished hooks that could not be killed.
+    survivors: Survivors,
     claim: Option<BoxFuture<'static, Result<Answer, String>>>,
     report: Option<BoxFuture<'static, Result<Advice, String>>>,
     release: Option<BoxFuture<'static, ()>>,
@@ -85,6 +88,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let Some(lock) = wait_for_lock(&paths, &commands.group, &mut orders).await? else {
         return Ok(());
     };
+    let survivors = unfinished::kill(&paths.hook);
     let last = read(&paths.commands).map(|written| written.record);
     // Each process has random keys.
     let term = RandomState::new().hash_one(time_since_boot());
@@ -103,13 +107,14 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         warnings.insert("programs", vec![printable(&warning)]);
     }
     let seats = Seats::new(agent, commands.group.clone());
-    let guard = Guard {
+    let mut guard = Guard {
         commands,
         seats,
         paths,
         lock: Some(lock),
         running: None,
         warnings,
+        survivors: Survivors::default(),
         claim: None,
         report: None,
         saver,
@@ -118,6 +123,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         release: None,
         member: None,
     };
+    guard.report_survivors(survivors);
     serve(guard, service, orders, follows, !resumes && !cleanup).await
 }
 
@@ -218,11 +224,20 @@ impl Guard {
     }
 
     fn hook_finished(&mut self) {
-        if let Some((hook @ (Hook::Check(_) | Hook::Position(_)), mut running)) =
-            self.running.take()
+        let Some((hook, mut running)) = self.running.take() else { return };
+        self.report_survivors(running.take_survivors());
+        if let Hook::Check(_) | Hook::Position(_) = hook
             && let Some(warnings) = running.warnings()
         {
             self.warnings.insert(hook.option(), warnings);
+        }
+    }
+
+    /// Logs them once. `doctor` shows them for as long as they run.
+    fn report_survivors(&mut self, survivors: Survivors) {
+        if let Some(warning) = survivors.warning() {
+            say(&self.commands.group, &warning);
+            self.survivors.extend(survivors);
         }
     }
 
@@ -271,7 +286,11 @@ impl Guard {
             Action::Report(mut report) => {
                 let (seats, mut saver) = (self.seats.clone(), self.saver.clone());
                 let own = service.split_brain_warning().map(str::to_owned);
-                let warnings = own.into_iter().chain(self.warnings.values().flatten().cloned());
+                let survivors = self.survivors.warning().map(|it| printable(&it));
+                let warnings = own
+                    .into_iter()
+                    .chain(survivors)
+                    .chain(self.warnings.values().flatten().cloned());
                 let findings = Findings {
                     warnings: warnings.collect(),
                     failure: service.failure().map(printable),
@@ -292,6 +311,7 @@ impl Guard {
             Action::Say(text) => say(&self.commands.group, &text),
             Action::Exit => {
                 if let Some(lock) = self.lock.take() {
+                    unfinished::forget(&self.paths.hook);
                     lock.remove();
                 }
                 return false;
@@ -315,6 +335,7 @@ impl Guard {
             command,
             &self.commands.variables(hook),
             lock,
+            &self.paths.hook,
             self.commands.is_heard(hook),
         ) {
             Ok(running) => self.running = Some((hook.clone(), running)),

@@ -9,11 +9,12 @@
 //! while a command of a dead guard still runs. What a command leaves running when it exits is a service: that stays,
 //! and has no lock.
 //!
-//! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock too, then ends the
-//! command. Both signal only their own process group, so they cannot hit a reused process id.
+//! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock too, then ends its
+//! own process group. The next guard ends the rest of the command before it runs a hook: see [`unfinished`].
 
 use std::io;
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -22,8 +23,9 @@ use rustix::process::{Pid, Signal, getppid, kill_current_process_group};
 use tokio::process::Command;
 
 use super::lock::Lock;
+use super::unfinished;
 use super::warnings::{self, Warnings};
-use crate::child::Child;
+use crate::child::{Child, Descendants, MARK, Survivors};
 use crate::log_queue;
 
 /// An error message has at most this many lines of the output.
@@ -48,10 +50,12 @@ impl Running {
         command: &str,
         variables: &[(&str, String)],
         lock: &Lock,
+        record: &Path,
         is_heard: bool,
     ) -> io::Result<Running> {
         let mut process = Command::new(super::program()?);
-        process.args(["lead-hook", "--", command]).envs(variables.iter().cloned());
+        process.args(["lead-hook", "--record"]).arg(record).args(["--", command]);
+        process.envs(variables.iter().cloned());
         process.stdin(lock.share()?);
         let warnings = Arc::new(Mutex::new(Warnings::default()));
         let shared = Arc::clone(&warnings);
@@ -85,12 +89,27 @@ impl Running {
     pub(super) fn kill(&mut self) {
         self.child.kill();
     }
+
+    /// The processes that could not be killed.
+    pub(super) fn take_survivors(&mut self) -> Survivors {
+        self.child.take_survivors()
+    }
 }
 
-/// `headcount lead-hook`: runs a command, and ends it with its process group if the guard has died. Returns the exit
+/// `headcount lead-hook`: runs a command, and ends it with its descendants if the guard has died. Returns the exit
 /// code.
-pub(crate) fn run_command(command: &str) -> io::Result<u8> {
+pub(crate) fn run_command(command: &str, record: Option<&Path>) -> io::Result<u8> {
+    /// Held by the thread that decides whether the command has finished or is killed.
+    static OUTCOME: Mutex<()> = Mutex::new(());
+
     let guard = getppid();
+    let descendants = std::env::var(MARK).ok().and_then(|mark| {
+        Descendants::of(std::process::id(), mark, &[io::stdout().as_fd(), io::stderr().as_fd()])
+    });
+    if let (Some(path), Some(descendants)) = (record, &descendants) {
+        // A demotion must run even if the file cannot be written. The kill switch does not need it.
+        let _ = unfinished::record(path, descendants);
+    }
     std::thread::spawn(move || {
         let output = io::stderr();
         let mut events = [PollFd::new(&output, PollFlags::empty())];
@@ -101,11 +120,21 @@ pub(crate) fn run_command(command: &str) -> io::Result<u8> {
                 break;
             }
         }
+        let _outcome = OUTCOME.lock();
+        // The file stays, so the next guard reports the survivors.
+        if let Some(descendants) = descendants {
+            descendants.kill();
+        }
         // It fails for no process.
         let _ = kill_current_process_group(Signal::KILL);
     });
     let mut kill_switch = start_kill_switch()?;
     let status = shell(command).stdin(Stdio::null()).status();
+    // Never released: this process is about to exit.
+    std::mem::forget(OUTCOME.lock());
+    if let Some(path) = record {
+        unfinished::forget(path);
+    }
     kill_switch.kill()?;
     kill_switch.wait()?;
     let status = status?;

@@ -22,6 +22,8 @@ pub(super) struct Paths {
     /// Locked by the processes that run commands. Says which seat the service may still use. Other users must not
     /// write that, so each has a file.
     pub(super) commands: PathBuf,
+    /// Identifies the processes of the running hook.
+    pub(super) hook: PathBuf,
     /// The default of `--state`. It outlasts a restart of the host.
     pub(super) state: PathBuf,
 }
@@ -35,6 +37,7 @@ impl Paths {
         Paths {
             program: folder.join(format!("headcount-lead-{key:032x}")),
             commands: folder.join(format!("headcount-lead-{key:032x}-{user}")),
+            hook: folder.join(format!("headcount-hook-{key:032x}-{user}")),
             state: format!("/var/tmp/headcount-lead-{key:032x}-{user}").into(),
         }
     }

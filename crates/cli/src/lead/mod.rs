@@ -10,6 +10,7 @@ mod hook;
 mod lock;
 mod saver;
 mod seats;
+mod unfinished;
 mod warnings;
 
 use std::io;

@@ -31,6 +31,9 @@ struct KillOnDrop(Child);
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
         self.0.kill();
+        if let Some(warning) = self.0.take_survivors().warning() {
+            say(&warning);
+        }
     }
 }
 

@@ -10,6 +10,8 @@ mod bad_input;
 mod checks;
 mod compare;
 mod configuration;
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
+mod descendants;
 mod doctor;
 mod events;
 mod followers;

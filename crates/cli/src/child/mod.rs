@@ -1,6 +1,11 @@
 //! A command of the user, in a process group of its own.
 
+mod descendants;
+mod process;
+
+use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::os::fd::AsFd;
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,6 +15,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{ChildStdin, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+pub(crate) use descendants::{Descendants, MARK, Survivors};
 
 /// At most this many bytes of the output are kept, from its end.
 const OUTPUT_BYTES: usize = 1_000;
@@ -21,7 +28,11 @@ const OUTPUT_TIME: Duration = Duration::from_millis(20);
 /// A running command.
 pub(crate) struct Child {
     process: tokio::process::Child,
+    /// `None` once it has been killed.
     group: Option<Pid>,
+    /// `None` without `/proc`, and once they have been killed.
+    descendants: Option<Descendants>,
+    survivors: Survivors,
     stdout: Output,
     stderr: Output,
 }
@@ -40,12 +51,18 @@ impl Child {
         on_stdout: impl FnMut(&[u8]) + Send + 'static,
         on_stderr: impl FnMut(&[u8]) + Send + 'static,
     ) -> io::Result<Child> {
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        // Each `RandomState` has other keys.
+        let mark = format!("{:016x}", RandomState::new().hash_one(()));
+        command.env(MARK, &mark).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.process_group(0).spawn()?;
         let group = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let pipes =
+            [process.stdout.as_ref().map(AsFd::as_fd), process.stderr.as_ref().map(AsFd::as_fd)];
+        let pipes: Vec<_> = pipes.into_iter().flatten().collect();
+        let descendants = process.id().and_then(|id| Descendants::of(id, mark, &pipes));
         let stdout = Output::read(process.stdout.take(), on_stdout);
         let stderr = Output::read(process.stderr.take(), on_stderr);
-        Ok(Child { process, group, stdout, stderr })
+        Ok(Child { process, group, descendants, survivors: Survivors::default(), stdout, stderr })
     }
 
     /// The process group of the command.
@@ -63,7 +80,7 @@ impl Child {
         let status = self.process.wait().await?;
         if status.code().is_none() {
             // The process was killed, but perhaps not the processes that it has started.
-            self.kill_group();
+            self.kill_all();
         }
         let (stdout, stderr) = tokio::join!(self.stdout.text(), self.stderr.text());
         Ok(Exit { status, stdout, stderr })
@@ -74,15 +91,24 @@ impl Child {
         self.process.try_wait().ok()??.code()
     }
 
-    /// Kills the command with all that it has started, unless it has exited.
+    /// Kills the command with its [`Descendants`], unless it has exited.
     pub(crate) fn kill(&mut self) {
         if !matches!(self.process.try_wait(), Ok(Some(_))) {
-            self.kill_group();
+            self.kill_all();
         }
     }
 
-    fn kill_group(&self) {
-        if let Some(group) = self.group {
+    /// The processes that could not be killed.
+    pub(crate) fn take_survivors(&mut self) -> Survivors {
+        std::mem::take(&mut self.survivors)
+    }
+
+    fn kill_all(&mut self) {
+        // The search comes first, because it follows the links between parents and children.
+        if let Some(descendants) = self.descendants.take() {
+            self.survivors = descendants.kill();
+        }
+        if let Some(group) = self.group.take() {
             // Fails only if all have exited.
             let _ = kill_process_group(group, Signal::KILL);
         }

@@ -1,0 +1,165 @@
+//! Finds and kills the processes of an unfinished command. Its process group is not enough: `timeout` starts another
+//! group, and `su -c` another session.
+//!
+//! A process belongs to the command if it has started after the command, and
+//! - can write to the command's output, or
+//! - is in the command's session, and has the command's process group or [`MARK`], or a parent that belongs to it, or
+//! - is in a process group or a session whose leader belongs to the command.
+//!
+//! So a process with a session of its own and redirected output is left alone, with all its children. It is a service.
+
+use std::collections::BTreeSet;
+use std::os::fd::BorrowedFd;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use super::process::Process;
+
+/// An environment variable with a random value for each run of a command. Orphans keep it. The name avoids the prefix
+/// of the agent's options, because a command may start an agent.
+pub(crate) const MARK: &str = "_HEADCOUNT_RUN";
+
+/// The longest wait for the search. It usually takes milliseconds, but a process that hangs in the kernel can block
+/// the reading of its files in `/proc`.
+const SEARCH_TIME: Duration = Duration::from_millis(200);
+
+/// A process that cannot be killed may start others forever.
+const ROUNDS_MAX: usize = 8;
+
+/// What identifies the processes of one run of a command.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Descendants {
+    boot_id: String,
+    mark: String,
+    group: i32,
+    session: i32,
+    started_ticks: u64,
+    /// The inode numbers of its standard output and standard error.
+    pipes: Vec<u64>,
+    /// Whether the id of the group cannot have been reused. Nothing reserves the id for a stored value.
+    #[serde(skip)]
+    owns_group: bool,
+}
+
+/// The processes of a command that could not be killed.
+#[derive(Default)]
+pub(crate) struct Survivors(Vec<Process>);
+
+impl Descendants {
+    /// `leader` is the first process of the command, and has not been waited for. `None` without `/proc`.
+    pub(crate) fn of(leader: u32, mark: String, output: &[BorrowedFd<'_>]) -> Option<Descendants> {
+        let leader = Process::read(leader.cast_signed()).filter(|_| Process::can_be_read())?;
+        let pipes = output.iter().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
+        Some(Descendants {
+            boot_id: boot_id(),
+            mark,
+            group: leader.id,
+            // Not that of the leader, which may have started a session already.
+            session: Process::read(std::process::id().cast_signed())?.session,
+            started_ticks: leader.started_ticks,
+            pipes: pipes.map(|pipe| pipe.st_ino).collect(),
+            owns_group: true,
+        })
+    }
+
+    /// Kills them all, except for this process. Does not wait for their exits: a killed process runs no more code.
+    pub(crate) fn kill(self) -> Survivors {
+        let (refused, survivors) = mpsc::channel();
+        let deadline = Instant::now() + SEARCH_TIME;
+        // If no thread can start, the caller still kills the process group.
+        let _ = std::thread::Builder::new().spawn(move || self.search_and_kill(&refused));
+        let next = || survivors.recv_timeout(deadline.checked_duration_since(Instant::now())?).ok();
+        Survivors(std::iter::from_fn(next).collect())
+    }
+
+    fn search_and_kill(&self, refused: &mpsc::Sender<Process>) {
+        if self.boot_id != boot_id() || !Process::can_be_read() {
+            return;
+        }
+        let (own, mut found) = (std::process::id().cast_signed(), BTreeSet::new());
+        // Each further round finds the processes that were started during the previous one.
+        for _ in 0..ROUNDS_MAX {
+            let mut others: Vec<_> = Process::all()
+                .filter(|it| it.started_ticks >= self.started_ticks)
+                .filter(|it| it.id != own && !found.contains(&it.id))
+                .collect();
+            // Parents die first, so that a script does not go on to its next line when its child has died.
+            others.sort_by_key(|it| (it.started_ticks, it.id));
+            let known = found.len();
+            let members: Vec<_> = others
+                .extract_if(.., |it| self.includes(it, &found) && found.insert(it.id))
+                .collect();
+            let mut survivors: Vec<_> = members.into_iter().filter(|it| !it.kill()).collect();
+            let is_last = found.len() == known;
+            if is_last {
+                // Under `sudo`, only the group tells. A stored group id is good enough for a report.
+                let is_in_group =
+                    |it: &Process| (it.group, it.session) == (self.group, self.session);
+                survivors.extend(
+                    others.into_iter().filter(|it| is_in_group(it) && it.refuses_signals()),
+                );
+            }
+            // Fails if the caller no longer waits.
+            survivors.into_iter().for_each(|it| drop(refused.send(it)));
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    fn includes(&self, process: &Process, found: &BTreeSet<i32>) -> bool {
+        let is_descendant = || {
+            (self.owns_group && process.group == self.group)
+                || found.contains(&process.parent)
+                || process.has_variable(&format!("{MARK}={}", self.mark))
+        };
+        found.contains(&process.group)
+            || found.contains(&process.session)
+            || (process.session == self.session && is_descendant())
+            || process.writes_to(&self.pipes)
+    }
+}
+
+impl Survivors {
+    pub(crate) fn extend(&mut self, more: Survivors) {
+        self.0.retain(Process::is_running);
+        self.0.extend(more.0);
+    }
+
+    /// A warning about those that still run, if any do.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let running = self.0.iter().filter(|it| it.is_running());
+        let list = running.map(Process::to_string).collect::<Vec<_>>().join(", ");
+        (!list.is_empty()).then(|| {
+            format!(
+                "no permission to kill these processes of an unfinished command, as under sudo; kill them as root: {list}"
+            )
+        })
+    }
+}
+
+fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::unix::process::{CommandExt, ExitStatusExt};
+
+    use rustix::process::{Pid, Signal, kill_process};
+
+    use super::*;
+
+    #[test]
+    fn a_stored_group_id_alone_kills_no_process() {
+        let mut other = std::process::Command::new("sleep");
+        let mut other = other.arg("600").process_group(0).spawn().unwrap();
+        let descendants = Descendants::of(other.id(), "mark".to_owned(), &[]).unwrap();
+        let stored = serde_json::to_string(&descendants).unwrap();
+        serde_json::from_str::<Descendants>(&stored).unwrap().search_and_kill(&mpsc::channel().0);
+        kill_process(Pid::from_child(&other), Signal::TERM).unwrap();
+        assert_eq!(other.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    }
+}

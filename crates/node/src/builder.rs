@@ -33,6 +33,7 @@ pub struct Builder {
     pub(crate) voters: Option<Vec<String>>,
     pub(crate) history_file: Option<PathBuf>,
     pub(crate) state_file: Option<PathBuf>,
+    pub(crate) takeover_note: Option<String>,
     pub(crate) keys: KeySettings,
     pub(crate) tcp_only: bool,
     pub(crate) will: bool,
@@ -72,6 +73,7 @@ impl Builder {
             voters: None,
             history_file: None,
             state_file: None,
+            takeover_note: None,
             keys: KeySettings::default(),
             tcp_only: false,
             will: true,
@@ -192,7 +194,7 @@ impl Builder {
 
     /// Sets how many members this node must see, including itself, before it becomes ready. Use this if all nodes of a
     /// new cluster start at once and must find each other before they begin work. A restarted node does not wait if its
-    /// [state file](Builder::state_file) lists peers.
+    /// [state file](Builder::state_file) lists peers that it has met under its present name.
     ///
     /// Default: 0. With 0 or 1, a joining node is ready as soon as it has found another member. The two values differ
     /// only if the seeds are host names that all resolve to this node. In that case, 1 starts a new cluster, and 0
@@ -395,8 +397,18 @@ impl Builder {
     /// A restarted node then needs no seeds. If none of the saved peers answers within five protocol periods, the node
     /// starts a new cluster, which merges with those peers once they answer. Each node needs a file of its own, in a
     /// writable folder.
+    ///
+    /// A node takes over a file that has another member's name, as in a machine image, and logs a warning.
+    /// [`Builder::bootstrap_expect`] then applies. The file of another cluster or of a running node is refused.
     pub fn state_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.state_file = Some(path.into());
+        self
+    }
+
+    /// Adds to the warning about the state file of another member what else this node inherits with the file.
+    #[doc(hidden)]
+    pub fn takeover_note(mut self, note: impl Into<String>) -> Builder {
+        self.takeover_note = Some(note.into());
         self
     }
 }

@@ -70,6 +70,9 @@ async fn serve(
     let (template, sessions_max) = (options.session_template(), options.sessions());
     let startup = Startup::read(options.checks(), options.state().map(DrainFile::beside));
     let mut builder = options.clone().builder().serving(startup.serving());
+    if let Some(note) = startup.inherited_drain() {
+        builder = builder.takeover_note(note);
+    }
     let seed_command = options.seed_command().map(SeedCommand::new);
     let _guard = seed_command.as_ref().map(SeedCommand::kill_on_drop);
     if let Some(command) = &seed_command {

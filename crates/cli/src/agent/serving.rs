@@ -40,6 +40,15 @@ impl Startup {
         Startup { checks, drain_file, is_drained }
     }
 
+    /// What the operator must know if the drain file came with the state file of another member. The drain stays,
+    /// because a renamed host may be under maintenance.
+    pub(crate) fn inherited_drain(&self) -> Option<String> {
+        let path = self.drain_file.as_ref().filter(|_| self.is_drained)?.path().display();
+        Some(format!(
+            "it inherits the persistent drain in {path}, and gets no work until `headcount undrain`"
+        ))
+    }
+
     /// The state with which the node must start, so that its first message does not claim that it serves.
     pub(crate) fn serving(&self) -> Serving {
         let checks = self.checks.targets.iter().map(|_| CheckState::Pending);

@@ -321,6 +321,25 @@ fn a_persistent_drain_lasts_until_undrain_and_a_plain_one_until_a_restart() {
 }
 
 #[test]
+fn the_warning_about_the_state_file_of_another_member_names_its_drain() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = dir.path().join("state");
+    let args = ["--state", state.to_str().unwrap()];
+    let template = agent("template", &args);
+    run(&template, "drain --persist");
+    template.signal("TERM");
+    eventually("the state file", || state.exists());
+    template.kill();
+
+    let a = agent("a", &args);
+    assert_eq!(serving(&a), "draining");
+    let is_warning = |line: &str| line.contains("\"template\"") && line.contains("state.drained");
+    eventually("the warning", || a.log().lines().any(is_warning));
+    let third = ["agent", "--name", "b", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    assert_refused(&[&third[..], &args].concat(), &["which is running"]);
+}
+
+#[test]
 fn a_drain_that_cannot_persist_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let state = dir.path().join("missing/state");

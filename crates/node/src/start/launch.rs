@@ -178,9 +178,10 @@ impl Prepared {
         let old_peers = self.saved.peers.iter().filter(|peer| !attempts.is_self(**peer));
         let old_peers: Vec<SocketAddr> = old_peers.copied().collect();
         attempts.set_may_found(self.settings.bootstrap_expect == 1);
-        if old_peers.is_empty() {
+        if old_peers.is_empty() || self.saved.inherited {
             attempts.expect_members(self.settings.bootstrap_expect);
-        } else {
+        }
+        if !old_peers.is_empty() {
             attempts.look_for_old_peers(period * OLD_PEERS_PERIODS, problems.reporter());
         }
         // A source may list other seeds later.

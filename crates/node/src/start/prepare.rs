@@ -94,7 +94,7 @@ impl Builder {
 
         let mut state_file = self.state_file.take().map(StateFile::new);
         let mut saved = match &mut state_file {
-            Some(file) => file.read(&self.cluster, &name, self.name.is_none()).await?,
+            Some(file) => file.read(&self.cluster, &name, self.takeover_note.as_deref()).await?,
             None => Saved::default(),
         };
         let will = Will::new(name.id(), process.secret);

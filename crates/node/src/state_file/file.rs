@@ -32,16 +32,17 @@ impl StateFile {
         StateFile { path, held: None }
     }
 
-    /// Reads the file, if there is one. A damaged state file is reported and ignored. `is_host_name`: the name changes
-    /// with that of the host, so the file may have another one.
+    /// Reads the file, if there is one. A damaged state file is reported and ignored. The file of another member is
+    /// taken over with a warning that ends with `takeover_note`: it comes from a machine image or a renamed host.
     ///
     /// # Errors
-    /// The file cannot be read, belongs to another node, or is not a state file. It must not be replaced then.
+    /// The file cannot be read, belongs to another cluster or a running node, or is not a state file. It must not be
+    /// replaced then.
     pub(crate) async fn read(
         &mut self,
         cluster: &str,
         name: &Name,
-        is_host_name: bool,
+        takeover_note: Option<&str>,
     ) -> Result<Saved, NodeError> {
         let (cluster, name) = (cluster.to_owned(), name.to_string());
         let fresh = Saved { version: VERSION, cluster, name, ..Saved::default() };
@@ -55,27 +56,25 @@ impl StateFile {
             Err(error) => return Err(problem(format!("cannot be read: {error}"))),
         };
         self.held = Some(file);
-        let is_own = |saved: &Saved| {
-            saved.cluster == fresh.cluster
-                && (saved.name == fresh.name || is_host_name && !is_in_use)
-        };
         match serde_json::from_slice::<Saved>(&text) {
-            Ok(saved) if !is_own(&saved) => {
-                let Saved { cluster, name, .. } = saved;
-                Err(problem(format!(
-                    "belongs to the member {name} of the cluster {cluster}; give each node its own file"
-                )))
-            }
+            Ok(Saved { cluster, name, .. }) if cluster != fresh.cluster => Err(problem(format!(
+                "belongs to the member {name} of the cluster {cluster}; give each node its own file"
+            ))),
+            Ok(Saved { name, .. }) if name != fresh.name && is_in_use => Err(problem(format!(
+                "belongs to the member {name}, which is running; give each node its own file"
+            ))),
             Ok(mut saved) if saved.version == VERSION => {
                 if saved.name != fresh.name {
+                    saved.inherited = true;
+                    let note = takeover_note.map(|note| format!("; {note}")).unwrap_or_default();
                     let (old, new) = (std::mem::replace(&mut saved.name, fresh.name), &saved.name);
                     // Not a `Problem`: the next write has the new name.
                     tracing::event!(
                         target: LOG_TARGET,
                         tracing::Level::WARN,
                         %path,
-                        "the state file is that of {old:?}, and this host is now called {new:?}; this node takes the \
-                         file over, and joins under the new name"
+                        "the state file is that of {old:?}, as after a rename or in a machine image; {new:?} takes the \
+                         file over, and joins as a new member{note}"
                     );
                 }
                 // An earlier release kept no names.
@@ -91,7 +90,7 @@ claim: String::new(),
                 }
                 Ok(saved)
             }
-            Err(_) if !could_have_written(&fresh, &text) => Err(problem(
+            Err(_) if !could_have_written(&fresh, &text, is_in_use) => Err(problem(
                 "is not a state file, and would be overwritten; choose another path, or remove the file".to_owned(),
             )),
             unreadable => {
@@ -138,10 +137,12 @@ claim: String::new(),
     }
 }
 
-/// Whether the text begins as a file of this node does, in any version. A crash may cut a file short or zero it.
-fn could_have_written(saved: &Saved, text: &[u8]) -> bool {
+/// Whether the text begins as a file that this node may take does, in any version. A crash may cut a file short or zero
+/// it.
+fn could_have_written(saved: &Saved, text: &[u8], is_in_use: bool) -> bool {
     let Saved { cluster, name, .. } = saved;
     let [cluster, name] = [cluster, name].map(|it| serde_json::Value::from(it.as_str()));
+    let name = if is_in_use { name.to_string() } else { String::new() };
     let header = format!(r#"{{"version":,"cluster":{cluster},"name":{name}"#);
     let counts = |byte: &u8| !(byte.is_ascii_whitespace() || byte.is_ascii_digit() || *byte == 0);
     let mut pairs = text.iter().copied().filter(counts).zip(header.bytes().filter(counts));
@@ -191,24 +192,27 @@ fn folder(path: &Path) -> &Path {
 mod tests {
     use super::*;
 
-    async fn read(path: &Path, cluster: &str, name: &str, is_host: bool) -> Result<Saved, String> {
+    async fn read(path: &Path, cluster: &str, name: &str) -> Result<Saved, String> {
         let (mut file, name) = (StateFile::new(path.to_owned()), Name::new(name).unwrap());
-        file.read(cluster, &name, is_host).await.map_err(|error| error.to_string())
+        file.read(cluster, &name, None).await.map_err(|error| error.to_string())
     }
 
     #[tokio::test]
-    async fn a_damaged_file_is_ignored_and_that_of_another_node_is_refused() {
+    async fn a_damaged_file_is_ignored_and_that_of_another_cluster_is_refused() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("state");
-        let mut saved = read(&path, "c", "a", false).await.expect("none yet");
+        let mut saved = read(&path, "c", "a").await.expect("none yet");
         saved.generation = 7;
         replace(&saved, &path).expect("written");
-        assert_eq!(read(&path, "c", "a", false).await.expect("readable"), saved);
-        let error = read(&path, "c", "b", false).await.expect_err("not its own");
+        assert_eq!(read(&path, "c", "a").await.expect("readable"), saved);
+        let error = read(&path, "d", "a").await.expect_err("not its own");
         assert!(error.contains("the member a of the cluster c"), "{error}");
         let text = std::fs::read(&path).expect("readable");
         std::fs::write(&path, &text[..text.len() / 2]).expect("written");
-        assert_eq!(read(&path, "c", "a", false).await.expect("ignored").generation, 0);
+        for name in ["a", "b"] {
+            assert_eq!(read(&path, "c", name).await.expect("ignored").generation, 0);
+        }
+        assert!(read(&path, "d", "a").await.is_err());
     }
 
     #[test]
@@ -237,19 +241,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_renamed_host_takes_its_file_unless_a_node_uses_it_or_the_cluster_differs() {
+    async fn another_member_takes_the_file_unless_a_node_uses_it_or_the_cluster_differs() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("state");
-        let saved = Saved { generation: 7, ..read(&path, "c", "a", true).await.expect("none yet") };
+        let saved = Saved { generation: 7, ..read(&path, "c", "a").await.expect("none yet") };
         let mut writer = StateFile::new(path.clone());
         assert_eq!(writer.write(&saved).await, None);
-        assert!(read(&path, "c", "b", true).await.is_err(), "its writer runs");
+        assert!(read(&path, "c", "b").await.is_err(), "its writer runs");
         let mut reader = StateFile::new(path.clone());
-        reader.read("c", &Name::new("a").unwrap(), true).await.expect("its own");
+        reader.read("c", &Name::new("a").unwrap(), None).await.expect("its own");
         drop(writer);
-        assert!(read(&path, "c", "b", true).await.is_err(), "its reader runs");
+        assert!(read(&path, "c", "b").await.is_err(), "its reader runs");
         drop(reader);
-        assert!(read(&path, "other", "b", true).await.is_err());
-        assert_eq!(read(&path, "c", "b", true).await, Ok(Saved { name: "b".to_owned(), ..saved }));
+        assert!(read(&path, "other", "b").await.is_err());
+        assert_eq!(
+            read(&path, "c", "b").await,
+            Ok(Saved { name: "b".to_owned(), inherited: true, ..saved })
+        );
     }
 }

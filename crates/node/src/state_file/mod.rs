@@ -67,6 +67,10 @@ pub(crate) struct Saved {
     /// Absent up to release 0.1.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     facts: Option<SavedFacts>,
+    /// Whether the peers and members are those of another member, as in a machine image. Ends when this node meets a
+    /// peer, so that a restart before then is a first start too. Absent up to release 0.1.4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) inherited: bool,
     /// Whether the file that this process started with was written in this cluster.
     #[serde(skip)]
     is_of_cluster: bool,
@@ -116,6 +120,9 @@ impl Saved {
         if self.is_of_cluster {
             engine.restore_ended_lives(now, self.ended());
         }
+        if self.inherited {
+            engine.distrust_restored_members();
+        }
         let now_ms = engine.table().unix_millis(now);
         for peer in self.members.as_ref().unwrap_or(&self.known) {
             let Ok(name) = Name::new(&peer.name) else { continue };
@@ -153,6 +160,7 @@ impl Saved {
     }
 
     fn follow_facts(&mut self, state: &Persistent) {
+        self.inherited &= !state.has_met_peer;
         self.facts = Some(SavedFacts::of(state, self.is_of_cluster));
         (self.epoch, self.parameters) = (state.epoch, state.parameters.map(SavedParameters::of));
         self.bans = state.bans.iter().take(MAX_BANS).map(SavedBan::of).collect();
@@ -245,8 +253,12 @@ pub(crate) async fn keep(
     missing_ttl: Duration,
 ) {
     let reporter = shared.problems.reporter();
-    // A wrong folder shows at once, while the operator still looks.
-    reporter.set(file.check_writable(&saved).await);
+    // A wrong folder shows at once, while the operator still looks. An inherited file gets the new name at once, so
+    // that its former owner cannot start with it while this node runs.
+    reporter.set(match saved.inherited {
+        true => file.write(&saved).await,
+        false => file.check_writable(&saved).await,
+    });
     let mut written = None;
     loop {
         let stopped = tokio::select! {

@@ -88,7 +88,7 @@ class BaseNode:
             arbiter: A persistent directory for the Raft log. With it, a node named in `voters` helps to elect leaders.
             expected_size: The number of members whose majority counts for `quorum`, in place of voters.
             bootstrap_expect: The node is ready only when it sees this many members.
-            state_file: Remembers peers across restarts. It needs a fixed `name`.
+            state_file: Remembers peers across restarts. Under another `name`, the node makes a first start.
             event_buffer: The number of events that a reader may lag behind before it gets a `Gap`.
             store_bytes: The room for each member's keys: up to 16 MiB, default 1 MiB. The same on all.
         """

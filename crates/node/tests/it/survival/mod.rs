@@ -2,6 +2,7 @@
 
 mod clocks;
 mod files;
+mod images;
 mod maps;
 mod missing;
 mod model;

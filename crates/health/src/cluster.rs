@@ -83,6 +83,9 @@ impl MissingCause {
 ///
 /// A failed member lowers the health until the member rejoins or leaves, or until `missing_ttl` has passed (24 hours by
 /// default). Until then, the member counts as failed even if it is no longer in the member table.
+///
+/// A failed member is *replaced* while a live member has its address, zone and tag keys, and appeared after the failed
+/// member was last heard. A replaced member counts in `missing`, but does not lower the `level`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the

@@ -1,9 +1,10 @@
 //! The members that documents and metrics list.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use headcount_state::Time;
+use headcount_state::{MemberId, Name, Time};
 use headcount_swim::{Engine, Member, Members};
 
 /// The failed members that have not returned.
@@ -13,6 +14,8 @@ pub(crate) struct Missing {
     pub(crate) members: Vec<Arc<Member>>,
     /// The positions of those members that still have a record.
     recorded: Vec<usize>,
+    /// The names of the members that have taken the places of missing ones, by the ids of the missing members.
+    pub(crate) successors: BTreeMap<MemberId, Name>,
 }
 
 impl Missing {
@@ -20,7 +23,12 @@ impl Missing {
         let mut members: Vec<_> = engine.shared_missing_members().collect();
         members.sort_by_key(|member| Reverse(member.since()));
         let has_record = |index: &usize| engine.table().get(members[*index].id()).is_some();
-        Missing { recorded: (0..members.len()).filter(has_record).collect(), members }
+        let successor = |it: &Arc<Member>| Some((it.id(), engine.successor_of(it.id())?.clone()));
+        Missing {
+            recorded: (0..members.len()).filter(has_record).collect(),
+            successors: members.iter().filter_map(successor).collect(),
+            members,
+        }
     }
 }
 
@@ -54,7 +62,15 @@ impl Listing {
         listed.filter(|member| self.recorded.get(member.name().as_str()).is_none())
     }
 
-    /// The number of those members, without a pass over them.
+    /// The listed members that are replaced, and their successors.
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = (&Name, &Name)> {
+        let successors = &self.missing.successors;
+        let listed = (!successors.is_empty()).then(|| self.iter()).into_iter().flatten();
+        let failed = listed.filter(|member| !member.is_live());
+        failed.filter_map(|member| Some((member.name(), successors.get(&member.id())?)))
+    }
+
+    /// The number of [`Listing::expired`] members, without a pass over them.
     pub(crate) fn expired_len(&self) -> usize {
         self.listed - self.missing.recorded.partition_point(|index| *index < self.listed)
     }

@@ -9,7 +9,7 @@ use crate::commands::explain_checks::{Checks, Explained};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list, moment, span};
-use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence};
+use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence, successor};
 use crate::show::summary;
 use crate::show::terminal::Terminal;
 use crate::show::verdict::is_sure;
@@ -115,6 +115,8 @@ fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Te
         let from = list(&member.unreachable_from);
         lines.push(terminal.wrap(&format!("  not reached from {from}"), 2));
     }
+    let replaced = successor(member, view).map(|name| format!("  replaced by {name}"));
+    lines.extend(replaced.map(|replaced| terminal.wrap(&replaced, 2)));
     // These causes are not part of the member's own record.
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)

@@ -13,7 +13,7 @@ use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
-use crate::show::state::{State, sentence};
+use crate::show::state::{State, replaced_count, sentence};
 use crate::show::summary::{agreement, doubt, explain, with_remedy};
 use crate::show::table;
 use crate::show::terminal::{Colour, Terminal};
@@ -102,12 +102,17 @@ fn lost_zones(view: &View) -> Vec<&str> {
     zones(|state| state == State::Down).difference(&zones(State::is_live)).copied().collect()
 }
 
+/// The number of missing members that lower the level.
+fn unreplaced(health: &HealthView) -> usize {
+    health.missing.saturating_sub(replaced_count(&health.problems))
+}
+
 /// The level that the counts call for, if the reported level is better. That lasts a second after a crash.
 fn pending_level(health: &HealthView) -> Option<HealthLevel> {
     let rank = |level: &str| {
         ["HEALTHY", "DEGRADED", "CRITICAL", "FAILED"].iter().position(|it| *it == level)
     };
-    let counted = HealthLevel::of(health.present, health.present + health.missing);
+    let counted = HealthLevel::of(health.present, health.present + unreplaced(health));
     (rank(&counted.to_string())? > rank(&health.level)?).then_some(counted)
 }
 
@@ -115,10 +120,11 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
     }
-    let HealthView { level, share, present, suspect, missing, .. } = health;
+    let HealthView { level, present, suspect, .. } = health;
+    let missing = unreplaced(health);
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
-    let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && *missing == 0;
+    let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && missing == 0;
     let pending = pending_level(health);
     let title = match pending {
         Some(_) => "WAITING",
@@ -130,16 +136,23 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
         "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };
-    let (all, percent) = (present + missing, (share * 100.0).floor());
+    let all = present + missing;
+    let percent = (present * 100).checked_div(all).unwrap_or(100);
     let suspects = if *suspect > 0 { format!(", {suspect} suspect") } else { String::new() };
     let suspects = match Counts::of(view).unreachable {
         0 => suspects,
         unreachable => format!("{suspects}, {unreachable} unreachable"),
     };
+    let replaced = match health.missing - missing {
+        0 => String::new(),
+        replaced => format!("; {} replaced", plural(replaced as u64, "failed member")),
+    };
     let agreement = agreement(health.agree, health.of, view);
     let summary = match all {
-        1 => "this node is the only member".to_owned(),
-        _ => format!("{present} of {all} members are up ({percent:.0} %){suspects}; {agreement}"),
+        1 => format!("this node is the only member{replaced}"),
+        _ => format!(
+            "{present} of {all} members are up ({percent} %){suspects}{replaced}; {agreement}"
+        ),
     };
     let summary = terminal.wrap(&format!("{title}  {summary}"), 2);
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
@@ -151,7 +164,7 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
     }));
     let unreachable = view.members.iter().filter(|member| member.unreachable).count();
     let cause = match health.cause.as_deref() {
-        Some("cut_off") if unreachable * 2 >= *missing => Some(
+        Some("cut_off") if unreachable * 2 >= missing => Some(
             "members that this node cannot reach count as missing, although no other member confirms their failure"
                 .to_owned(),
         ),
@@ -160,7 +173,7 @@ fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> S
             [zone] => format!("zone {zone} is gone or cut off"),
             zones => format!("zones {} are gone or cut off", zones.join(", ")),
         }),
-        None if recovers => {
+        _ if recovers => {
             Some("the cluster counts as healthy once this has lasted for two detection times".to_owned())
         }
         _ => None,
@@ -188,7 +201,9 @@ fn describe(problem: &Problem, members: &[MemberView], terminal: &Terminal) -> S
     let member = members.iter().find(|member| Some(&member.name) == problem.about.as_ref());
     let remedy = problem.remedy.as_deref();
     match (problem.kind.as_str(), member, remedy) {
-        ("failed" | "missing", Some(member), Some(_)) if State::of(member) == State::Down => {
+        ("failed" | "missing", Some(member), Some(_))
+            if State::of(member) == State::Down && problem.replaced_by.is_empty() =>
+        {
             with_remedy(&sentence(member), remedy, terminal)
         }
         _ => explain(problem, terminal),

@@ -1,5 +1,6 @@
 //! The state of a member in words and signs, for commands and the page.
 
+use headcount::Problem;
 use headcount::view::{AccusationView, ClaimView, MemberView, View};
 use serde::Serialize;
 
@@ -111,6 +112,17 @@ pub(crate) fn reason_of(member: &MemberView, accusation: &AccusationView) -> Str
         }
         _ => reason(accusation),
     }
+}
+
+/// The member that has taken the place of a failed one.
+pub(crate) fn successor<'a>(member: &MemberView, view: &'a View) -> Option<&'a str> {
+    let mut problems = view.problems.iter().filter(|_| State::of(member) == State::Down);
+    problems.find_map(|problem| problem.replaced_by.get(&member.name)).map(String::as_str)
+}
+
+/// The number of failed members whose places are taken, according to the problems of a node.
+pub(crate) fn replaced_count(problems: &[Problem]) -> usize {
+    problems.iter().map(|problem| problem.replaced_by.len()).sum()
 }
 
 /// The members that accuse another.

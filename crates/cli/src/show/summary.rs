@@ -34,7 +34,7 @@ pub(crate) fn old_release(view: &View) -> Option<&Problem> {
 
 /// The cluster in one line: its members by state, and whether the peers agree.
 fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
-    let Counts { all, up, unreachable, suspect, down } = Counts::of(view);
+    let Counts { all, up, unreachable, suspect, down, replaced } = Counts::of(view);
     let part = |count: usize, state: State| {
         let colour = state.colour().filter(|_| count > 0);
         Cell { text: format!("{count} {}", state.word()), colour }
@@ -50,6 +50,7 @@ fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
         }),
         part(suspect, State::Suspect),
         part(down, State::Down),
+        if replaced > 0 { format!("{replaced} replaced") } else { String::new() }.into(),
         agreement.into(),
     ];
     flow(&cells, terminal)

@@ -7,7 +7,7 @@ use headcount::view::{MemberView, View};
 use serde::Serialize;
 
 use crate::show::format::{list, plural};
-use crate::show::state::State;
+use crate::show::state::{State, replaced_count, successor};
 
 /// A verdict names at most this many members of one state.
 const NAMES_MAX: usize = 3;
@@ -71,7 +71,7 @@ pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
     member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))
 }
 
-/// Numbers of members, without those that left.
+/// Numbers of members, without those that left. Replaced members count only in `replaced`.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Counts {
     pub(crate) all: usize,
@@ -80,15 +80,24 @@ pub(crate) struct Counts {
     pub(crate) unreachable: usize,
     pub(crate) suspect: usize,
     pub(crate) down: usize,
+    pub(crate) replaced: usize,
 }
 
 impl Counts {
     pub(crate) fn of(view: &View) -> Counts {
         let count = |state| having(view, state).count();
         let (alive, suspect) = (count(State::Up) + count(State::Impaired), count(State::Suspect));
-        let down = count(State::Down).max(view.failed_lately);
+        let replaced = replaced_count(&view.problems);
+        let down = count(State::Down).max(view.failed_lately.saturating_sub(replaced));
         let unreachable = unreachable_in(view).count();
-        Counts { all: alive + suspect + down, up: alive - unreachable, unreachable, suspect, down }
+        Counts {
+            all: alive + suspect + down,
+            up: alive - unreachable,
+            unreachable,
+            suspect,
+            down,
+            replaced,
+        }
     }
 }
 
@@ -158,8 +167,9 @@ impl Verdict {
     }
 }
 
+/// The members of one state, without those that are replaced.
 fn having(view: &View, state: State) -> impl Iterator<Item = &MemberView> {
-    view.members.iter().filter(move |member| State::of(member) == state)
+    view.members.iter().filter(move |it| State::of(it) == state && successor(it, view).is_none())
 }
 
 fn unreachable_in(view: &View) -> impl Iterator<Item = &MemberView> {

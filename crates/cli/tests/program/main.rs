@@ -31,6 +31,7 @@ mod operations;
 mod orders;
 mod plot;
 mod plot_spread;
+mod replaced;
 mod restarts;
 mod screen;
 mod seed_command;

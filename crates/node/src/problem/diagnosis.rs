@@ -81,16 +81,31 @@ impl Facts<'_> {
         });
         let listed: Vec<Problem> = listed.collect();
         let more = (listed.len() + self.listing.expired_len()).saturating_sub(MEMBERS_MAX);
-        problems.extend(listed.into_iter().chain(self.of_missing()).take(MEMBERS_MAX));
+        // Replaced members come last, so that they crowd out no other member.
+        let (replaced, listed): (Vec<_>, Vec<_>) =
+            listed.into_iter().partition(|problem| !problem.replaced_by.is_empty());
+        let named = listed.into_iter().chain(self.of_missing(false));
+        let named = named.chain(replaced).chain(self.of_missing(true));
+        problems.extend(named.take(MEMBERS_MAX));
         if more > 0 {
-            let message = format!("{more} more members have problems");
-            problems.push(Problem::public(
-                "more_members",
-                message,
-                "`headcount members` lists them",
-            ));
+            problems.push(self.of_more_members(more, &problems));
         }
         problems
+    }
+
+    /// Sums up the members that have no problem among `named`.
+    fn of_more_members(&self, more: usize, named: &[Problem]) -> Problem {
+        let replaced = self.listing.replaced().map(|(old, new)| (old.to_string(), new.to_string()));
+        let mut replaced_by: BTreeMap<String, String> = replaced.collect();
+        for name in named.iter().flat_map(|problem| problem.replaced_by.keys()) {
+            replaced_by.remove(name);
+        }
+        let message = match replaced_by.len() {
+            0 => format!("{more} more members have problems"),
+            count => format!("{more} more members have problems, including {count} replaced"),
+        };
+        let problem = Problem::public("more_members", message, "`headcount members` lists them");
+        Problem { replaced_by, ..problem }
     }
 
     fn of_process(&self) -> Option<Problem> {
@@ -245,19 +260,18 @@ impl Facts<'_> {
         Some(problem.about(member.name()))
     }
 
-    /// Members that failed so long ago that their records are gone.
-    fn of_missing(&self) -> impl Iterator<Item = Problem> {
+    /// Members that failed so long ago that their records are gone: either the replaced ones or the others.
+    fn of_missing(&self, are_replaced: bool) -> impl Iterator<Item = Problem> {
+        let successors = &self.listing.missing.successors;
         let gone = self.listing.expired();
+        let gone = gone.filter(move |it| successors.contains_key(&it.id()) == are_replaced);
         gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
     }
 
     fn of_failed(&self, member: &Member) -> Problem {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
-        let forget = format!(
-            "`headcount forget {}` if it does not return",
-            text::shell_operand(name.as_str())
-        );
+        let forget = format!("`headcount forget {}`", text::shell_operand(name.as_str()));
         if let Some(host) = member.heard_from() {
             let message = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
@@ -267,6 +281,15 @@ impl Facts<'_> {
                 message,
                 "`headcount doctor` there tells which",
             );
+        }
+        if let Some(successor) = self.listing.missing.successors.get(&member.id()) {
+            let message = format!("failed {ago} ago: replaced by {successor} at {address}");
+            let problem =
+                Problem::public("failed", message, format!("{forget} removes it from the list"));
+            return Problem {
+                replaced_by: [(name.to_string(), successor.to_string())].into(),
+                ..problem
+            };
         }
         let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
             Some(Reason::Refused) if member.is_session() => {
@@ -282,7 +305,7 @@ impl Facts<'_> {
         Problem::public(
             "failed",
             format!("failed {ago} ago: {why}"),
-            format!("{remedy}, or {forget}"),
+            format!("{remedy}, or {forget} if it does not return"),
         )
     }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod diagnosis;
 pub(crate) mod seeds;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -35,6 +36,10 @@ pub struct Problem {
     pub message: String,
     /// How to fix the problem. `None` if there is no advice beyond the `message` field.
     pub remedy: Option<String>,
+    /// The failed members of this problem whose places live members have taken: the name of each, and the name of its
+    /// successor. Such members do not lower the health level. Absent from JSON if empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replaced_by: BTreeMap<String, String>,
     /// See [`Problem::without_secrets`].
     #[serde(skip)]
     pub(crate) has_no_secrets: bool,
@@ -43,9 +48,10 @@ pub struct Problem {
 /// A problem equals its copy from JSON, which lacks the private mark.
 impl PartialEq for Problem {
     fn eq(&self, other: &Problem) -> bool {
-        let Problem { kind, about, text, message, remedy, has_no_secrets: _ } = self;
+        let Problem { kind, about, text, message, remedy, replaced_by, has_no_secrets: _ } = self;
         (kind, about, text, message, remedy)
             == (&other.kind, &other.about, &other.text, &other.message, &other.remedy)
+            && *replaced_by == other.replaced_by
     }
 }
 
@@ -57,12 +63,15 @@ struct ProblemDocument {
     text: String,
     message: Option<String>,
     remedy: Option<String>,
+    #[serde(default)]
+    replaced_by: BTreeMap<String, String>,
 }
 
 impl From<ProblemDocument> for Problem {
-    fn from(ProblemDocument { kind, about, text, message, remedy }: ProblemDocument) -> Problem {
+    fn from(document: ProblemDocument) -> Problem {
+        let ProblemDocument { kind, about, text, message, remedy, replaced_by } = document;
         let message = message.unwrap_or_else(|| text.clone());
-        Problem { kind, about, message, text, remedy, has_no_secrets: false }
+        Problem { kind, about, message, text, remedy, replaced_by, has_no_secrets: false }
     }
 }
 
@@ -140,6 +149,7 @@ impl Problem {
             message: text.clone(),
             text,
             remedy: None,
+            replaced_by: BTreeMap::new(),
             has_no_secrets: false,
         }
     }

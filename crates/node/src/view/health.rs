@@ -18,7 +18,7 @@ pub struct HealthView {
     #[serde(default)]
     pub joined: bool,
     /// The cluster's health level, based on the fraction of members that are up: `HEALTHY`, `DEGRADED`, `CRITICAL` or
-    /// `FAILED`.
+    /// `FAILED`. Failed members that are replaced do not count; `replaced_by` in `problems` names them.
     pub level: String,
     /// Live members as a fraction of live plus failed members, 0 to 1: `present / (present + missing)`.
     pub share: f64,

@@ -7,7 +7,8 @@ class Health(NamedTuple):
     """The health of the cluster, as this node sees it.
 
     Attributes:
-        level: "HEALTHY", "DEGRADED", "CRITICAL" or "FAILED".
+        level: "HEALTHY", "DEGRADED", "CRITICAL" or "FAILED". A missing member does not lower it while a successor
+            has its address, zone and tag keys.
         present: The number of live members.
         suspect: How many of them are suspect.
         missing: The number of failed members that have neither returned nor been forgotten.

@@ -161,6 +161,7 @@ impl Engine {
             && let Some(record) = self.ground.table.get(id)
         {
             self.ground.session_count.note(id, record.attributes);
+            self.view.replacements.record_changed(&self.ground.config, record);
         }
         let mut behind = None;
         match merged.outcome {
@@ -211,6 +212,18 @@ impl Engine {
         };
         if is_renewed {
             self.view.renewals.keep(id, since);
+        }
+        match merged.outcome {
+            Outcome::Changed(Change { kind: ChangeKind::Restarted, .. }) => {
+                self.view.replacements.forget(id);
+            }
+            Outcome::Changed(Change {
+                kind: ChangeKind::Suspected | ChangeKind::Refuted, ..
+            }) => {
+                self.view.replacements.keep_arrival(id, since);
+            }
+            _ if is_renewed => self.view.replacements.keep_arrival(id, since),
+            _ => {}
         }
         if merged.attributes_changed
             && self.ground.table.peer_address(id).is_some_and(|to| to != address)

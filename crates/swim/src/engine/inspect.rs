@@ -77,14 +77,18 @@ impl Engine {
             self.detector.suspects(),
             self.view.losses.together(),
             self.detector.silent_members(),
+            self.view.replacements.count(),
         )
     }
 
     /// The level that the members present at this moment amount to. Those proven dead count as present for
-    /// [`RESTART_GRACE`]. The level of [`Engine::cluster_health`] follows it once a period.
+    /// [`RESTART_GRACE`], and replaced members do not count. The level of [`Engine::cluster_health`] follows it once a period.
     pub fn current_health_level(&self, now: Time) -> HealthLevel {
         let ClusterHealth { present, missing, .. } = self.cluster_health();
-        let restarting = self.wills.proofs.dead_since(&self.ground.table, now - RESTART_GRACE);
+        let replacements = &self.view.replacements;
+        let missing = missing.saturating_sub(replacements.count());
+        let dead = self.wills.proofs.dead_since(&self.ground.table, now - RESTART_GRACE);
+        let restarting = dead.filter(|id| replacements.successor_of(*id).is_none()).count();
         HealthLevel::of(present + restarting.min(missing), present + missing)
     }
 
@@ -179,6 +183,13 @@ impl Engine {
             .filter_map(|(id, _)| lost.shared(id).or_else(|| self.member(id).map(Arc::new)))
     }
 
+    /// The name of the member that has taken the place of a missing member.
+    #[doc(hidden)]
+    pub fn successor_of(&self, missing: MemberId) -> Option<&Name> {
+        let successor = self.view.replacements.successor_of(missing)?;
+        Some(&self.ground.table.get(successor)?.attributes.name)
+    }
+
     /// The number of live members that are no HTTP sessions.
     #[doc(hidden)]
     pub fn independent_live_len(&self) -> usize {
@@ -186,10 +197,10 @@ impl Engine {
     }
 
     /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
-    /// changes of missing members that came from a peer or a state file.
+    /// changes of missing members that came from a peer or a state file, or concern their successors.
     /// A driver that keeps a snapshot takes another one when this number changes.
     pub fn stranger_changes(&self) -> u64 {
-        self.view.strangers.changes() + self.facts.changes
+        self.view.strangers.changes() + self.view.replacements.changes() + self.facts.changes
     }
 
     /// Whether this node hears no other member, although some are live or missing, or although a seed has stopped

@@ -245,6 +245,7 @@ impl Engine {
             && failure.age < self.ground.config.missing_ttl
             && !self.facts.settings.is_banned(id)
         {
+            self.view.replacements.failure_reported(&self.ground.config, &member);
             self.ground.lost.inherit(member);
             if let Some(attributes) = &failure.attributes {
                 self.ground.session_count.note(id, attributes);

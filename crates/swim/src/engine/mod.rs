@@ -289,6 +289,7 @@ impl Engine {
         self.view.set_timers(&mut self.ground.timers);
         self.wills.set_timers(&mut self.ground.timers);
         self.ground.session_count.update(&self.ground.table, &self.ground.lost);
+        self.view.replacements.update(&self.ground, &self.view.strangers, now);
         self.leases.follow_members(&mut self.ground.at(now));
         let quorum = self.quorum(now);
         if self.leases.has_changed(&quorum, now) {

@@ -60,6 +60,7 @@ impl Engine {
 
     pub(super) fn report_health(&mut self, now: Time) {
         let usual_strain = self.detector.usual_strain(now, self.ground.config.detection_time);
+        self.view.replacements.update(&self.ground, &self.view.strangers, now);
         let current = self.current_health_level(now);
         if let Some(from) = self.view.health.follow(&self.ground, now, current, usual_strain) {
             self.events.push_back(Event::HealthChanged { from, health: self.cluster_health() });

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use headcount_health::ClusterHealth;
+use headcount_health::{ClusterHealth, HealthLevel};
 use headcount_state::{Evidence, Reason, rough_duration};
 
 use super::Event;
@@ -102,7 +102,13 @@ impl Event {
                 write!(
                     f,
                     "cluster health went from {from} to {level}: {present} of {of} members are up"
-                )
+                )?;
+                match *level < HealthLevel::of(*present, of) {
+                    true => {
+                        f.write_str("; members that are replaced or may be restarting do not count")
+                    }
+                    false => Ok(()),
+                }
             }
             Event::ParametersChanged { detector, detection_time, period, by } => {
                 write!(

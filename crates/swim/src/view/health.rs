@@ -59,14 +59,15 @@ impl HealthState {
         self.grades.record(now, observer, grade);
     }
 
-    /// How much of the cluster is up, while this many members are suspected, `together` were lost together, and
-    /// `silent` ones are unreachable without a verdict.
+    /// How much of the cluster is up, while this many members are suspected, `together` were lost together,
+    /// `silent` ones are unreachable without a verdict, and `replaced` ones have a successor.
     pub(crate) fn cluster(
         &self,
         ground: &Ground,
         suspects: usize,
         together: usize,
         silent: usize,
+        replaced: usize,
     ) -> ClusterHealth {
         let live = ground.table.live_len();
         let silent = if ground.isolated { live.saturating_sub(1) } else { silent };
@@ -75,7 +76,7 @@ impl HealthState {
         let cause = match missing {
             0 => None,
             _ if ground.isolated => Some(MissingCause::Isolated),
-            _ if cut_off * 2 >= missing => Some(MissingCause::CutOff),
+            _ if cut_off > 0 && cut_off * 2 + replaced >= missing => Some(MissingCause::CutOff),
             _ => Some(MissingCause::Failed),
         };
         let suspect = suspects.min(present);

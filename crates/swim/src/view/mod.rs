@@ -8,6 +8,7 @@ pub(crate) mod health;
 pub(crate) mod partition;
 mod recovery;
 mod renewals;
+mod replacements;
 mod strangers;
 mod wall_clock;
 
@@ -22,6 +23,7 @@ use crate::view::health::HealthState;
 use crate::view::partition::{IsolationEnd, Losses};
 use crate::view::recovery::Recovery;
 use crate::view::renewals::Renewals;
+use crate::view::replacements::Replacements;
 use crate::view::strangers::Strangers;
 use crate::view::wall_clock::WallClock;
 
@@ -32,6 +34,7 @@ pub(crate) struct View {
     pub(crate) health: HealthState,
     pub(crate) recovery: Recovery,
     pub(crate) renewals: Renewals,
+    pub(crate) replacements: Replacements,
     pub(crate) accusations: Accusations,
     pub(crate) strangers: Strangers,
     pub(crate) wall_clock: WallClock,
@@ -41,7 +44,7 @@ pub(crate) struct View {
     pub(crate) census: CensusTaker,
 }
 
-life_cycle_of!(View: recovery, renewals, accusations, strangers, losses);
+life_cycle_of!(View: recovery, renewals, replacements, accusations, strangers, losses);
 
 impl View {
     pub(crate) fn new(id: u64, now: Time) -> View {
@@ -50,6 +53,7 @@ impl View {
             health: HealthState::default(),
             recovery: Recovery::default(),
             renewals: Renewals::default(),
+            replacements: Replacements::default(),
             accusations: Accusations::default(),
             strangers: Strangers::default(),
             wall_clock: WallClock::default(),

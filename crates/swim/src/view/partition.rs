@@ -135,17 +135,20 @@ fn common_addresses(
     few: Vec<SocketAddr>,
     many: impl Iterator<Item = SocketAddr>,
 ) -> BTreeSet<SocketAddr> {
-    let key = |address: &SocketAddr| {
-        let ip = match address.ip() {
-            IpAddr::V4(ip) => u64::from(ip.to_bits()),
-            IpAddr::V6(ip) => (ip.to_bits() ^ (ip.to_bits() >> 64)) as u64,
-        };
-        ip.rotate_left(u16::BITS) ^ u64::from(address.port())
-    };
-    let mut keys: Vec<u64> = few.iter().map(key).collect();
+    let mut keys: Vec<u64> = few.iter().map(address_key).collect();
     keys.sort_unstable();
-    let candidates: BTreeSet<_> = many.filter(|it| keys.binary_search(&key(it)).is_ok()).collect();
+    let candidates: BTreeSet<_> =
+        many.filter(|it| keys.binary_search(&address_key(it)).is_ok()).collect();
     few.into_iter().filter(|it| candidates.contains(it)).collect()
+}
+
+/// An integer that is equal for equal addresses, and rarely for different ones.
+pub(super) fn address_key(address: &SocketAddr) -> u64 {
+    let ip = match address.ip() {
+        IpAddr::V4(ip) => u64::from(ip.to_bits()),
+        IpAddr::V6(ip) => (ip.to_bits() ^ (ip.to_bits() >> 64)) as u64,
+    };
+    ip.rotate_left(u16::BITS) ^ u64::from(address.port())
 }
 
 impl LifeCycle for Losses {

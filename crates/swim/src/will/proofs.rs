@@ -47,10 +47,10 @@ impl Proofs {
         (proof.life == claim.life()).then_some(&proof.will)
     }
 
-    /// The number of members that were proven dead after `since`, and are not back.
-    pub(crate) fn dead_since(&self, table: &Table, since: Time) -> usize {
-        let recent = self.0.iter().filter(|(_, proof)| proof.known_since > since);
-        recent.filter_map(|(id, _)| self.of(&table.latest_claim(*id)?)).count()
+    /// The members that were proven dead after `since`, and are not back.
+    pub(crate) fn dead_since(&self, table: &Table, since: Time) -> impl Iterator<Item = MemberId> {
+        let recent = self.0.iter().filter(move |(_, proof)| proof.known_since > since);
+        recent.filter_map(|(id, _)| self.of(&table.latest_claim(*id)?).map(|_| *id))
     }
 }
 

@@ -38,7 +38,7 @@ function drawProblems({ problems }) {
 }
 
 function drawCounts(view) {
-  const { all, up, unreachable, suspect, down } = view.counts;
+  const { all, up, unreachable, suspect, down, replaced } = view.counts;
   const parts = [
     ["alive", up],
     ["strained", unreachable],
@@ -53,6 +53,7 @@ function drawCounts(view) {
     unreachable > 0 && item("strained", unreachable, "unreachable"),
     item("suspect", suspect, "suspect"),
     item("failed", down, "down"),
+    replaced > 0 && item("left", replaced, "replaced"),
   ];
   patch($("counts"), h("ul", { "aria-label": "Number of members" }, items), bar(parts));
 }

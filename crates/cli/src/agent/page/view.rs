@@ -4,7 +4,7 @@ use headcount::view::{MemberView, View};
 use serde::Serialize;
 
 use crate::api::groups::GroupView;
-use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason_of};
+use crate::show::state::{SUSPECT_ADVICE, State, accusers, happened, reason_of, successor};
 use crate::show::summary::agreement;
 use crate::show::verdict::{Counts, Verdict, is_sure, is_unreachable};
 
@@ -32,7 +32,8 @@ pub(crate) struct PageView {
 struct Words {
     look: State,
     unreachable: bool,
-    conditions: Vec<&'static str>,
+    replaced: bool,
+    conditions: Vec<String>,
     reason: Option<String>,
     accusers: Vec<String>,
     advice: Option<&'static str>,
@@ -73,10 +74,17 @@ impl Words {
         let (look, accusation) = (State::in_view(member, view), member.accusation.as_ref());
         let before = [None].into_iter().chain(member.history.iter().map(Some));
         let claims = member.history.iter().zip(before);
+        let replaced = successor(member, view).map(|name| format!("replaced by {name}"));
         Words {
             look,
             unreachable: is_unreachable(member, view),
-            conditions: member.conditions(),
+            replaced: replaced.is_some(),
+            conditions: member
+                .conditions()
+                .into_iter()
+                .map(str::to_owned)
+                .chain(replaced)
+                .collect(),
             reason: accusation.map(|it| reason_of(member, it)),
             accusers: accusation.map(accusers).unwrap_or_default(),
             advice: (look == State::Suspect).then_some(SUSPECT_ADVICE),

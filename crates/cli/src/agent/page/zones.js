@@ -28,7 +28,7 @@ export function zones(members) {
   const items = [...Map.groupBy(members, ({ zone }) => zone)].map(([zone, inside]) => {
     const parts = Object.entries(PARTS).map(([status, word]) => [
       status,
-      inside.filter((member) => statusOf(member) === word).length,
+      inside.filter((member) => statusOf(member) === word && !member.words.replaced).length,
     ]);
     const words = parts.filter(([, number]) => number).map(([status, number]) => `${number} ${PARTS[status]}`);
     return h(

@@ -4,7 +4,7 @@ use headcount::view::{MemberView, View};
 
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
-use crate::show::state::{State, accusers, reason_of, remarks};
+use crate::show::state::{State, accusers, reason_of, remarks, successor};
 use crate::show::table::{Cell, drop_columns, fit_cells};
 use crate::show::terminal::Terminal;
 use crate::show::verdict::{is_sure, is_unreachable};
@@ -38,6 +38,7 @@ pub(super) enum Selection<'a> {
 
 impl Selection<'_> {
     /// The selected members, the most urgent first. Among those that are down or have left, the latest is first.
+    /// Replaced members follow the others that are down.
     fn of<'v>(&self, view: &'v View) -> Vec<(State, &'v MemberView)> {
         // In doubt, the node does not list itself.
         let sure = is_sure(view);
@@ -49,9 +50,9 @@ impl Selection<'_> {
         });
         let mut members: Vec<_> =
             selected.map(|member| (State::in_view(member, view), member)).collect();
-        members.sort_by_key(|(state, member)| {
+        members.sort_by_cached_key(|(state, member)| {
             let age_ms = (!state.is_live()).then_some((member.since_s * 1e3) as u64);
-            (*state, member.name != view.node, age_ms)
+            (*state, member.name != view.node, successor(member, view).is_some(), age_ms)
         });
         members
     }
@@ -135,6 +136,9 @@ fn row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
 }
 
 fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (String, String) {
+    if let Some(successor) = successor(member, view) {
+        return (format!("replaced by {successor}"), String::new());
+    }
     match (state, &member.accusation) {
         (State::Down | State::Suspect, Some(accusation)) => {
             let names = accusers(accusation);

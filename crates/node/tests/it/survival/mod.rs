@@ -6,6 +6,7 @@ mod images;
 mod maps;
 mod missing;
 mod model;
+mod replaced;
 mod sessions;
 mod settings;
 mod stops;

@@ -1,0 +1,174 @@
+//! Failed members whose places other members have taken.
+
+use std::collections::BTreeMap;
+
+use headcount::config::Detector;
+use headcount::health::HealthLevel;
+use headcount::testing::Network;
+use headcount::view::QuorumView;
+use headcount::{Builder, Event, Node};
+use tokio::time::sleep;
+
+use super::{LEAVE, SECOND, SETTLE, address, missing, names};
+
+async fn start(
+    network: &Network,
+    host: u8,
+    name: &str,
+    with: impl FnOnce(Builder) -> Builder,
+) -> Node {
+    let builder = Node::builder("c").name(name).seeds([address(1)]).tombstone_ttl(SECOND * 30);
+    with(builder).start_on(network.bind(address(host))).await.expect("it starts")
+}
+
+/// The members a, b and old, on the hosts 1 to 3.
+async fn three(network: &Network, with: impl Fn(Builder) -> Builder) -> [Node; 3] {
+    let nodes = [
+        start(network, 1, "a", &with).await,
+        start(network, 2, "b", &with).await,
+        start(network, 3, "old", &with).await,
+    ];
+    sleep(SETTLE).await;
+    nodes
+}
+
+fn successors(node: &Node) -> BTreeMap<String, String> {
+    node.problems().into_iter().flat_map(|problem| problem.replaced_by).collect()
+}
+
+/// The level, the number of missing members, and how many of them are replaced.
+fn health(node: &Node) -> (HealthLevel, usize, usize) {
+    (node.health().level, node.health().missing, successors(node).len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_member_stays_missing_and_lowers_no_level() {
+    for detector in [Detector::Observers, Detector::Lifeguard] {
+        for downtime in [SECOND / 100, SETTLE * 3] {
+            let (network, with) = (Network::new(0), |it: Builder| it.detector(detector));
+            let [a, b, old] = three(&network, with).await;
+            old.shutdown().await;
+            sleep(downtime).await;
+            let new = start(&network, 3, "new", with).await;
+            sleep(SETTLE * 3).await;
+            let late = start(&network, 4, "late", with).await;
+            sleep(SETTLE).await;
+            for node in [&a, &b, &new, &late] {
+                let case = format!("{} with {detector:?} and {downtime:?}", node.name());
+                assert_eq!(health(node), (HealthLevel::Healthy, 1, 1), "{case}");
+                assert_eq!((missing(node), &*successors(node)["old"]), (names(["old"]), "new"));
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_needs_the_address_the_zone_and_the_tag_keys() {
+    let cases = [
+        (3, "x", "role", true),
+        (4, "x", "role", false),
+        (3, "y", "role", false),
+        (3, "x", "job", false),
+    ];
+    for (host, zone, key, replaces) in cases {
+        let network = Network::new(0);
+        let [a, _b, old] = three(&network, |it| it.zone("x").tags([("role", "1")])).await;
+        old.shutdown().await;
+        let _new = start(&network, host, "new", |it| it.zone(zone).tags([(key, "2")])).await;
+        sleep(SETTLE).await;
+        let expected =
+            if replaces { (HealthLevel::Healthy, 1, 1) } else { (HealthLevel::Degraded, 1, 0) };
+        assert_eq!(health(&a), expected, "{host} {zone} {key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_lasts_while_the_successor_matches_and_is_live() {
+    let network = Network::new(0);
+    let [a, _b, old] = three(&network, |it| it.tags([("role", "db")])).await;
+    old.shutdown().await;
+    let new = start(&network, 3, "new", |it| it).await;
+    sleep(SETTLE).await;
+    assert_eq!([&a, &new].map(health), [(HealthLevel::Degraded, 1, 0); 2]);
+    new.set_tag("role", "db").await.expect("there is room");
+    sleep(SETTLE).await;
+    assert_eq!([&a, &new].map(health), [(HealthLevel::Healthy, 1, 1); 2]);
+    new.leave(LEAVE).await;
+    sleep(SETTLE).await;
+    assert_eq!(health(&a), (HealthLevel::Critical, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_member_that_is_forgotten_hides_no_other_failure() {
+    let network = Network::new(0);
+    let [a, b, old] = three(&network, |it| it).await;
+    old.shutdown().await;
+    let _new = start(&network, 3, "new", |it| it).await;
+    b.shutdown().await;
+    sleep(SETTLE * 2).await;
+    assert_eq!(health(&a), (HealthLevel::Critical, 2, 1));
+    a.evict("old", SECOND, "").await.expect("there is room");
+    sleep(SETTLE).await;
+    assert_eq!(health(&a), (HealthLevel::Critical, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_earlier_names_neither_fail_the_cluster_nor_hide_a_real_failure() {
+    let network = Network::new(0);
+    let [a, b, mut last] = three(&network, |it| it).await;
+    let mut events = a.events();
+    for number in 0..20 {
+        last.shutdown().await;
+        last = start(&network, 3, &format!("n{number}"), |it| it).await;
+        sleep(SECOND * 3).await;
+        while let Some(event) = events.try_next() {
+            let is_failed = matches!(event, Event::HealthChanged { health, .. } if health.level == HealthLevel::Failed);
+            assert!(!is_failed, "{event}");
+        }
+    }
+    sleep(SETTLE).await;
+    assert_eq!(health(&a), (HealthLevel::Healthy, 20, 20));
+    b.shutdown().await;
+    sleep(SETTLE * 3).await;
+    assert_eq!(health(&a), (HealthLevel::Critical, 21, 20));
+    assert_eq!(a.problems()[0].about.as_deref(), Some("b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_was_there_before_replaces_nobody() {
+    let network = Network::new(0);
+    let [a, _b, _old] = three(&network, |it| it).await;
+    let shared = address(3).to_string();
+    let second = start(&network, 4, "second", |it| it.advertise(shared)).await;
+    sleep(SETTLE).await;
+    second.shutdown().await;
+    sleep(SETTLE * 3).await;
+    assert_eq!((missing(&a), health(&a)), (names(["second"]), (HealthLevel::Degraded, 1, 0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_member_still_counts_for_an_expected_size() {
+    let (network, with) = (Network::new(0), |it: Builder| it.expected_size(3));
+    let [a, _b, old] = three(&network, with).await;
+    old.shutdown().await;
+    let _new = start(&network, 3, "new", with).await;
+    sleep(SETTLE).await;
+    assert_eq!((health(&a), QuorumView::of(&a).excess), ((HealthLevel::Healthy, 1, 1), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_from_a_state_file_matches_any_tags() {
+    let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
+    let tagged = |it: Builder| it.tags([("role", "db")]);
+    let with_file = |it: Builder| tagged(it).state_file(folder.path().join("state"));
+    let nodes = [start(&network, 1, "a", with_file).await, start(&network, 2, "old", tagged).await];
+    sleep(SETTLE).await;
+    for node in nodes {
+        node.shutdown().await;
+    }
+    let new = start(&network, 2, "new", tagged).await;
+    sleep(SETTLE).await;
+    let a = start(&network, 1, "a", with_file).await;
+    sleep(SETTLE * 2).await;
+    assert_eq!([&a, &new].map(health), [(HealthLevel::Healthy, 1, 1); 2]);
+}

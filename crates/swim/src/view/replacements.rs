@@ -1,0 +1,297 @@
+//! Finds the missing members whose places live members have taken. They do not lower the health level.
+//!
+//! A successor has the address, the zone and the tag keys of a missing member, and appeared after that member was last
+//! heard.
+//!
+//! An index of all live members by address would cost memory for each member. So a change is only tested, in O(log n),
+//! for whether it can affect a replacement. If it can, one search covers it together with the changes that follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_state::{AttributesVersion, Evidence, MemberId, Record, Status, Time};
+
+use crate::config::Config;
+use crate::ground::Ground;
+use crate::lifecycle::{LifeCycle, Size};
+use crate::member::{Member, Observed, RESTART_GRACE};
+use crate::view::partition::address_key;
+use crate::view::strangers::Strangers;
+
+/// Two searches are at least this time apart for each live and missing member: 1 s at 10,000 members.
+const SEARCH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
+
+/// The replaced members, and what tells whether a change affects them.
+#[derive(Debug, Default)]
+pub(crate) struct Replacements {
+    /// The successor of each replaced member.
+    successor_of: BTreeMap<MemberId, MemberId>,
+    successors: BTreeSet<MemberId>,
+    /// The keys of the missing members' addresses. Obsolete keys stay until the next search.
+    vacated: BTreeSet<u64>,
+    /// Whether the last search found a live member at one of these addresses.
+    has_occupants: bool,
+    /// When a live member appeared, if a suspicion or a refutation has overwritten that time in its record.
+    appeared: BTreeMap<MemberId, Time>,
+    /// No live member appeared after this time.
+    latest_arrival: Time,
+    own_attributes: Option<AttributesVersion>,
+    /// [`Strangers::changes`] at the last update. A failed member that is still heard has no successor.
+    stranger_changes: u64,
+    /// The number of missing members at the last update. `None` if a member has failed since.
+    missing: Option<usize>,
+    search_due: Option<Time>,
+    /// Neither a search nor the removal of obsolete replacements runs before this time.
+    paused_until: Time,
+    changes: u64,
+}
+
+impl Replacements {
+    pub(crate) fn count(&self) -> usize {
+        self.successor_of.len()
+    }
+
+    pub(crate) fn successor_of(&self, id: MemberId) -> Option<MemberId> {
+        self.successor_of.get(&id).copied()
+    }
+
+    /// Counts the changes of the replacements.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// A member that has been live since then has a new claim.
+    pub(crate) fn keep_arrival(&mut self, id: MemberId, since: Time) {
+        self.appeared.entry(id).or_insert(since);
+    }
+
+    /// The claim or the attributes of a member have changed.
+    pub(crate) fn record_changed(&mut self, config: &Config, record: Record<'_>) {
+        let id = record.id();
+        if self.successors.contains(&id) {
+            self.search_due = Some(Time::ZERO);
+        }
+        if record.is_live() {
+            self.latest_arrival = self.latest_arrival.max(self.arrival(&record));
+            if self.vacated.contains(&address_key(&record.attributes.address)) {
+                self.search_due = Some(Time::ZERO);
+            }
+        } else if matches!(record.claim.status(), Status::Failed | Status::Closed) {
+            let heard = last_heard(config, record.since, record.accuser, record.evidence);
+            self.vacate(id, record.attributes.address, heard);
+        }
+    }
+
+    /// A peer or a state file has reported a missing member.
+    pub(crate) fn failure_reported(&mut self, config: &Config, member: &Member) {
+        self.vacate(member.id(), member.address(), last_heard_of(config, member));
+    }
+
+    fn vacate(&mut self, id: MemberId, address: SocketAddr, last_heard: Option<Time>) {
+        self.missing = None;
+        self.vacated.insert(address_key(&address));
+        if last_heard < Some(self.latest_arrival) || self.successor_of.contains_key(&id) {
+            self.search_due = Some(Time::ZERO);
+        }
+    }
+
+    /// Follows the changes since the last call. Takes constant time if there are none.
+    pub(crate) fn update(&mut self, ground: &Ground, strangers: &Strangers, now: Time) {
+        let Ground { table, lost, config, .. } = ground;
+        // This node's own record changes without a merge.
+        let own_attributes = Some(table.own_attributes().version);
+        if std::mem::replace(&mut self.own_attributes, own_attributes) != own_attributes
+            && let Some(own) = table.get(table.own_id())
+        {
+            self.record_changed(config, own);
+        }
+        if std::mem::replace(&mut self.stranger_changes, strangers.changes()) != strangers.changes()
+            && self.has_occupants
+        {
+            self.search_due = Some(Time::ZERO);
+        }
+        if now < self.paused_until {
+            return;
+        }
+        let has_changed = self.missing.replace(lost.len()) != Some(lost.len());
+        let has_obsolete_keys = self.vacated.len() > lost.len() * 2;
+        let work = if self.search_due.is_some_and(|due| due <= now) || has_obsolete_keys {
+            self.search(ground, strangers, now)
+        } else if has_changed {
+            let before = self.count();
+            self.successor_of.retain(|id, _| lost.lost_at(*id).is_some());
+            self.changes += u64::from(self.count() != before);
+            before
+        } else {
+            0
+        };
+        let work = u32::try_from(work).unwrap_or(u32::MAX);
+        self.paused_until = now + SEARCH_INTERVAL_PER_MEMBER * work;
+    }
+
+    /// Finds all replacements. Returns the number of members that it has visited.
+    fn search(&mut self, ground: &Ground, strangers: &Strangers, now: Time) -> usize {
+        let Ground { table, lost, config, .. } = ground;
+        let address = |id: MemberId| {
+            let kept = lost.kept(id).map(Member::address);
+            kept.or_else(|| Some(table.get(id)?.attributes.address))
+        };
+        let missing: Vec<_> = lost.after(None).filter_map(|id| Some((id, address(id)?))).collect();
+        self.vacated = missing.iter().map(|(_, address)| address_key(address)).collect();
+        let mut occupants: BTreeMap<SocketAddr, Vec<Record<'_>>> = BTreeMap::new();
+        let mut visited = missing.len();
+        if !missing.is_empty() {
+            visited += table.live_len();
+            let is_vacated =
+                |it: &Record<'_>| self.vacated.contains(&address_key(&it.attributes.address));
+            for record in table.live().filter(is_vacated) {
+                occupants.entry(record.attributes.address).or_default().push(record);
+            }
+        }
+
+        (self.search_due, self.has_occupants) = (None, !occupants.is_empty());
+        let mut found = BTreeMap::new();
+        for (id, address) in missing {
+            let occupants = occupants.get(&address).filter(|_| strangers.failed(id).is_none());
+            let successor = occupants.and_then(|occupants| {
+                let recorded = || Some(Member::new(table.get(id)?, Observed::default()));
+                let member = lost.kept(id).cloned().or_else(recorded)?;
+                occupants.iter().find(|it| self.replaces(config, it, &member)).map(Record::id)
+            });
+            let successor = successor.or_else(|| self.restarting_successor(ground, id, now));
+            found.extend(successor.map(|successor| (id, successor)));
+        }
+        self.successors = found.values().copied().collect();
+        self.changes += u64::from(found != self.successor_of);
+        self.successor_of = found;
+        visited
+    }
+
+    /// The member's successor, if that has only just failed. Otherwise each quick restart would lower the health level
+    /// by all earlier names.
+    fn restarting_successor(
+        &mut self,
+        ground: &Ground,
+        id: MemberId,
+        now: Time,
+    ) -> Option<MemberId> {
+        let successor = self.successor_of(id)?;
+        let until = Some(ground.lost.lost_at(successor)? + RESTART_GRACE).filter(|at| *at > now)?;
+        self.search_due = Some(self.search_due.map_or(until, |due| due.min(until)));
+        Some(successor)
+    }
+
+    /// Whether a live member at the address of a missing one is its successor.
+    fn replaces(&self, config: &Config, live: &Record<'_>, missing: &Member) -> bool {
+        let last_heard = last_heard_of(config, missing);
+        let has_unknown_tags = last_heard.is_none() && missing.tags().is_empty();
+        live.attributes.zone == missing.zone()
+            && (has_unknown_tags || live.attributes.tags.keys().eq(missing.tags().keys()))
+            && last_heard < Some(self.arrival(live))
+    }
+
+    fn arrival(&self, live: &Record<'_>) -> Time {
+        self.appeared.get(&live.id()).copied().unwrap_or(live.since)
+    }
+}
+
+fn last_heard_of(config: &Config, member: &Member) -> Option<Time> {
+    last_heard(config, member.since(), member.accuser(), member.evidence().copied())
+}
+
+/// The earliest time at which a failed member may have been heard last. `None` for a failure from a state file, which
+/// has neither an accuser nor tags.
+fn last_heard(
+    config: &Config,
+    failed_at: Time,
+    accuser: Option<MemberId>,
+    evidence: Option<Evidence>,
+) -> Option<Time> {
+    let silence = evidence.map(|it| it.last_ack_age).or(accuser.map(|_| config.detection_time))?;
+    // The age of a claim omits its time in transit and in verification, and a restart may take only milliseconds.
+    Some(failed_at - silence - config.detection_time)
+}
+
+impl LifeCycle for Replacements {
+    fn forget(&mut self, id: MemberId) {
+        self.appeared.remove(&id);
+        if self.successors.contains(&id) {
+            self.search_due = Some(Time::ZERO);
+        }
+    }
+
+    fn measure(&self, size: &mut Size) {
+        let words = 2 * (self.successor_of.len() + self.appeared.len())
+            + self.successors.len()
+            + self.vacated.len();
+        size.add_heap(words * size_of::<u64>());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use headcount_state::{Trust, Update};
+
+    use super::*;
+    use crate::ground::fixture::{self, START, attributes, claim, id};
+
+    const MEMBERS: usize = 200;
+    const LATER: Time = Time::from_millis(START.as_millis() + 100_000);
+
+    /// Applies a claim about the member `place` at the address of the member `at`. Returns whether a search has run.
+    fn apply(
+        (ground, replacements): &mut (Ground, Replacements),
+        now: Time,
+        (place, at): (usize, usize),
+        status: Status,
+    ) -> bool {
+        let mut published = attributes(place, 1);
+        published.address = attributes(at, 1).address;
+        let update = Update {
+            attributes: Some(Arc::new(published)),
+            accuser: Some(id(0)),
+            ..Update::claim(claim(place, status))
+        };
+        ground.table.merge(now, &update, Trust::Accept);
+        if status == Status::Failed {
+            ground.lost.inherit(Member::reported(&update, now).expect("it has attributes"));
+        }
+        let record = ground.table.get(id(place)).expect("it was merged");
+        replacements.record_changed(&ground.config, record);
+        let is_due = replacements.search_due.is_some();
+        replacements.update(ground, &Strangers::default(), now);
+        is_due && replacements.search_due.is_none()
+    }
+
+    /// A cluster in which the members 1 to 50 have failed, without a search.
+    fn after_failures() -> (Ground, Replacements) {
+        let mut state = (fixture::ground(MEMBERS), Replacements::default());
+        state.1.update(&state.0, &Strangers::default(), START);
+        for place in 1..=50 {
+            assert!(!apply(&mut state, LATER, (place, place), Status::Failed));
+        }
+        state
+    }
+
+    #[test]
+    fn failures_and_joins_at_other_addresses_need_no_search() {
+        let mut state = after_failures();
+        for place in MEMBERS..MEMBERS + 50 {
+            assert!(!apply(&mut state, LATER, (place, place), Status::Alive));
+        }
+        assert_eq!(state.1.count(), 0);
+    }
+
+    #[test]
+    fn a_burst_of_successors_needs_two_searches() {
+        let mut state = after_failures();
+        let searches =
+            (1..=50).filter(|at| apply(&mut state, LATER, (MEMBERS + at, *at), Status::Alive));
+        assert_eq!(searches.count(), 1);
+        state.1.update(&state.0, &Strangers::default(), LATER + Duration::from_secs(1));
+        assert_eq!(state.1.count(), 50);
+    }
+}

@@ -120,9 +120,6 @@ impl Saved {
         if self.is_of_cluster {
             engine.restore_ended_lives(now, self.ended());
         }
-        if self.inherited {
-            engine.distrust_restored_members();
-        }
         let now_ms = engine.table().unix_millis(now);
         for peer in self.members.as_ref().unwrap_or(&self.known) {
             let Ok(name) = Name::new(&peer.name) else { continue };

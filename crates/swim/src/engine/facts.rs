@@ -125,8 +125,6 @@ impl Engine {
             (self.facts.source, self.facts.fetches.needs_parameters) =
                 (FactsSource::default(), true);
             self.drop_doubtful_facts(now);
-        } else if is_first && self.facts.doubts.is_inherited {
-            self.drop_recalled();
         } else if is_first {
             self.miss_stored_failures(now, peer);
         }

@@ -58,13 +58,6 @@ impl Engine {
         }
     }
 
-    /// Drops the members of [`Engine::restore_member`] as soon as this node meets a peer. Another member has saved them,
-    /// perhaps long ago in a machine image.
-    #[doc(hidden)]
-    pub fn distrust_restored_members(&mut self) {
-        self.facts.doubts.is_inherited = true;
-    }
-
     /// Whether the members of [`Engine::restore_member`] still have time to appear.
     #[doc(hidden)]
     pub fn awaits_restored_members(&self) -> bool {

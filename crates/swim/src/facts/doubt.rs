@@ -24,8 +24,6 @@ pub(crate) struct Doubts {
     is_borrowed: bool,
     /// The file's doubtful claims, with their ages at the start. A live member appears as a failure without age.
     pub(crate) recalled: Vec<Update>,
-    /// Whether another member wrote the file. Its recalled members are then never accepted.
-    pub(crate) is_inherited: bool,
     /// Whether the recalled members have had their time to appear.
     pub(crate) has_waited: bool,
     /// A description of the dropped facts, until the driver has logged it.

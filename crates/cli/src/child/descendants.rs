@@ -79,6 +79,8 @@ impl Descendants {
             return;
         }
         let (own, mut found) = (std::process::id().cast_signed(), BTreeSet::new());
+        // Fails if the caller no longer waits.
+        let report = |survivor: &Process| drop(refused.send(survivor.clone()));
         // Each further round finds the processes that were started during the previous one.
         for _ in 0..ROUNDS_MAX {
             let mut others: Vec<_> = Process::all()
@@ -88,28 +90,34 @@ impl Descendants {
             // Parents die first, so that a script does not go on to its next line when its child has died.
             others.sort_by_key(|it| (it.started_ticks, it.id));
             let known = found.len();
-            let members: Vec<_> = others
-                .extract_if(.., |it| self.includes(it, &found) && found.insert(it.id))
-                .collect();
-            let mut survivors: Vec<_> = members.into_iter().filter(|it| !it.kill()).collect();
-            let is_last = found.len() == known;
-            if is_last {
+            // Reading the descriptors of unrelated processes can take long on a busy host, so it comes last.
+            for reads_all in [false, true] {
+                for process in &others {
+                    let reads = reads_all || found.contains(&process.parent);
+                    if self.is_related(process, &found) || (reads && process.writes_to(&self.pipes))
+                    {
+                        found.insert(process.id);
+                        if !process.kill() {
+                            report(process);
+                        }
+                    }
+                }
+                if found.len() > known {
+                    break;
+                }
+            }
+            if found.len() == known {
                 // Under `sudo`, only the group tells. A stored group id is good enough for a report.
                 let is_in_group =
-                    |it: &Process| (it.group, it.session) == (self.group, self.session);
-                survivors.extend(
-                    others.into_iter().filter(|it| is_in_group(it) && it.refuses_signals()),
-                );
-            }
-            // Fails if the caller no longer waits.
-            survivors.into_iter().for_each(|it| drop(refused.send(it)));
-            if is_last {
-                return;
+                    |it: &&Process| (it.group, it.session) == (self.group, self.session);
+                let in_group = others.iter().filter(is_in_group);
+                return in_group.filter(|it| it.refuses_signals()).for_each(report);
             }
         }
     }
 
-    fn includes(&self, process: &Process, found: &BTreeSet<i32>) -> bool {
+    /// Whether the process belongs to the command by its group or its session.
+    fn is_related(&self, process: &Process, found: &BTreeSet<i32>) -> bool {
         let is_descendant = || {
             (self.owns_group && process.group == self.group)
                 || found.contains(&process.parent)
@@ -118,7 +126,6 @@ impl Descendants {
         found.contains(&process.group)
             || found.contains(&process.session)
             || (process.session == self.session && is_descendant())
-            || process.writes_to(&self.pipes)
     }
 }
 

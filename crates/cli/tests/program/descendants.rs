@@ -1,5 +1,6 @@
 //! Which processes of an unfinished command end with it, under wrappers that leave its process group.
 
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 use headcount_skip::skip;
@@ -15,8 +16,8 @@ const WORK: &str = "echo $$ > $1; exec sleep 600";
 const HOOK: &str = r#"
 timeout 600 sh work timeout &
 (timeout 600 sh work orphan > /dev/null 2>&1 &)
-su root -s /bin/sh -c 'sh work su' &
-runuser root -s /bin/sh -c 'sh work runuser > /dev/null 2>&1; true' &
+su nobody -s /bin/sh -c 'sh work su' &
+runuser nobody -s /bin/sh -c 'sh work runuser > /dev/null 2>&1; true' &
 (env -i setsid sh work output &)
 setsid sh -c 'sh work worker & exec sh work service' > /dev/null 2>&1 &
 wait
@@ -38,6 +39,8 @@ fn voter() -> Option<Voter> {
         return None;
     }
     let voter = Voter::start();
+    // `su` starts a session only for a user other than root.
+    std::fs::set_permissions(voter.path(), PermissionsExt::from_mode(0o777)).expect("a folder");
     for (name, script) in [("work", WORK), ("hook", HOOK), ("demote", DEMOTE)] {
         voter.write(name, script);
     }

@@ -22,5 +22,7 @@ mod repairs;
 mod steps;
 #[cfg(feature = "system-tests")]
 mod take_over;
+#[cfg(feature = "release-tests")]
+mod unfinished;
 #[cfg(feature = "system-tests")]
 mod warnings;

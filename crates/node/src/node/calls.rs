@@ -65,6 +65,12 @@ impl Node {
         self.services().insert(service.into(), answer);
     }
 
+    /// For the agent: removes the handler of a service. Its running calls go on.
+    #[doc(hidden)]
+    pub fn stop_serving(&self, service: &str) {
+        self.services().remove(service);
+    }
+
     /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request can be up
     /// to 4 MiB long, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
     /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.

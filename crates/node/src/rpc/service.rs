@@ -128,6 +128,10 @@ impl Services {
         };
     }
 
+    pub(crate) fn remove(&self, name: &str) {
+        let _unused = self.lock().as_mut().and_then(|services| services.remove(name));
+    }
+
     /// As [`Services::answer`], for the driver's tasks. Dropping the future cancels the handler.
     pub(crate) async fn answer_peer(
         &self,

@@ -41,6 +41,12 @@ impl Store {
         missing.into_iter().collect()
     }
 
+    /// For the agent: one attempt of [`Store::refresh`] for one member. Returns whether its keys are here.
+    #[doc(hidden)]
+    pub async fn refresh_from(&self, member: &Name) -> bool {
+        self.fetch(member.id()).await
+    }
+
     /// Asks a member as long as it lives. Returns its name once its keys are here.
     async fn refresh_member(self, name: Name, turns: Arc<Semaphore>) -> Option<Name> {
         let shared = &self.inner.shared;

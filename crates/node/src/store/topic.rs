@@ -17,6 +17,12 @@ impl Store {
         self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }
 
+    /// For the agent: the revision that has this node's last message, for [`Store::spread`].
+    #[doc(hidden)]
+    pub fn message_revision(&self) -> u64 {
+        self.lock().message_revision()
+    }
+
     /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order. If this node has just
     /// started, wait for [`Store::complete`] before you subscribe. Otherwise, the stream may include old messages.
     ///

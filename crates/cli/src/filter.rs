@@ -62,6 +62,16 @@ impl Filter {
         Ok(filter)
     }
 
+    /// The parameters that [`Filter::from_query`] reads.
+    pub(crate) fn to_query(&self) -> Vec<(&'static str, String)> {
+        let statuses = self.statuses.iter().filter_map(Status::to_possible_value);
+        let statuses = statuses.map(|status| ("status", status.get_name().to_owned()));
+        let tags = self.tags.iter().map(|tag| ("tag", tag.clone()));
+        let zones = self.zones.iter().map(|zone| ("zone", zone.clone()));
+        let serving = self.serving.map(|serving| ("serving", serving.to_string()));
+        statuses.chain(tags).chain(zones).chain(serving).collect()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         !self.has_status() && !self.needs_attributes()
     }

@@ -11,7 +11,7 @@ const GROUPS: [(&str, &str); 6] = [
         "Commands to inspect a cluster",
         "members health doctor explain view diff ui events rtt report quorum",
     ),
-    ("Commands for scripts and services", "wait watch state"),
+    ("Commands for scripts and services", "wait watch state publish subscribe serve call"),
     ("Commands to change a cluster", "join leave drain undrain tag set evict unban bans forget"),
     ("Commands for leader election", "lead leaders resign pause resume value"),
     ("Commands for encryption", "keygen ticket keys"),

@@ -17,8 +17,10 @@ pub mod input;
 mod lead;
 mod local;
 mod log_queue;
+mod messaging;
 pub mod output;
 pub mod report;
+mod runner;
 mod show;
 mod signals;
 pub mod sim;
@@ -85,6 +87,14 @@ enum Command {
     /// Renders a template for a `headcount watch`, which starts it
     #[command(hide = true)]
     WatchRender,
+    /// Sends an event to all subscribers of a topic
+    Publish(messaging::publish::Args),
+    /// Prints the events of a topic, or runs a command for each
+    Subscribe(messaging::subscribe::Args),
+    /// Answers queries with the output of a command
+    Serve(messaging::serve::Args),
+    /// Sends a query to the selected members, and prints their answers
+    Call(messaging::call::Args),
     /// Reads and writes the replicated key-value store
     #[command(subcommand)]
     State(state::Command),
@@ -209,6 +219,10 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Events(args) => block_on(events::run(args)),
         Command::Watch(args) => block_on(watch::run(args)),
         Command::WatchRender => watch::serve_rendering(),
+        Command::Publish(args) => block_on(messaging::publish::run(args)),
+        Command::Subscribe(args) => block_on(messaging::subscribe::run(args)),
+        Command::Serve(args) => block_on(messaging::serve::run(args)),
+        Command::Call(args) => block_on(messaging::call::run(args)),
         Command::Diff(args) => block_on(diff::run(args)),
         Command::Ui(args) => block_on(ui::run(args)),
         Command::Wait(args) => block_on(wait::run(args)),

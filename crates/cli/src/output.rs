@@ -35,6 +35,21 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
     line(&text)
 }
 
+/// Any bytes as text that is safe for a terminal. Only line breaks and tabs stay among the control characters.
+pub(crate) fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character.is_control() && !matches!(character, '\n' | '\t') {
+                true => text.extend(character.escape_default()),
+                false => text.push(character),
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
 /// Writes a line to the standard error. Ignores errors: a closed log must not stop the program.
 pub fn note(text: &str) {
     log_queue::write(format!("{text}\n").as_bytes());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
-use axum::{Router, middleware};
+use axum::{Extension, Router, middleware};
 use headcount::Node;
 use headcount_lead::Contest;
 use tokio::net::TcpListener;
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::connections::{Connections, SharedActivity, track_requests};
+use crate::agent::handlers::messaging::ViaSocket;
 use crate::agent::handlers::{self, App};
 use crate::agent::listen::listen;
 use crate::agent::metrics::Metrics;
@@ -30,7 +31,7 @@ pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The ports and the socket of an agent's HTTP API.
 pub(crate) struct Listeners {
-    /// Everything, for clients of this host.
+    /// Everything but events and queries, for clients of this host.
     pub(crate) control: Option<TcpListener>,
     /// Everything, for the agent's user and root.
     pub(crate) socket: Option<Socket>,
@@ -103,7 +104,7 @@ impl Endpoint {
             servers.push(serve(listener, router, &stop));
         }
         let socket = socket.map(|Socket { listener, file }| {
-            servers.push(serve(listener, control_routes, &stop));
+            servers.push(serve(listener, control_routes.layer(Extension(ViaSocket)), &stop));
             file
         });
         servers.extend(observe.map(|listener| serve(listener, probes, &stop)));

@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod leaders;
+pub(crate) mod messaging;
 pub(crate) mod restarts;
 pub(crate) mod state;
 pub(crate) mod versions;
@@ -47,6 +48,10 @@ pub(crate) fn default_paths() -> Vec<PathBuf> {
     let directories = [Some(PathBuf::from("/run")), user].into_iter().flatten();
     directories.map(|directory| directory.join("headcount/agent.sock")).collect()
 }
+
+/// What to do if a request needs the socket.
+pub(crate) const SOCKET_REMEDY: &str = "as the agent's user or root, pass --agent unix:PATH with the socket= path \
+                                        that the agent prints. If it prints none, start it with --socket PATH";
 
 /// The tag of a session's member that holds the agent's name.
 pub(crate) const SESSION_TAG: &str = "session";

@@ -103,7 +103,9 @@ impl Child {
         std::mem::take(&mut self.survivors)
     }
 
-    fn kill_all(&mut self) {
+    /// Kills its [`Descendants`] even if the command has exited. Do not call it long after [`Child::ended`], which frees
+    /// the id of the group.
+    pub(crate) fn kill_all(&mut self) {
         // The search comes first, because it follows the links between parents and children.
         if let Some(descendants) = self.descendants.take() {
             self.survivors = descendants.kill();

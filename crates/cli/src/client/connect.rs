@@ -9,7 +9,7 @@ use headcount::lookup::lookup;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::api::{DEFAULT_HTTP, default_paths};
+use crate::api::{DEFAULT_HTTP, SOCKET_REMEDY, default_paths};
 use crate::client::DEADLINE;
 use crate::failure::Failure;
 use crate::input;
@@ -138,6 +138,24 @@ async fn find(sockets: Vec<PathBuf>, http: SocketAddr) -> Result<AgentConnection
         }
     }
     Err(Failure::NoAnswer(format!("no agent answers: {}; {}", tried.join(", "), fix(kind))))
+}
+
+/// Connects to the first socket that this user can open.
+///
+/// # Errors
+/// There is none.
+pub(super) async fn find_socket(sockets: Vec<PathBuf>) -> Result<AgentConnection, Failure> {
+    let mut tried = Vec::new();
+    for address in sockets.into_iter().map(AgentAddress::Unix) {
+        match address.open(&[]).await {
+            Ok(stream) => return Ok(AgentConnection { stream, address }),
+            Err(error) => tried.push(format!("{address} ({error})")),
+        }
+    }
+    let tried = tried.join(", ");
+    Err(Failure::NoAnswer(format!(
+        "no agent answers on a Unix socket, which events and queries need: {tried}; {SOCKET_REMEDY}"
+    )))
 }
 
 fn fix(kind: ErrorKind) -> &'static str {

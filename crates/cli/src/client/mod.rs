@@ -22,8 +22,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::api::error::{Code, ErrorAnswer};
-use crate::api::{DEFAULT_HTTP, default_paths};
-use crate::client::connect::{AgentAddress, AgentConnection, FROZEN, connect};
+use crate::api::{DEFAULT_HTTP, SOCKET_REMEDY, default_paths};
+use crate::client::connect::{AgentAddress, AgentConnection, FROZEN, connect, find_socket};
 use crate::failure::Failure;
 
 /// Deadline for an answer, in addition to any time that the agent itself waits for the cluster.
@@ -44,6 +44,9 @@ pub(crate) struct Agent {
         value_parser = AgentAddress::parse
     )]
     address: Option<AgentAddress>,
+
+    #[arg(skip)]
+    is_socket_only: bool,
 }
 
 /// Why a request has failed.
@@ -67,6 +70,19 @@ impl From<RequestError> for Failure {
 }
 
 impl Agent {
+    /// The same agent, never reached over TCP: any user of this host could listen on its port while it is away.
+    ///
+    /// # Errors
+    /// The user has named a TCP address.
+    pub(crate) fn socket_only(self) -> Result<Agent, Failure> {
+        if let Some(address @ AgentAddress::Tcp(_)) = &self.address {
+            let problem =
+                format!("events and queries need the agent's Unix socket; {SOCKET_REMEDY}");
+            return Err(Failure::input(format!("agent {address}"), problem));
+        }
+        Ok(Agent { is_socket_only: true, ..self })
+    }
+
     /// A name of the agent that does not depend on how it is reached, if it is the default one.
     pub(crate) fn key(&self) -> String {
         let is_default = match &self.address {
@@ -84,7 +100,10 @@ impl Agent {
     /// because it names files that must be found again after an upgrade.
     pub(crate) fn keys(&self) -> BTreeSet<String> {
         let spellings = self.address.iter().flat_map(AgentAddress::spellings);
-        spellings.map(|it| Agent { address: Some(it) }.key()).chain([self.key()]).collect()
+        spellings
+            .map(|it| Agent { address: Some(it), is_socket_only: false }.key())
+            .chain([self.key()])
+            .collect()
     }
 
     /// Sends a GET request for `path` and parses the answer.
@@ -158,7 +177,26 @@ impl Agent {
         self.request(method, path, body.into(), deadline).await
     }
 
-    async fn request<T: DeserializeOwned>(
+    /// Sends a request with any body. Returns the answer, whose body may be a stream.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn send_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, RequestError> {
+        let request = Request::builder().method(method).uri(path).body(Full::new(body));
+        let request = request.map_err(|error| Failure::input(path, error))?;
+        Ok(self.open(request, DEADLINE).await?.1)
+    }
+
+    /// Sends a request with any body and parses the answer.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn request<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
@@ -190,7 +228,10 @@ impl Agent {
         mut request: Request<Full<Bytes>>,
         deadline: Duration,
     ) -> Result<(AgentAddress, Response<Incoming>), RequestError> {
-        let AgentConnection { stream, address } = connect(self.address.as_ref()).await?;
+        let AgentConnection { stream, address } = match &self.address {
+            None if self.is_socket_only => find_socket(default_paths()).await?,
+            address => connect(address.as_ref()).await?,
+        };
         let host = match &address {
             AgentAddress::Tcp(address) => address,
             AgentAddress::Unix(_) => "localhost",
@@ -236,6 +277,7 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestEr
         Code::UnknownEntry => {
             Some("pass --lifetime if its writer did, or see `headcount state list`")
         }
+        Code::UnknownPath => Some("the agent runs an older release, so upgrade it"),
         Code::NoAnswer => Some("`headcount members` tells its status"),
         _ => None,
     };

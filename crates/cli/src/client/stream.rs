@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
-use hyper::Request;
 use hyper::body::{Bytes, Incoming};
+use hyper::{Method, Request};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::{Agent, DEADLINE};
+use crate::client::{Agent, DEADLINE, RequestError};
 use crate::failure::Failure;
 use crate::output;
 
@@ -89,6 +90,29 @@ impl Stream {
         let request = request.map_err(|error| Failure::input(path, error))?;
         let (_, response) = agent.open(request, DEADLINE).await?;
         Ok(Stream { body: response.into_body(), buffer: Buffer::default() })
+    }
+
+    /// Opens the stream that answers a request.
+    ///
+    /// # Errors
+    /// No agent answers, or the agent refuses the request.
+    pub(crate) async fn request(
+        agent: &Agent,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Stream, RequestError> {
+        let response = agent.send_bytes(method, path, body).await?;
+        Ok(Stream { body: response.into_body(), buffer: Buffer::default() })
+    }
+
+    /// As [`Stream::next`], with the data parsed. Skips the events of later releases.
+    pub(crate) async fn next_json<T: DeserializeOwned>(&mut self) -> Option<T> {
+        loop {
+            if let Ok(event) = serde_json::from_str(&self.next().await?.data) {
+                return Some(event);
+            }
+        }
     }
 
     /// The next event. `None` once the connection has ended, or has been silent for too long.

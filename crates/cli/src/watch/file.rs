@@ -5,12 +5,12 @@ use std::{fs, io};
 
 use tokio::task::block_in_place;
 
-use super::command::Command;
 use super::disk;
-use super::log::{Condition, say};
 use super::selection::Selection;
 use super::template::Template;
 use crate::failure::Failure;
+use crate::runner::Command;
+use crate::runner::log::{Condition, say};
 use crate::show::format::plural;
 
 /// What a selection did to the file.

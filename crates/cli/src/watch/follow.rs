@@ -9,7 +9,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fail_open::{Exceptions, Facts, FailOpen};
-use super::log::Condition;
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
@@ -17,6 +16,7 @@ use crate::api::change::ParametersView;
 use crate::client::Agent;
 use crate::client::stream::Stream;
 use crate::failure::Failure;
+use crate::runner::log::Condition;
 use crate::show::format::plural;
 
 /// Time between attempts while the agent is absent or in doubt, or members are held. These may end without an event.

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::command::Command;
 use super::file::{RenderedFile, Update};
-use super::log::say;
 use super::schedule::Outcome;
 use super::selection::{Difference, Member, Members, Selection};
 use super::serf;
 use crate::failure::Failure;
 use crate::output;
+use crate::runner::Command;
+use crate::runner::log::say;
 
 /// What the command gets.
 #[derive(Clone, Copy, PartialEq, clap::ValueEnum)]

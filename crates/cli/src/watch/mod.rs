@@ -4,14 +4,12 @@
 //! in that view with the last one that it has handled. So a lost event, an absent agent or a failed command can delay
 //! a change, but cannot lose it.
 
-mod command;
 mod disk;
 mod fail_open;
 mod file;
 mod filters;
 mod follow;
 mod handler;
-mod log;
 mod recent;
 mod renderer;
 mod rendering;
@@ -32,9 +30,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::filter::Filter;
+use crate::runner::{self, Command, duration, log, time_limit};
 use crate::signals::{self, Signals};
 use crate::{input, log_queue, output};
-use command::Command;
 use file::RenderedFile;
 use follow::Selections;
 use handler::{Format, Handler};
@@ -42,9 +40,6 @@ pub(crate) use renderer::serve_rendering;
 use schedule::{Outcome, Schedule};
 use selection::Selector;
 use template::{Shipped, Template};
-
-/// The upper limit of the durations in flags.
-const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The file is compared with the disk this often, in case something else has changed it.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -126,18 +121,6 @@ pub(crate) struct Args {
     /// Program to run after each change, with its arguments. No shell is involved
     #[arg(last = true)]
     command: Vec<OsString>,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    Some(input::duration(text)?)
-        .filter(|duration| *duration <= DURATION_MAX)
-        .ok_or_else(|| "is too long; write at most 24h".to_owned())
-}
-
-fn time_limit(text: &str) -> Result<Duration, String> {
-    Some(duration(text)?)
-        .filter(|duration| !duration.is_zero())
-        .ok_or_else(|| "leaves the command no time; write for example 30s".to_owned())
 }
 
 impl Args {
@@ -269,7 +252,7 @@ async fn handle_changes(
     loop {
         tokio::select! {
             biased;
-            _ = child_exits.recv() => command::reap_orphans(),
+            _ = child_exits.recv() => runner::reap_orphans(),
             _ = hangups.recv() => {
                 handler.read_template_again();
                 schedule.changed(Instant::now());

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use headcount::view::MemberView;
 
-use super::command::Command;
-use super::log::say;
 use super::selection::{FORGOTTEN, Member, Members, Selection};
+use crate::runner::log::say;
+use crate::runner::{Command, serf};
 
 /// In the order of the runs. Removals come first, because a new member may have the address of a removed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ impl Event {
 /// As in Serf, a run that fails is logged and not repeated. Many handlers exit with 1 for events that they ignore.
 pub(super) async fn run(command: &Command, selection: &Selection, handled: &Members) {
     for (event, members) in events(selection, handled) {
-        let lines = members.iter().map(|member| line(&member.view)).collect();
+        let lines: String = members.iter().map(|member| line(&member.view)).collect();
         if let Err(problem) = command.run(variables(event, selection), lines).await {
             say(&format!("{}: {problem}", event.name()));
         }
@@ -74,19 +74,8 @@ fn line(member: &MemberView) -> String {
 }
 
 fn variables(event: Event, selection: &Selection) -> Vec<(String, String)> {
-    let own = selection.find(&selection.view.node);
-    let fixed = [
-        ("SERF_EVENT", event.name()),
-        ("SERF_SELF_NAME", &selection.view.node),
-        ("SERF_SELF_ROLE", own.map_or("", role)),
-    ];
-    let tags = own.into_iter().flat_map(|own| &own.tags).map(|(key, value)| {
-        let key = key.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        (format!("SERF_TAG_{key}"), value.as_str())
-    });
-    let all = fixed.map(|(name, value)| (name.to_owned(), value)).into_iter().chain(tags);
-    // No process starts with a null character in its environment.
-    all.map(|(name, value)| (name, value.replace('\0', ""))).collect()
+    let own = selection.find(&selection.view.node).map(|own| own.tags.clone());
+    serf::variables(event.name(), &selection.view.node, &own.unwrap_or_default())
 }
 
 #[cfg(test)]

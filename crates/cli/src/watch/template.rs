@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 
-use super::log::say;
 use super::renderer;
 use super::rendering::{Context, Rendering};
 use super::selection::Members;
 use crate::failure::Failure;
+use crate::runner::log::say;
 
 const SOURCE_BYTES_MAX: u64 = 1 << 20;
 

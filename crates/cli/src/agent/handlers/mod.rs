@@ -11,6 +11,7 @@ mod leaders;
 pub(crate) mod links;
 mod look;
 mod maps;
+pub(crate) mod messaging;
 mod state;
 mod state_changes;
 
@@ -56,6 +57,7 @@ pub(crate) struct App {
     state_changes: state_changes::StateChanges,
     map_changes: maps::MapChanges,
     links: links::Links,
+    messaging: messaging::Messaging,
 }
 
 impl App {
@@ -78,6 +80,7 @@ impl App {
             state_changes: state_changes::StateChanges::default(),
             map_changes: maps::MapChanges::default(),
             links: links::Links::default(),
+            messaging: messaging::Messaging::default(),
         }
     }
 
@@ -146,6 +149,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(change::bans))
         .merge(leaders::routes())
         .merge(groups::routes())
+        .merge(messaging::routes())
         .map(|router| router.with_state(app.clone()))
         .merge(state::routes(app))
         .merge(sessions::routes(app.sessions.clone()))

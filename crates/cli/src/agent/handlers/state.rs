@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use axum::{Extension, Json};
 use headcount::store::{Batch, Error, KeyRevision, Limits};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -16,6 +16,7 @@ use utoipa_axum::routes;
 use super::change::parse;
 use super::document::Routes;
 use super::error::Refusal;
+use super::messaging::{ViaSocket, socket_only};
 use super::{App, maps};
 use crate::api::error::Code;
 use crate::api::state::KeyValue;
@@ -126,9 +127,11 @@ async fn set(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
     Query(SetQuery { duration }): Query<SetQuery>,
+    socket: Option<Extension<ViaSocket>>,
     headers: HeaderMap,
     value: Bytes,
 ) -> Result<impl IntoResponse, Refusal> {
+    check_listener(&key, socket)?;
     let mut batch = Batch::default();
     match duration {
         Some(text) => batch.set_for(&*key, value, parse("for", &text, input::duration)?),
@@ -151,11 +154,21 @@ async fn set(
 async fn delete(
     State(app): State<Arc<App>>,
     Path(key): Path<String>,
+    socket: Option<Extension<ViaSocket>>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Refusal> {
+    check_listener(&key, socket)?;
     let mut batch = Batch::default();
     batch.delete(&*key);
     write(&app, &key, &headers, &batch).map(|_| StatusCode::NO_CONTENT)
+}
+
+/// Messages are stored as keys, so a write to such a key could publish one.
+fn check_listener(key: &str, socket: Option<Extension<ViaSocket>>) -> Result<(), Refusal> {
+    if key.starts_with("messages/") && socket.is_none() {
+        return Err(socket_only("writes to the keys of messages"));
+    }
+    Ok(())
 }
 
 /// Writes a key of this agent's member if the headers allow it. Returns its new revision.

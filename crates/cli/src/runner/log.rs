@@ -1,4 +1,4 @@
-//! The log of `headcount watch`, on the standard error.
+//! The log of `headcount watch`, `subscribe` and `serve`, on the standard error.
 
 use std::time::SystemTime;
 
@@ -6,24 +6,24 @@ use headcount::text::escape_controls;
 
 use crate::output;
 
-pub(super) fn say(text: &str) {
+pub(crate) fn say(text: &str) {
     let time = humantime::format_rfc3339_millis(SystemTime::now());
     output::note(&format!("{time} {}", escape_controls(text)));
 }
 
 /// A problem that is checked again and again, and logged only when it begins, changes or ends.
 #[derive(Default)]
-pub(super) struct Condition(Option<String>);
+pub(crate) struct Condition(Option<String>);
 
 impl Condition {
-    pub(super) fn report(&mut self, problem: String) {
+    pub(crate) fn report(&mut self, problem: String) {
         if self.0.as_ref() != Some(&problem) {
             say(self.0.insert(problem));
         }
     }
 
     /// Logs `text` if there was a problem.
-    pub(super) fn clear(&mut self, text: &str) {
+    pub(crate) fn clear(&mut self, text: &str) {
         if self.0.take().is_some() {
             say(text);
         }

@@ -1,0 +1,179 @@
+//! A subscription that never delivers a message from before its start.
+//!
+//! Messages carry no time, and the store's subscription skips only those that this node already has. That is not
+//! enough for an agent that has just restarted or is cut off: it gets the last 64 messages of each member later. So
+//! this subscription first fetches a member's keys from that member, and skips all its messages up to then. Only a
+//! process that has started after the subscription needs no fetch.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use headcount::store::{Changes, Published};
+use headcount::{Member, Members, Name, Node};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::services::handler_time;
+use crate::agent::handlers::feed::unix_ms;
+use crate::api::messaging::{Payload, TopicEvent};
+
+/// At most this many members are asked at once, which leaves connections for other requests.
+const FETCHES_MAX: usize = 32;
+
+/// The pause after a fetch that has failed.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The subscription begins after this time, even if some members have not answered.
+const START_DEADLINE: Duration = Duration::from_secs(3);
+
+/// A start time that is further in the future comes from a wrong clock, and proves nothing.
+const CLOCK_SKEW_MS: u64 = 1_000;
+
+pub(super) struct Subscription {
+    node: Node,
+    messages: Changes<Published>,
+    members: watch::Receiver<Members>,
+    started_ms: u64,
+    /// `None` once the subscriber has been told of the start.
+    start_deadline: Option<Instant>,
+    /// The members whose further messages are new.
+    current: BTreeSet<Name>,
+    fetching: BTreeSet<Name>,
+    /// Each gives a member, and whether this node has all its earlier messages.
+    fetches: JoinSet<(Name, bool)>,
+    turns: Arc<Semaphore>,
+    ready: VecDeque<TopicEvent>,
+}
+
+impl Subscription {
+    pub(super) fn new(node: &Node, topic: &str) -> Subscription {
+        let mut subscription = Subscription {
+            node: node.clone(),
+            messages: node.store().subscribe(topic),
+            members: node.watch(),
+            started_ms: unix_ms(),
+            start_deadline: Some(Instant::now() + START_DEADLINE),
+            current: Name::new(node.name()).into_iter().collect(),
+            fetching: BTreeSet::new(),
+            fetches: JoinSet::new(),
+            turns: Arc::new(Semaphore::new(FETCHES_MAX)),
+            ready: VecDeque::new(),
+        };
+        subscription.follow_members();
+        subscription
+    }
+
+    /// The next event. `None` once the node has stopped.
+    pub(super) async fn next(&mut self) -> Option<TopicEvent> {
+        loop {
+            let has_begun = |at: &mut Instant| self.fetching.is_empty() || *at <= Instant::now();
+            if self.start_deadline.take_if(has_begun).is_some() {
+                return Some(TopicEvent::Subscribed { member: self.node.name().to_owned() });
+            }
+            let start_deadline = self.start_deadline;
+            if start_deadline.is_none() && !self.ready.is_empty() {
+                return self.ready.pop_front();
+            }
+            tokio::select! {
+                biased;
+                Some(Ok((name, has_all))) = self.fetches.join_next() => {
+                    self.read(None);
+                    self.fetching.remove(&name);
+                    if has_all {
+                        self.current.insert(name);
+                    } else {
+                        // The member may have returned meanwhile.
+                        self.follow_members();
+                    }
+                }
+                changed = self.members.changed() => {
+                    changed.ok()?;
+                    self.follow_members();
+                }
+                () = sleep_until(start_deadline.unwrap_or_else(Instant::now)), if start_deadline.is_some() => {}
+                message = self.messages.next() => self.read(Some(message?)),
+            }
+        }
+    }
+
+    /// Starts to fetch from the live members that are not current.
+    fn follow_members(&mut self) {
+        let members = self.members.borrow_and_update().clone();
+        // Unread messages of a member that is gone are still new.
+        if self.current.len() > 2 * members.len() {
+            self.read(None);
+            self.current.retain(|name| members.get(name.as_str()).is_some());
+        }
+        for member in members.others() {
+            let name = member.name();
+            if self.current.contains(name) || self.fetching.contains(name) {
+                continue;
+            }
+            if self.has_started_later(member) {
+                self.current.insert(name.clone());
+            } else {
+                self.fetching.insert(name.clone());
+                self.fetches.spawn(fetch(self.node.clone(), name.clone(), Arc::clone(&self.turns)));
+            }
+        }
+    }
+
+    /// A generation begins as the start time of the process in Unix milliseconds, and grows only in steps of one.
+    fn has_started_later(&self, member: &Member) -> bool {
+        (self.started_ms..unix_ms() + CLOCK_SKEW_MS).contains(&member.life().generation)
+    }
+
+    /// Reads all messages that have arrived, beginning with `first`.
+    fn read(&mut self, mut first: Option<Published>) {
+        let mut skipped: BTreeMap<Name, u64> = BTreeMap::new();
+        while let Some(item) = first.take().or_else(|| self.messages.next().now_or_never()?) {
+            let (Published::Message { member, .. } | Published::Missed { member, .. }) = &item;
+            // The keys of a new member can arrive before the next snapshot of the members.
+            let is_new = self.current.contains(member)
+                || self.node.member(member.as_str()).is_some_and(|it| self.has_started_later(&it));
+            match item {
+                Published::Message { member, content } if is_new => {
+                    let (member, payload) = (member.to_string(), Payload::new(&content));
+                    self.ready.push_back(TopicEvent::Message { member, payload });
+                }
+                Published::Missed { member, count } if is_new => {
+                    let member = Some(member.to_string());
+                    self.ready.push_back(TopicEvent::Missed { member, count });
+                }
+                Published::Message { member, .. } => *skipped.entry(member).or_default() += 1,
+                Published::Missed { .. } => {}
+            }
+        }
+        // Before the start, the subscriber expects no messages.
+        if self.start_deadline.is_none() {
+            let report = |(member, count): (Name, u64)| TopicEvent::Skipped {
+                member: member.to_string(),
+                count,
+            };
+            self.ready.extend(skipped.into_iter().map(report));
+        }
+    }
+}
+
+/// Asks a member for its keys for as long as it is live. Returns whether this node has them.
+async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
+    let mut in_cluster_since = Instant::now();
+    while node.members().get(name.as_str()).is_some_and(Member::is_live) {
+        let (turn, limit) = (turns.acquire().await, handler_time(&node));
+        if timeout(limit, node.store().refresh_from(&name)).await == Ok(true) {
+            return (name, true);
+        }
+        drop(turn);
+        if node.condition().isolated {
+            in_cluster_since = Instant::now();
+        } else if in_cluster_since.elapsed() >= 2 * limit {
+            // It has outlived the detection time, so only the direct path is broken. Gossip has brought its keys.
+            return (name, true);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    (name, false)
+}

@@ -1,0 +1,91 @@
+//! What the command of `subscribe` or `serve` gets. A payload reaches it only on the standard input.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use crate::client::Agent;
+use crate::runner::serf;
+
+/// The flags that `subscribe` and `serve` share.
+#[derive(clap::Args)]
+pub(super) struct HandlerArgs {
+    /// What the command gets: the payload as it is, or the variables and input of a Serf handler
+    #[arg(long, default_value = "raw", requires = "command")]
+    pub(super) format: Format,
+
+    /// Runs the command even in an unencrypted cluster, where anybody who reaches a gossip port can trigger it
+    #[arg(long, requires = "command")]
+    pub(super) allow_plain: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
+pub(super) enum Format {
+    Raw,
+    Serf,
+}
+
+/// What the command handles, with its name.
+pub(super) enum Subject {
+    Topic(String),
+    Service(String),
+}
+
+/// Prepares the runs of a command.
+pub(super) struct Handler {
+    agent: Agent,
+    format: Format,
+    subject: Subject,
+    /// As the agent has last given them.
+    tags: Mutex<BTreeMap<String, String>>,
+}
+
+/// One message or call.
+pub(super) struct Trigger {
+    /// Counts from 1 in this process. It takes the place of Serf's Lamport time.
+    pub(super) number: u64,
+    /// The member of the agent.
+    pub(super) receiver: String,
+    pub(super) sender: String,
+    pub(super) payload: Vec<u8>,
+}
+
+impl Handler {
+    pub(super) fn new(agent: Agent, format: Format, subject: Subject) -> Handler {
+        Handler { agent, format, subject, tags: Mutex::default() }
+    }
+
+    /// The variables and the standard input of a run.
+    pub(super) async fn prepare(&self, trigger: Trigger) -> (Vec<(String, String)>, Vec<u8>) {
+        let Trigger { number, receiver, sender, mut payload } = trigger;
+        let (name, own, [event, serf_name, serf_time]) = match &self.subject {
+            Subject::Topic(name) => {
+                (name, "HEADCOUNT_TOPIC", ["user", "SERF_USER_EVENT", "SERF_USER_LTIME"])
+            }
+            Subject::Service(name) => {
+                (name, "HEADCOUNT_SERVICE", ["query", "SERF_QUERY_NAME", "SERF_QUERY_LTIME"])
+            }
+        };
+        let mut variables =
+            vec![(own.to_owned(), name.clone()), ("HEADCOUNT_SENDER".to_owned(), sender)];
+        if self.format == Format::Serf {
+            variables.extend(serf::variables(event, &receiver, &self.tags().await));
+            variables.push((serf_name.to_owned(), name.clone()));
+            variables.push((serf_time.to_owned(), number.to_string()));
+            // As in Serf, an empty payload stays empty.
+            if payload.last().is_some_and(|last| *last != b'\n') {
+                payload.push(b'\n');
+            }
+        }
+        (variables, payload)
+    }
+
+    /// A queued message is also handled while the agent is away, with the last tags that are known.
+    async fn tags(&self) -> BTreeMap<String, String> {
+        let fresh = self.agent.get("/v1/tags").await;
+        let mut tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Ok(fresh) = fresh {
+            *tags = fresh;
+        }
+        tags.clone()
+    }
+}

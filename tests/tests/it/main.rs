@@ -32,6 +32,7 @@ mod ipv6;
 mod manual;
 #[cfg(all(feature = "system-tests", target_os = "linux"))]
 mod matrix;
+mod messaging;
 #[cfg(feature = "system-tests")]
 mod network;
 #[cfg(feature = "system-tests")]

@@ -1,6 +1,6 @@
 //! Turns cluster events into the changes that a balancer receives.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tower::discover::Change;
 
 use crate::damping::{Damping, Penalties};
-use crate::filter::Filter;
+use crate::filter::{Filter, Zones};
 use crate::replica::Replica;
 use crate::retry::{Failure, Retry};
 
@@ -34,6 +34,12 @@ pub(crate) struct Selection<E> {
     penalties: Penalties,
     /// The candidates whose service has failed.
     retries: BTreeMap<MemberId, Retry>,
+    /// The members whose candidates have changed since the last update.
+    changed: BTreeSet<MemberId>,
+    /// Whether the balancer has only members of the preferred zone.
+    is_in_preferred_zone: bool,
+    /// No member that is held back may be inserted before this time.
+    recheck_at: Option<Instant>,
 }
 
 /// A member as the balancer has it.
@@ -61,6 +67,9 @@ impl<E: Clone + PartialEq> Selection<E> {
             inserted: BTreeMap::new(),
             penalties: Penalties::new(damping),
             retries: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            is_in_preferred_zone: false,
+            recheck_at: None,
         }
     }
 
@@ -93,6 +102,7 @@ impl<E: Clone + PartialEq> Selection<E> {
         {
             known.suspect = Arc::new(AtomicBool::new(known.is_suspect()));
             self.retries.insert(*id, Retry::after(self.retries.get(id), now));
+            self.changed.insert(*id);
         }
     }
 
@@ -100,7 +110,7 @@ impl<E: Clone + PartialEq> Selection<E> {
         let id = member.id();
         if member.is_unreachable() || member.is_proven_dead() {
             // No penalty: the fault may be on this node, or the process cannot return. A crash loop shows as recovering.
-            self.candidates.remove(&id);
+            self.changed.extend(self.candidates.remove(&id).map(|_| id));
             self.retries.remove(&id);
             return;
         }
@@ -117,6 +127,7 @@ impl<E: Clone + PartialEq> Selection<E> {
                 }
                 let moved = Replica { member: member.clone(), ..known.clone() };
                 self.candidates.insert(id, moved);
+                self.changed.insert(id);
                 return;
             }
             self.remove_candidate(id, now);
@@ -129,12 +140,14 @@ impl<E: Clone + PartialEq> Selection<E> {
             failures: self.failures.clone(),
         };
         self.candidates.insert(id, replica);
+        self.changed.insert(id);
     }
 
     fn remove_candidate(&mut self, id: MemberId, now: Instant) {
         self.retries.remove(&id);
         if self.candidates.remove(&id).is_some() {
             self.penalties.add(id, now);
+            self.changed.insert(id);
         }
     }
 
@@ -146,15 +159,53 @@ impl<E: Clone + PartialEq> Selection<E> {
         now: Instant,
         changes: &mut VecDeque<MemberChange<E>>,
     ) -> Option<Instant> {
-        let candidates = &self.candidates;
-        self.inserted.retain(|id, inserted| {
-            let stays = candidates.get(id).is_some_and(|known| inserted.is(known));
-            if !stays {
-                changes.push_back(Change::Remove(inserted.name.clone()));
+        let changed = std::mem::take(&mut self.changed);
+        for id in &changed {
+            let stays = |it: &Inserted| self.candidates.get(id).is_some_and(|known| it.is(known));
+            if !self.inserted.get(id).is_some_and(stays) {
+                changes.extend(self.inserted.remove(id).map(|it| Change::Remove(it.name)));
             }
-            stays
-        });
-        let retry_at = |id: &MemberId| self.retries.get(id).map(|it| it.at).filter(|at| *at > now);
+        }
+        if self.affects_others(&changed, now) {
+            self.select_all(now, changes);
+        } else {
+            changed.into_iter().for_each(|id| self.select_one(id, now, changes));
+        }
+        self.recheck_at
+    }
+
+    /// Whether members that have not changed may have to be inserted or removed.
+    fn affects_others(&self, changed: &BTreeSet<MemberId>, now: Instant) -> bool {
+        let mut zones =
+            changed.iter().filter_map(|id| Some((id, self.candidates.get(id)?.member.zone())));
+        let may_switch_zones = match &self.filter.zones {
+            Zones::Prefer { zone, at_least } if self.is_in_preferred_zone => {
+                self.inserted.len() < *at_least
+                    || zones.any(|(id, it)| it != zone && self.inserted.contains_key(id))
+            }
+            Zones::Prefer { zone, .. } => zones.any(|(_, it)| it == zone),
+            Zones::Any | Zones::Only(_) => false,
+        };
+        may_switch_zones || self.inserted.is_empty() || self.recheck_at.is_some_and(|at| at <= now)
+    }
+
+    fn select_one(&mut self, id: MemberId, now: Instant, changes: &mut VecDeque<MemberChange<E>>) {
+        let Some(candidate) = self.candidates.get(&id) else { return };
+        let is_in_other_zone = self.is_in_preferred_zone
+            && matches!(&self.filter.zones, Zones::Prefer { zone, .. } if zone != candidate.member.zone());
+        if is_in_other_zone || self.inserted.contains_key(&id) {
+            return;
+        }
+        match retry_at(&self.retries, id, now).or_else(|| self.penalties.suppressed_until(id, now))
+        {
+            Some(until) => self.recheck_at = self.recheck_at.into_iter().chain([until]).min(),
+            None => _ = self.inserted.insert(id, Inserted::new(candidate, changes)),
+        }
+    }
+
+    fn select_all(&mut self, now: Instant, changes: &mut VecDeque<MemberChange<E>>) {
+        let candidates = &self.candidates;
+        let retry_at = |id: &MemberId| retry_at(&self.retries, *id, now);
         let (mut admitted, mut next) = (Vec::new(), None::<Instant>);
         for (id, candidate) in candidates {
             let wait = match self.inserted.contains_key(id) {
@@ -174,15 +225,13 @@ impl<E: Clone + PartialEq> Selection<E> {
             admitted.extend(best.map(|(id, candidate)| (*id, candidate)));
         }
         let zones = admitted.iter().map(|(_, candidate)| candidate.member.zone());
-        if let Some(zone) = self.filter.zones.preferred(zones) {
+        let preferred = self.filter.zones.preferred(zones);
+        (self.is_in_preferred_zone, self.recheck_at) = (preferred.is_some(), next);
+        if let Some(zone) = preferred {
             admitted.retain(|(_, candidate)| candidate.member.zone() == zone);
         }
         for (id, candidate) in &admitted {
-            self.inserted.entry(*id).or_insert_with(|| {
-                let name = candidate.member.name().clone();
-                changes.push_back(Change::Insert(name.clone(), Replica::clone(candidate)));
-                Inserted { name, suspect: Arc::clone(&candidate.suspect) }
-            });
+            self.inserted.entry(*id).or_insert_with(|| Inserted::new(candidate, changes));
         }
         self.inserted.retain(|id, inserted| {
             let needed = admitted.binary_search_by_key(id, |(id, _)| *id).is_ok();
@@ -191,14 +240,25 @@ impl<E: Clone + PartialEq> Selection<E> {
             }
             needed
         });
-        next
     }
 }
 
 impl Inserted {
+    /// Gives a candidate to the balancer.
+    fn new<E: Clone>(candidate: &Replica<E>, changes: &mut VecDeque<MemberChange<E>>) -> Inserted {
+        let name = candidate.member.name().clone();
+        changes.push_back(Change::Insert(name.clone(), candidate.clone()));
+        Inserted { name, suspect: Arc::clone(&candidate.suspect) }
+    }
+
     fn is<E>(&self, candidate: &Replica<E>) -> bool {
         Arc::ptr_eq(&self.suspect, &candidate.suspect)
     }
+}
+
+/// Until when a member is held back because its service has failed.
+fn retry_at(retries: &BTreeMap<MemberId, Retry>, id: MemberId, now: Instant) -> Option<Instant> {
+    retries.get(&id).map(|it| it.at).filter(|at| *at > now)
 }
 
 /// After a false failure a member returns with a new generation. It is still the same process, so

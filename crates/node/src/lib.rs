@@ -53,7 +53,7 @@
 //!
 //! # What to rely on
 //! - One task runs the protocol. Code that reads the node's state never waits for this task, and never blocks it.
-//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member, and its result reflects every event
+//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member. Both reflect every event
 //!   delivered so far. [`Node::events`] begins with a snapshot, and tells a slow reader when events were skipped.
 //!   [`Node::watch`] provides only the latest member list.
 //! - [`Node::quorum`] guards work that must not run on both sides of a network partition.

@@ -21,15 +21,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
-use headcount_state::{MemberId, Name, Serving};
-use headcount_swim::{Event, Member};
+use headcount_state::{Life, MemberId, Name};
+use headcount_swim::{Event, Member, Members};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::node::Node;
 use crate::shared::events::Events;
+use crate::shared::key_holders::{KeyHolders, SortedMembers, takes_keys};
+use crate::shared::pause::pause_after;
 
 /// Seed of the key hash, so that a key and a member's name of the same text have different hashes.
 const KEY_SEED: u64 = 0x68ea_dc07;
@@ -44,19 +48,30 @@ const KEY_SEED: u64 = 0x68ea_dc07;
 /// [`Member::is_unreachable`] tells whether this node could reach the member when the assignment was made.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
-    /// Sorted by name.
-    members: Arc<[Member]>,
+    members: SortedMembers,
 }
 
 impl Assignment {
     /// Creates an assignment of keys to the given members. A member gets keys only if it is live (alive or suspect) and
-    /// its serving state is [`Serving::Serving`].
+    /// its serving state is [`Serving::Serving`](crate::Serving::Serving).
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Assignment {
-        let mut members: Vec<Member> =
-            members.into_iter().filter(|it| takes_keys(it)).cloned().collect();
-        members.sort_by(|a, b| a.name().cmp(b.name()));
-        members.dedup_by_key(|member| member.id());
-        Assignment { members: members.into() }
+        let members = members.into_iter().filter(|it| takes_keys(it));
+        Assignment::sorted(members.map(|it| (it.id(), Arc::new(it.clone()))).collect())
+    }
+
+    fn sorted(mut members: Vec<(MemberId, Arc<Member>)>) -> Assignment {
+        members.sort_by(|(_, a), (_, b)| a.name().cmp(b.name()));
+        members.dedup_by_key(|(id, _)| *id);
+        Assignment { members: Arc::new(members) }
+    }
+
+    /// Shares the list if all its members are selected.
+    fn select(members: SortedMembers, select: impl Fn(&Member) -> bool) -> Assignment {
+        let Some(omitted) = members.iter().position(|(_, member)| !select(member)) else {
+            return Assignment { members };
+        };
+        let rest = members[omitted + 1..].iter().filter(|(_, member)| select(member));
+        Assignment { members: Arc::new(members[..omitted].iter().chain(rest).cloned().collect()) }
     }
 
     /// A hash of the members' names and zones. Assignments with equal ids give every key the same replicas. The id is
@@ -72,13 +87,13 @@ impl Assignment {
 
     /// The members that keys are assigned to, sorted by name.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Member> {
-        self.members.iter()
+        self.members.iter().map(|(_, member)| &**member)
     }
 
     /// The owner of `key`; `None` if there are no members. Takes time proportional to the number of members.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
         let score = scores(key.as_ref());
-        self.members().max_by_key(|member| score(member.id()))
+        self.members.iter().max_by_key(|(id, _)| score(*id)).map(|(_, member)| &**member)
     }
 
     /// Returns the members that should store a copy of the given key, starting with the key's owner. The list has
@@ -103,13 +118,9 @@ impl Assignment {
     }
 
     fn get(&self, name: &Name) -> Option<&Member> {
-        self.members.get(self.members.binary_search_by(|member| member.name().cmp(name)).ok()?)
+        let at = self.members.binary_search_by(|(_, member)| member.name().cmp(name)).ok()?;
+        self.members.get(at).map(|(_, member)| &**member)
     }
-}
-
-/// Not `Member::is_serving`, which also depends on what this node has observed.
-fn takes_keys(member: &Member) -> bool {
-    member.is_live() && member.serving() == Serving::Serving
 }
 
 /// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and in all versions.
@@ -160,6 +171,20 @@ pub struct Changes {
     events: Events,
     select: Box<dyn Fn(&Member) -> bool + Send + Sync>,
     reported: Assignment,
+    /// The latest snapshot that is known to give the reported assignment.
+    compared: Option<Members>,
+    unreported: Unreported,
+    runtime: Handle,
+    /// Ends when the next change may be reported. It is a task, so that any executor can poll the stream.
+    pause: Option<JoinHandle<()>>,
+}
+
+/// What the events since the last report have shown. A snapshot would hide changes that were undone.
+#[derive(Default)]
+struct Unreported {
+    added: BTreeMap<MemberId, Arc<Member>>,
+    dropped: BTreeSet<MemberId>,
+    has_gap: bool,
 }
 
 impl Changes {
@@ -167,39 +192,80 @@ impl Changes {
     pub async fn next(&mut self) -> Option<Change> {
         std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
+
+    fn add_event(&mut self, event: &Event) {
+        let Unreported { added, dropped, has_gap } = &mut self.unreported;
+        *has_gap |= matches!(event, Event::Gap { .. });
+        let Some(member) = event.member() else { return };
+        match (self.reported.get(member.name()), takes_keys(member) && (self.select)(member)) {
+            (None, true) => {
+                _ = added.entry(member.id()).or_insert_with(|| Arc::new(member.clone()))
+            }
+            // The event about an earlier life may come after the snapshot that has the present one.
+            (Some(old), false) if member.life() >= old.life() => _ = dropped.insert(old.id()),
+            _ => {}
+        }
+    }
+
+    /// Whether there may be something to report. Looks only at the members that have changed.
+    fn may_have_changed(&self, members: &Members) -> bool {
+        let Unreported { added, dropped, has_gap } = &self.unreported;
+        let differs = |name: &&Name| {
+            let new = members.get(name.as_str()).filter(|it| (self.select)(it) && takes_keys(it));
+            new.map(placement) != self.reported.get(name).map(placement)
+        };
+        *has_gap
+            || !added.is_empty()
+            || !dropped.is_empty()
+            || self.compared.as_ref().is_none_or(|it| members.changed_since(it).iter().any(differs))
+    }
+
+    fn take_change(&mut self, members: &Members) -> Option<Change> {
+        let Unreported { added, dropped, has_gap } = std::mem::take(&mut self.unreported);
+        let new = Assignment::select(KeyHolders::default().of(members), &self.select);
+        let is_steady = |old: &&Member| {
+            let is_same = new.get(old.name()).map(placement) == Some(placement(old));
+            !has_gap && !dropped.contains(&old.id()) && is_same
+        };
+        let steady: BTreeSet<MemberId> =
+            self.reported.members().filter(is_steady).map(Member::id).collect();
+        let all = new.members.iter().chain(self.reported.members.iter()).cloned().chain(added);
+        let all = Assignment::sorted(all.collect());
+        if steady.len() == all.members.len() {
+            return None;
+        }
+        let old = std::mem::replace(&mut self.reported, new.clone());
+        Some(Change { old, new, all, steady })
+    }
+}
+
+/// A member keeps its keys and their copies as long as this stays the same.
+fn placement(member: &Member) -> (Life, &str) {
+    (member.life(), member.zone())
 }
 
 impl Stream for Changes {
     type Item = Change;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Change>> {
-        let Changes { events, select, reported } = &mut *self;
-        let (mut added, mut dropped, mut has_gap) = (Vec::new(), BTreeSet::new(), false);
         // Reads all waiting events first, so that a burst of them costs one comparison.
-        while let Poll::Ready(event) = Pin::new(&mut *events).poll_next(context) {
+        while let Poll::Ready(event) = Pin::new(&mut self.events).poll_next(context) {
             let Some(event) = event else { return Poll::Ready(None) };
-            has_gap |= matches!(event, Event::Gap { .. });
-            let Some(member) = event.member() else { continue };
-            match (reported.get(member.name()), takes_keys(member) && select(member)) {
-                (None, true) => added.push(member.clone()),
-                // The event about an earlier life may come after the snapshot that has the present one.
-                (Some(old), false) if member.life() >= old.life() => _ = dropped.insert(old.id()),
-                _ => {}
-            }
+            self.add_event(&event);
         }
-        let new = Assignment::of(events.members().iter().filter(|member| select(member)));
-        let is_steady = |old: &&Member| {
-            let is_same = |new: &Member| (new.life(), new.zone()) == (old.life(), old.zone());
-            !has_gap && !dropped.contains(&old.id()) && new.get(old.name()).is_some_and(is_same)
-        };
-        let steady: BTreeSet<MemberId> =
-            reported.members().filter(is_steady).map(Member::id).collect();
-        let all = Assignment::of(new.members().chain(reported.members()).chain(&added));
-        if steady.len() == all.members.len() {
-            return Poll::Pending;
+        if let Some(pause) = &mut self.pause {
+            // Fails only if the runtime has shut down.
+            let _ = ready!(Pin::new(pause).poll(context));
+            self.pause = None;
         }
-        let old = std::mem::replace(reported, new.clone());
-        Poll::Ready(Some(Change { old, new, all, steady }))
+        let members = self.events.members();
+        let change =
+            if self.may_have_changed(&members) { self.take_change(&members) } else { None };
+        let pause = pause_after(&members);
+        self.compared = Some(members);
+        let Some(change) = change else { return Poll::Pending };
+        self.pause = Some(self.runtime.spawn(async move { tokio::time::sleep(pause).await }));
+        Poll::Ready(Some(change))
     }
 }
 
@@ -216,7 +282,7 @@ impl Node {
     /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
     /// for these attributes.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
-        Assignment::of(self.members().iter().filter(|member| select(member)))
+        Assignment::select(self.shared().key_holders(), select)
     }
 
     /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for sharding. Use the stream to
@@ -225,8 +291,8 @@ impl Node {
     /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The stream first
     /// reports the current assignment, as a change from an empty assignment. The stream does not keep the node running.
     ///
-    /// If you read the stream slowly, several changes are merged into one. For example, if a member leaves and returns,
-    /// you may get one change with the same members before and after.
+    /// If changes come in a burst or you read the stream slowly, several changes are merged into one. For example, if a
+    /// member leaves and returns, you may get one change with the same members before and after.
     ///
     /// If you fall too far behind, the stream [misses membership events](Event::Gap) and cannot tell which replicas
     /// kept their data. The next change then reports that every replica needs a new copy of its keys.
@@ -234,6 +300,14 @@ impl Node {
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,
     ) -> Changes {
-        Changes { events: self.events(), select: Box::new(select), reported: Assignment::default() }
+        Changes {
+            events: self.events(),
+            select: Box::new(select),
+            reported: Assignment::default(),
+            compared: None,
+            unreported: Unreported::default(),
+            runtime: self.runtime().clone(),
+            pause: None,
+        }
     }
 }

@@ -98,6 +98,8 @@ pub struct Table {
     /// Coded symbols of the live records. Empty until the first call of [`Table::sketch`].
     pub(crate) sketch: Sketch,
     pub(crate) recent: RecentChanges,
+    /// The members whose records changed. `None` until the first call of [`Table::take_changed`].
+    changed: Option<Vec<MemberId>>,
     live: usize,
     /// The Unix time in milliseconds at [`Time::ZERO`]. It wraps around if that is before 1970.
     unix_origin: u64,
@@ -126,6 +128,7 @@ impl Table {
             summary: Summary::default(),
             sketch: Sketch::default(),
             recent: RecentChanges::default(),
+            changed: None,
             live: 0,
             unix_origin: unix_now.saturating_sub(now.as_millis()),
             bound_origin: unix_now.saturating_sub(now.as_millis()),
@@ -166,6 +169,19 @@ impl Table {
     /// The record of a member.
     pub fn get(&self, id: MemberId) -> Option<Record<'_>> {
         self.rows.get(id)
+    }
+
+    /// The members whose records were written or dropped since the last call, possibly with repetitions. The first call
+    /// starts the log, which then grows until the next call.
+    #[doc(hidden)]
+    pub fn take_changed(&mut self) -> Vec<MemberId> {
+        self.changed.replace(Vec::new()).unwrap_or_default()
+    }
+
+    fn log_change(&mut self, id: MemberId) {
+        if let Some(changed) = &mut self.changed {
+            changed.push(id);
+        }
     }
 
     /// Copies everything that `other` knows, and keeps this table's own record.
@@ -459,6 +475,7 @@ impl Table {
             }
         }
         self.rows.put(claim, attributes, provenance);
+        self.log_change(id);
     }
 
     /// Stops contacting a lost member at its last address.
@@ -477,6 +494,7 @@ impl Table {
         let dropped = self.subtract_record(id)?;
         self.recent.add(id, self.summary.sync.wrapping_sub(sync_before));
         self.rows.remove(id);
+        self.log_change(id);
         Some(dropped)
     }
 

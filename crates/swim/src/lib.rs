@@ -127,6 +127,8 @@ pub use engine::Engine;
 #[doc(hidden)]
 pub use engine::facts::StoredFacts;
 pub use engine::own::{Error, Identity};
+#[doc(hidden)]
+pub use engine::snapshots::Snapshots;
 pub use event::census::Census;
 pub use event::{Event, SeedError};
 pub use facts::settings::BanError;

@@ -170,7 +170,7 @@ impl<T: Transport> Driver<T> {
             self.drive_engine(due);
         }
         let instant = Instant::now();
-        self.publisher.flush(&self.engine, instant, self.clock.at(instant));
+        self.publisher.publish_changes(&mut self.engine, self.clock.at(instant));
         self.publisher.publish_persistent(
             &self.engine,
             self.clock.at(instant),
@@ -185,7 +185,7 @@ impl<T: Transport> Driver<T> {
         // A report usually comes with something else, so that the task does not wake for it alone.
         let report = self.next_report + report_interval(self.engine.config().period);
         let search = self.join_attempts.search_due().filter(|_| !self.departure.started);
-        let due = [engine, search, self.publisher.due(), self.event_log.due()];
+        let due = [engine, search, self.event_log.due()];
         due.into_iter().flatten().fold(report, Instant::min)
     }
 
@@ -506,8 +506,8 @@ impl<T: Transport> Driver<T> {
             self.publisher.publish_report(&self.engine, now, report);
             self.publisher.publish_problems(self.join_attempts.problems());
         }
-        self.publisher.publish_changes(&self.engine, instant, now);
-        self.update_readiness(instant, now);
+        self.publisher.publish_changes(&mut self.engine, now);
+        self.update_readiness();
     }
 
     fn open_streams(&mut self, now: Time) {
@@ -536,7 +536,8 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn update_readiness(&mut self, instant: Instant, now: Time) {
+    /// The members are published by now, so `members()` is complete once `ready()` returns.
+    fn update_readiness(&mut self) {
         let live = self.engine.table().live_len();
         // An agent's own sessions do not show that it has found its cluster.
         let is_alone = !self.publisher.is_ready() && !self.answers.shared.knows_other_host();
@@ -547,10 +548,6 @@ impl<T: Transport> Driver<T> {
         let ready =
             is_member && self.join_attempts.has_joined() && !self.address_watch.is_waiting();
         if ready != self.publisher.is_ready() {
-            // Publish the members first, so that `members()` is complete once `ready()` returns.
-            if ready && self.publisher.due().is_some() {
-                self.publisher.flush(&self.engine, instant, now);
-            }
             self.publisher.set_ready(ready);
             match ready {
                 true => tracing::info!(

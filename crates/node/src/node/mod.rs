@@ -2,6 +2,7 @@
 
 mod calls;
 pub(crate) mod group_calls;
+mod watch;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
 use headcount_wire::{Request, ViewMessage};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
@@ -43,8 +44,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node down. Reading the
 /// node's state never waits for the protocol task. All methods are safe to call inside a loop over [`Events`].
 ///
-/// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`], [`Node::bans`],
-/// [`Node::parameters`] and [`Node::is_ready`]. [`Node::members`] may show the effect slightly later.
+/// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`], [`Node::members`],
+/// [`Node::bans`], [`Node::parameters`] and [`Node::is_ready`].
 #[derive(Clone, Debug)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -80,7 +81,7 @@ pub(crate) struct Inner {
     pub(crate) driver: AbortHandle,
     pub(crate) history: SharedHistory,
     /// Closes once the history and the state file are written, and a dedicated thread has ended.
-    pub(crate) written: watch::Receiver<()>,
+    pub(crate) written: tokio::sync::watch::Receiver<()>,
 }
 
 /// The outcome of [`Node::leave`].
@@ -131,42 +132,14 @@ impl Node {
         self.inner.bound
     }
 
-    /// A snapshot of the members that this node sees. The snapshot can lag behind a change by about 20 µs per member,
-    /// which is 2 ms for 100 members.
+    /// A snapshot of the members that this node sees. Takes constant time.
     pub fn members(&self) -> Members {
         self.inner.shared.members()
     }
 
-    /// Looks up a member by name, whatever its status. The result always reflects the latest membership event, whereas
-    /// [`Node::members`] can lag slightly.
+    /// Looks up a member by name, whatever its status.
     pub fn member(&self, name: &str) -> Option<Member> {
         self.inner.shared.member(name)
-    }
-
-    /// The member list as a [`tokio::sync::watch`] channel, for code that needs only the latest state. The channel is
-    /// updated whenever a member changes, and closes when the node stops. Receivers do not keep the node running, and
-    /// never slow the protocol.
-    pub fn watch(&self) -> watch::Receiver<Members> {
-        let (sender, receiver) = watch::channel(self.members());
-        let (shared, mut events) = (Arc::clone(&self.inner.shared), self.events());
-        self.spawn(async move {
-            loop {
-                let event = tokio::select! {
-                    event = events.next() => event,
-                    () = sender.closed() => None,
-                };
-                if event.is_none() {
-                    return;
-                }
-                let members = shared.members();
-                sender.send_if_modified(|shown| {
-                    let changed = !shown.iter().eq(members.iter());
-                    *shown = members;
-                    changed
-                });
-            }
-        });
-        receiver
     }
 
     /// Waits until the number of live members, including this node, reaches `members`. Returns the member list. Cancel

@@ -205,12 +205,10 @@ impl Facts<'_> {
 
     /// Configured voters that match no member.
     fn of_voters(&self, quorum: &Quorum) -> impl Iterator<Item = Problem> {
-        let unknown = quorum.silent().iter().filter(|voter| {
-            let is_missing = || {
-                self.listing.missing.members.iter().any(|member| member.name().as_str() == *voter)
-            };
-            quorum.basis() == Basis::Voters && self.members.get(voter).is_none() && !is_missing()
-        });
+        let unknown = quorum
+            .silent()
+            .iter()
+            .filter(|voter| quorum.basis() == Basis::Voters && self.listing.get(voter).is_none());
         unknown.take(MEMBERS_MAX).map(|voter| {
             let mut names = self.members.iter().map(|member| member.name().as_str());
             let remedy = match names.find(|name| is_same_host(name, voter)) {
@@ -262,9 +260,9 @@ impl Facts<'_> {
 
     /// Members that failed so long ago that their records are gone: either the replaced ones or the others.
     fn of_missing(&self, are_replaced: bool) -> impl Iterator<Item = Problem> {
-        let successors = &self.listing.missing.successors;
+        let missing = &self.listing.missing;
         let gone = self.listing.expired();
-        let gone = gone.filter(move |it| successors.contains_key(&it.id()) == are_replaced);
+        let gone = gone.filter(move |it| missing.successor_of(it.id()).is_some() == are_replaced);
         gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
     }
 
@@ -282,7 +280,7 @@ impl Facts<'_> {
                 "`headcount doctor` there tells which",
             );
         }
-        if let Some(successor) = self.listing.missing.successors.get(&member.id()) {
+        if let Some(successor) = self.listing.missing.successor_of(member.id()) {
             let message = format!("failed {ago} ago: replaced by {successor} at {address}");
             let problem =
                 Problem::public("failed", message, format!("{forget} removes it from the list"));

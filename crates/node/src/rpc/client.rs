@@ -247,7 +247,8 @@ impl Requester {
         let member = member.ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
         if !member.is_live() {
             let members = self.shared.members();
-            let mut others = members.live().filter(|other| other.id() != member.id());
+            let mut others =
+                members.iter_shared().filter(|other| other.is_live() && other.id() != member.id());
             if let Some(other) = others.find(|other| other.address() == member.address()) {
                 return Err(is_other(name, other.name()));
             }

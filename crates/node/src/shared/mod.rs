@@ -4,12 +4,14 @@ pub(crate) mod command;
 pub(crate) mod contact;
 pub(crate) mod contacts;
 pub(crate) mod events;
+pub(crate) mod key_holders;
+pub(crate) mod pause;
 pub(crate) mod remote_view;
 pub(crate) mod restarts;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -20,6 +22,7 @@ use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::{Notify, watch};
 
 use self::contact::Contact;
+use self::key_holders::{KeyHolders, SortedMembers};
 use crate::clock::{Clock, WallClock, WallSteps};
 use crate::listing::{Listing, Missing};
 use crate::problem::ReportedProblems;
@@ -31,10 +34,10 @@ use crate::stats::{Condition, NodeStats, Parameters};
 /// pointers.
 pub(crate) type SharedEvent = Arc<Event>;
 
-/// Only the driver writes this, except for the problems. Readers never wait for it.
+/// Only the driver writes this, except for the problems and the key holders. Readers never wait for it.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) directory: DashMap<MemberId, Member>,
+    pub(crate) directory: DashMap<MemberId, Arc<Member>>,
     pub(crate) snapshot: ArcSwap<Members>,
     pub(crate) report: ArcSwap<DriverReport>,
     pub(crate) contacts: ArcSwap<Vec<(MemberId, Contact)>>,
@@ -57,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) frozen: watch::Sender<()>,
     /// How full the bounded parts of the engine are.
     pub(crate) parts: ArcSwap<Vec<Part>>,
+    key_holders: Mutex<KeyHolders>,
     events: WeakSender<SharedEvent>,
     /// Whether the node is ready. The channel closes once the driver and its sockets are gone.
     ready: watch::Receiver<bool>,
@@ -113,7 +117,10 @@ impl Shared {
         problems: ReportedProblems,
     ) -> Shared {
         Shared {
-            directory: members.iter().map(|member| (member.id(), member.clone())).collect(),
+            directory: members
+                .iter_shared()
+                .map(|member| (member.id(), Arc::clone(member)))
+                .collect(),
             snapshot: ArcSwap::from_pointee(members),
             report: ArcSwap::from_pointee(report),
             contacts: ArcSwap::default(),
@@ -131,6 +138,7 @@ impl Shared {
             wall,
             unix_origin_ms: AtomicU64::new(0),
             parts: ArcSwap::default(),
+            key_holders: Mutex::default(),
             events: events.downgrade(),
             ready,
             clock,
@@ -164,6 +172,12 @@ impl Shared {
         Members::clone(&self.snapshot.load())
     }
 
+    /// The members that can own keys now.
+    pub(crate) fn key_holders(&self) -> SortedMembers {
+        let mut holders = self.key_holders.lock().unwrap_or_else(PoisonError::into_inner);
+        holders.of(&self.snapshot.load())
+    }
+
     /// The member with this node's name, if that is this process. The instance of a process changes when it finds
     /// that it was cloned.
     pub(crate) fn own(&self, name: &str) -> Option<Member> {
@@ -175,7 +189,7 @@ impl Shared {
     }
 
     pub(crate) fn member(&self, name: &str) -> Option<Member> {
-        let member = self.directory.get(&MemberId::of(name))?.value().clone();
+        let member = Member::clone(&*self.directory.get(&MemberId::of(name))?);
         (member.name().as_str() == name).then_some(member)
     }
 
@@ -261,7 +275,8 @@ impl Shared {
     /// Whether another member is live. Sessions do not count, because they end with their agent.
     pub(crate) fn knows_other_host(&self) -> bool {
         let members = self.members();
-        members.others().any(|member| member.is_live() && !members.is_session(member))
+        let mut others = members.iter_shared().filter(|member| !members.is_own(member));
+        others.any(|member| member.is_live() && !members.is_session(member))
     }
 
     /// Waits until the node is ready. Returns false if it stops instead.

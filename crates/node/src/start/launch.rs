@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use headcount_swim::{Electorate, StoreInput};
+use headcount_swim::{Electorate, Snapshots, StoreInput};
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinSet;
@@ -25,6 +25,7 @@ use crate::driver::wills::Wills;
 use crate::driver::{Departure, Driver, report, report_interval};
 use crate::history::Recorder;
 use crate::keys;
+use crate::listing::Missing;
 use crate::node::{Inner, Node};
 use crate::problem::ReportedProblems;
 use crate::problem::diagnosis;
@@ -198,16 +199,18 @@ impl Prepared {
 
     /// The first state that readers see, and the driver's side of it.
     fn publish(
-        &self,
+        &mut self,
         sealing: &Sealing,
         is_ready: bool,
         problems: ReportedProblems,
     ) -> (Arc<Shared>, Publisher) {
-        let (engine, now) = (&self.engine, self.clock.now());
+        let now = self.clock.now();
+        let snapshots = Snapshots::new(&mut self.engine, now);
+        let engine = &self.engine;
         let (events, _) = broadcast::channel(self.settings.event_buffer);
         let (readiness, ready) = watch::channel(is_ready);
         let initial = (
-            engine.snapshot(now),
+            snapshots.latest().clone(),
             report(engine, SocketStats::default(), sealing, now),
             QuorumSnapshot::of(engine, now),
         );
@@ -216,7 +219,8 @@ impl Prepared {
         let shared = Arc::new(Shared::new(initial, &events, ready, clocks, period, problems));
         shared.set_unix_time(now, engine.table().unix_millis(now));
         shared.parts.store(Arc::new(engine.occupancy()));
-        (Arc::clone(&shared), Publisher::new(shared, events, readiness))
+        shared.missing.store(Arc::new(Missing::of(engine)));
+        (Arc::clone(&shared), Publisher::new(shared, snapshots, events, readiness))
     }
 
     fn spawn_resolver(&mut self, shared: &Arc<Shared>) -> Seeds {

@@ -173,7 +173,7 @@ impl Saved {
         let before = self.members.take().unwrap_or_default();
         let before: BTreeMap<&str, u64> = before.iter().map(|it| (&*it.name, it.lost_ms)).collect();
         let (missing, now, now_ms) = (shared.missing.load(), shared.now(), shared.unix_ms());
-        let missing = missing.members.iter().map(|member| {
+        let missing = missing.members().iter().map(|member| {
             let lost_ms = now_ms.saturating_sub(now.since(member.since()).as_millis() as u64);
             let written = before.get(member.name().as_str()).copied();
             let written = written.filter(|written| written.abs_diff(lost_ms) < NOISE_MS);

@@ -1,10 +1,10 @@
 //! Members together with their keys.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use headcount_state::Name;
-use headcount_store::{Key, Keys};
+use headcount_store::{Item, Key, Keys};
 use headcount_swim::{Member, Members};
 
 use crate::store::{Changes, Store, process};
@@ -53,7 +53,7 @@ impl Store {
 
     /// Returns a stream that tracks which members are [serving](Member::is_serving) (able to receive work) and have
     /// every key listed in `required`. The stream starts with the members that currently meet both conditions. A slow
-    /// reader skips intermediate states. Each check for changes takes time proportional to the number of members.
+    /// reader skips intermediate states.
     ///
     /// A member's keys reach this node shortly after the member joins. All keys set with
     /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together. To wait for all of a member's initial
@@ -62,7 +62,7 @@ impl Store {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };
         let shared = Arc::clone(&self.inner.shared);
-        self.follow(move |store| watch.next(shared.snapshot.load_full(), store))
+        self.follow(move |store| watch.next(&shared.snapshot.load(), store))
     }
 }
 
@@ -87,40 +87,56 @@ impl MemberState {
 struct ServingWatch {
     required: Vec<Key>,
     /// The members and the last change of the store at the last comparison.
-    compared: Option<(Arc<Members>, u64)>,
+    compared: Option<(Members, u64)>,
     reported: BTreeMap<Name, MemberState>,
     ready: VecDeque<ServingChange>,
 }
 
 impl ServingWatch {
-    fn next(
-        &mut self,
-        members: Arc<Members>,
-        store: &headcount_store::Store,
-    ) -> Option<ServingChange> {
+    fn next(&mut self, members: &Members, store: &headcount_store::Store) -> Option<ServingChange> {
         let is_current = self.compared.as_ref().is_some_and(|(known, change)| {
-            Arc::ptr_eq(known, &members) && *change == store.last_change()
+            known.shares_list_with(members) && *change == store.last_change()
         });
         if self.ready.is_empty() && !is_current {
-            self.compare(&members, store);
-            self.compared = Some((members, store.last_change()));
+            let earlier = self.compared.replace((members.clone(), store.last_change()));
+            let names = match &earlier {
+                Some((known, change)) => {
+                    let with_new_keys =
+                        store.held_since(*change).filter_map(|held| match held.item {
+                            Item::Keys(owner) => Some(members.shared(owner.member)?.name()),
+                            Item::Entry(_) => None,
+                        });
+                    let mut names = members.changed_since(known);
+                    names.extend(with_new_keys);
+                    names
+                }
+                None => members.iter_shared().map(|member| member.name()).collect(),
+            };
+            self.compare(&names, members, store);
         }
         self.ready.pop_front()
     }
 
-    fn compare(&mut self, members: &Members, store: &headcount_store::Store) {
-        let serving: BTreeMap<&Name, MemberState> = members
-            .serving()
-            .map(|member| (member.name(), MemberState::of(member, store)))
-            .filter(|(_, state)| self.required.iter().all(|key| state.keys.get(key).is_some()))
-            .collect();
-        self.reported.retain(|name, known| {
-            let stays = serving.get(name).is_some_and(|current| current.is_same_process(known));
-            if !stays {
-                self.ready.push_back(ServingChange::Removed(known.clone()));
+    /// Compares the members with these names. Removals come first.
+    fn compare(
+        &mut self,
+        names: &BTreeSet<&Name>,
+        members: &Members,
+        store: &headcount_store::Store,
+    ) {
+        let mut serving = Vec::new();
+        for &name in names {
+            let current = members
+                .get(name.as_str())
+                .filter(|member| member.is_serving())
+                .map(|member| MemberState::of(member, store))
+                .filter(|state| self.required.iter().all(|key| state.keys.get(key).is_some()));
+            let stays = |known| current.as_ref().is_some_and(|it| it.is_same_process(known));
+            if !self.reported.get(name).is_some_and(stays) {
+                self.ready.extend(self.reported.remove(name).map(ServingChange::Removed));
             }
-            stays
-        });
+            serving.extend(current.map(|current| (name, current)));
+        }
         for (name, current) in serving {
             if self.reported.get(name).is_none_or(|known| known.differs_from(&current)) {
                 self.ready.push_back(match self.reported.insert(name.clone(), current.clone()) {

@@ -289,7 +289,7 @@ impl Store {
     fn live_peers(&self) -> Vec<Member> {
         let own = self.lock().owner().member;
         let others = self.inner.shared.directory.iter().filter(|it| it.is_live() && it.id() != own);
-        let mut peers: Vec<Member> = others.map(|member| member.clone()).collect();
+        let mut peers: Vec<Member> = others.map(|member| Member::clone(&member)).collect();
         peers.sort_by_key(Member::id);
         peers
     }

@@ -198,7 +198,7 @@ impl Answers {
             self.calls.overload.refused_inspector();
             return refuse(connection).await;
         };
-        let members = self.shared.members().len() + self.shared.missing.load().members.len();
+        let members = self.shared.members().len() + self.shared.missing.load().len();
         if let Some(reply) = self.inspections.reply(&self.name, members).await {
             request::write_reply(connection, 0, &reply).await?;
         }

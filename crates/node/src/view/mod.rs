@@ -18,7 +18,6 @@ mod quorum;
 mod remote;
 mod report;
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -271,7 +270,7 @@ impl MemberView {
     /// Returns the named member as `node` currently sees it, or `None` if the member is unknown.
     pub fn of(node: &Node, name: &str) -> Option<MemberView> {
         let listing = node.listing();
-        let member = listing.iter().find(|member| member.name().as_str() == name)?;
+        let member = listing.get(name)?;
         Some(MemberView::new(member, &Names::listed(&listing), node.now()))
     }
 
@@ -329,28 +328,26 @@ impl MemberView {
 }
 
 /// Member names by id.
-struct Names<'a> {
-    recorded: BTreeMap<MemberId, &'a Name>,
-    /// These members may be many and are rarely needed, so they are indexed on demand.
-    missing: &'a [Arc<Member>],
-    missing_index: OnceCell<BTreeMap<MemberId, &'a Name>>,
+enum Names<'a> {
+    Indexed(BTreeMap<MemberId, &'a Name>),
+    Listed(&'a Listing),
 }
 
 impl<'a> Names<'a> {
     fn of(members: impl Iterator<Item = &'a Member>) -> Names<'a> {
-        let recorded = members.map(|member| (member.id(), member.name())).collect();
-        Names { recorded, missing: &[], missing_index: OnceCell::new() }
+        Names::Indexed(members.map(|member| (member.id(), member.name())).collect())
     }
 
     fn listed(listing: &'a Listing) -> Names<'a> {
-        Names { missing: &listing.missing.members, ..Names::of(listing.recorded.iter()) }
+        Names::Listed(listing)
     }
 
     /// The name of a member with an id in this range.
     fn find(&self, from: MemberId, to: MemberId) -> Option<&'a Name> {
-        let index = || self.missing.iter().map(|member| (member.id(), member.name())).collect();
-        let missing = || self.missing_index.get_or_init(index).range(from..=to).next();
-        self.recorded.range(from..=to).next().or_else(missing).map(|(_, name)| *name)
+        match self {
+            Names::Indexed(names) => names.range(from..=to).next().map(|(_, name)| *name),
+            Names::Listed(listing) => listing.name_in(from..=to),
+        }
     }
 
     /// The member's name, or its id if the name is unknown.

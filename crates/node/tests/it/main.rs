@@ -1,6 +1,7 @@
 //! Nodes on sockets and in memory, through the public API.
 
 mod abandoned_calls;
+mod bursts;
 mod cache;
 mod call_all;
 mod calls;

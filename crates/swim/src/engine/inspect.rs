@@ -45,7 +45,7 @@ impl Engine {
 
     /// A snapshot of all members. Copies the view.
     pub fn snapshot(&self, now: Time) -> Members {
-        Members::new(self.members().collect(), &self.ground.table, self.agreement(now))
+        Members::new(self.members(), &self.ground.table, self.agreement(now))
     }
 
     /// An earlier snapshot with the present agreement. Takes constant time.
@@ -178,9 +178,14 @@ impl Engine {
     /// [`Engine::missing_members`], without copying the members whose records have expired.
     #[doc(hidden)]
     pub fn shared_missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
-        let lost = &self.ground.lost;
-        lost.latest()
-            .filter_map(|(id, _)| lost.shared(id).or_else(|| self.member(id).map(Arc::new)))
+        self.ground.lost.latest().filter_map(|(id, _)| Some(self.missing_member(id)?.0))
+    }
+
+    /// One of [`Engine::shared_missing_members`], and when it was lost.
+    #[doc(hidden)]
+    pub fn missing_member(&self, id: MemberId) -> Option<(Arc<Member>, Time)> {
+        let lost_at = self.ground.lost.lost_at(id)?;
+        Some((self.ground.lost.shared(id).or_else(|| self.member(id).map(Arc::new))?, lost_at))
     }
 
     /// The name of the member that has taken the place of a missing member.

@@ -31,6 +31,7 @@ pub(crate) mod own;
 mod planted;
 mod receive;
 mod report;
+pub(crate) mod snapshots;
 mod store;
 mod streams;
 mod transmit;

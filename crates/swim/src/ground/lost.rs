@@ -22,17 +22,45 @@ pub(crate) struct LostMembers {
     /// Number of members that returned since the last reported heal.
     returned: usize,
     last_return: Time,
+    /// The members whose entries changed. `None` until the first call of [`LostMembers::take_changed`].
+    changed: Option<Vec<MemberId>>,
 }
 
 impl Default for LostMembers {
     fn default() -> LostMembers {
-        LostMembers { lost: DelayMap::new(LOST_MAX), returned: 0, last_return: Time::ZERO }
+        LostMembers {
+            lost: DelayMap::default(),
+            returned: 0,
+            last_return: Time::ZERO,
+            changed: None,
+        }
     }
 }
 
 impl LostMembers {
     fn add(&mut self, now: Time, member: MemberId) {
-        self.lost.insert(member, None, now);
+        self.insert(member, None, now);
+    }
+
+    fn insert(&mut self, id: MemberId, kept: Option<Arc<Member>>, since: Time) {
+        self.lost.insert(id, kept, since);
+        self.log_change(id);
+        if self.lost.len() > LOST_MAX
+            && let Some((first, _)) = self.lost.pop_due(Time::MAX)
+        {
+            self.log_change(first);
+        }
+    }
+
+    /// The members whose entries changed since the last call. The first call starts the log.
+    pub(crate) fn take_changed(&mut self) -> Vec<MemberId> {
+        self.changed.replace(Vec::new()).unwrap_or_default()
+    }
+
+    fn log_change(&mut self, id: MemberId) {
+        if let Some(changed) = &mut self.changed {
+            changed.push(id);
+        }
     }
 
     /// The member is back, as the same process or as another one.
@@ -45,6 +73,7 @@ impl LostMembers {
 
     /// Returns whether the member was missing.
     pub(crate) fn forget_lost(&mut self, member: MemberId) -> bool {
+        self.log_change(member);
         self.lost.remove(member).is_some()
     }
 
@@ -59,7 +88,9 @@ impl LostMembers {
     /// The record of a member is about to be dropped. Keeps the member if it is lost.
     pub(crate) fn keep(&mut self, member: Member) {
         if let Some(kept) = self.lost.get_mut(member.id()) {
+            let id = member.id();
             *kept = Some(Arc::new(member));
+            self.log_change(id);
         }
     }
 
@@ -78,7 +109,7 @@ impl LostMembers {
         let (id, since) = (member.id(), member.since());
         if !self.lost.contains(id) || self.kept(id).is_some_and(|kept| kept.life() < member.life())
         {
-            self.lost.insert(id, Some(Arc::new(member)), since);
+            self.insert(id, Some(Arc::new(member)), since);
         }
     }
 
@@ -104,7 +135,9 @@ impl LostMembers {
     /// Forgets the members that were lost longer than `ttl` ago.
     pub(crate) fn expire(&mut self, now: Time, ttl: Duration) {
         while self.lost.next_due().is_some_and(|since| since + ttl <= now) {
-            self.lost.pop_due(now);
+            if let Some((id, _)) = self.lost.pop_due(now) {
+                self.log_change(id);
+            }
         }
     }
 
@@ -198,10 +231,12 @@ mod tests {
         lost.add(Time::ZERO, id("twice"));
         lost.add(Time::from_millis(1), id("first"));
         lost.add(Time::from_millis(2), id("twice"));
+        lost.take_changed();
         for number in 0..LOST_MAX as u64 - 1 {
             lost.add(Time::from_millis(3), id(&number.to_string()));
         }
         assert_eq!(lost.len(), LOST_MAX);
+        assert!(lost.take_changed().contains(&id("first")));
         assert_eq!(lost.since(Time::from_millis(1)).len(), LOST_MAX);
         assert!(!lost.since(Time::ZERO).contains(&id("first")));
         assert!(lost.since(Time::ZERO).contains(&id("twice")));

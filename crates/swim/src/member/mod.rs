@@ -1,6 +1,7 @@
 //! A member as users see it: its record, together with what this node observed itself.
 
 mod accusation;
+mod list;
 mod snapshot;
 
 use std::net::{IpAddr, SocketAddr};
@@ -56,13 +57,16 @@ pub(crate) struct Observed {
 }
 
 impl Member {
-    pub(crate) fn new(record: Record<'_>, observed: Observed) -> Member {
+    pub(crate) fn new(record: Record<'_>, mut observed: Observed) -> Member {
         let status = match record.claim.status() {
             Status::Alive if observed.verifying => Status::Suspect,
             Status::Closed => Status::Failed,
             Status::Evicted => Status::Left,
             status => status,
         };
+        // No event reports these changes, so they must not make equal members differ.
+        observed.verifying &= record.claim.status() == Status::Alive;
+        observed.unreachable &= status.is_live();
         Member {
             id: record.id(),
             status,
@@ -281,6 +285,16 @@ impl Member {
     /// The ids of the encryption keys that the member accepts. The member's preferred key comes first.
     pub fn keys(&self) -> KeyIds {
         self.attributes.keys
+    }
+
+    /// Whether the member has an observation that may end without an event.
+    pub(crate) fn is_volatile(&self) -> bool {
+        let lasting = Observed {
+            reporters: self.observed.reporters.clone(),
+            accusations: self.observed.accusations.clone(),
+            ..Observed::default()
+        };
+        self.observed != lasting
     }
 
     /// The member as it is kept once its record is gone. Nothing tells then whether it is still heard.

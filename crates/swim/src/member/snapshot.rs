@@ -1,20 +1,24 @@
 //! A snapshot of all members.
 
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use headcount_health::Agreement;
-use headcount_state::{Instance, Table};
+use headcount_state::{Instance, MemberId, Name, Table};
 
 use crate::member::Member;
+use crate::member::list::MemberList;
 
 /// A snapshot of all members that this node sees, itself included, sorted by name.
 ///
-/// Immutable and cheap to clone. Reading it never waits for the protocol. A snapshot lags behind the protocol by at
-/// most 20 microseconds per member: 2 ms at 100 members, 200 ms at 10,000. The delay lets one new snapshot cover a
-/// burst of changes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Immutable and cheap to clone. Reading it never waits for the protocol. [`Members::get`] takes logarithmic
+/// time, and [`Members::len`] constant time. The first iteration after a change copies the list, and later ones share that
+/// copy.
+#[derive(Clone)]
 pub struct Members {
-    list: Arc<[Member]>,
+    list: Arc<MemberList>,
     own: Instance,
     live: usize,
     view_id: u64,
@@ -28,15 +32,70 @@ impl Members {
         super::agent_of(&member.attributes).is_some_and(|agent| self.get(agent).is_some())
     }
 
-    pub(crate) fn new(mut list: Vec<Member>, table: &Table, agreement: Agreement) -> Members {
-        list.sort_unstable_by(|a, b| a.name().cmp(b.name()));
-        Members {
-            live: list.iter().filter(|member| member.is_live()).count(),
-            list: list.into(),
-            own: table.own_life().instance,
-            view_id: table.summary().view_id,
-            agreement,
+    /// The members in the order of their names, without copying the list.
+    #[doc(hidden)]
+    pub fn iter_shared(&self) -> impl ExactSizeIterator<Item = &Arc<Member>> {
+        self.list.values()
+    }
+
+    /// Looks up a member by id.
+    #[doc(hidden)]
+    pub fn shared(&self, id: MemberId) -> Option<&Arc<Member>> {
+        self.list.by_id(id)
+    }
+
+    /// The name of the first member with an id in this range.
+    #[doc(hidden)]
+    pub fn first_name_in(&self, ids: RangeInclusive<MemberId>) -> Option<&Name> {
+        self.list.first_name_in(ids)
+    }
+
+    /// The members that may differ from another snapshot. Takes time in proportion to the
+    /// changes if that snapshot is a recent predecessor, and otherwise names all members of both.
+    #[doc(hidden)]
+    pub fn changed_since<'a>(&'a self, earlier: &'a Members) -> BTreeSet<&'a Name> {
+        self.list.changed_since(&earlier.list)
+    }
+
+    /// Whether both snapshots share one list, in constant time.
+    #[doc(hidden)]
+    pub fn shares_list_with(&self, other: &Members) -> bool {
+        Arc::ptr_eq(&self.list, &other.list)
+    }
+
+    pub(crate) fn new(
+        members: impl IntoIterator<Item = Member>,
+        table: &Table,
+        agreement: Agreement,
+    ) -> Members {
+        let mut list = MemberList::default();
+        members.into_iter().for_each(|member| list.insert(member));
+        Members::of(Arc::new(list), table, agreement)
+    }
+
+    fn of(list: Arc<MemberList>, table: &Table, agreement: Agreement) -> Members {
+        let (own, view_id) = (table.own_life().instance, table.summary().view_id);
+        Members { list, own, live: table.live_len(), view_id, agreement }
+    }
+
+    /// Replaces or removes these members. Clones of this snapshot stay as they are.
+    pub(crate) fn update(
+        &mut self,
+        changes: Vec<(MemberId, Option<Member>)>,
+        table: &Table,
+        agreement: Agreement,
+    ) {
+        if !changes.is_empty() {
+            let mut list = self.list.successor();
+            for (id, member) in changes {
+                match member {
+                    Some(member) => list.insert(member),
+                    None => list.remove(id),
+                }
+            }
+            self.list = Arc::new(list);
         }
+        *self = Members::of(Arc::clone(&self.list), table, agreement);
     }
 
     pub(crate) fn with_agreement(&self, agreement: Agreement) -> Members {
@@ -45,7 +104,7 @@ impl Members {
 
     /// Iterates over all members: live members, and members that have recently failed or left.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Member> {
-        self.list.iter()
+        self.list.as_slice().iter()
     }
 
     /// Members that are alive or suspect.
@@ -76,8 +135,7 @@ impl Members {
 
     /// Looks up a member by name, whatever its status.
     pub fn get(&self, name: &str) -> Option<&Member> {
-        let at = self.list.binary_search_by(|member| member.name().as_str().cmp(name)).ok()?;
-        self.list.get(at)
+        self.list.get(name).map(|member| &**member)
     }
 
     /// Number of members in the snapshot, in any status.
@@ -87,7 +145,7 @@ impl Members {
 
     /// Whether the snapshot has no members.
     pub fn is_empty(&self) -> bool {
-        self.list.is_empty()
+        self.len() == 0
     }
 
     /// Number of members that are alive or suspect.
@@ -110,11 +168,33 @@ impl Members {
     }
 }
 
+impl PartialEq for Members {
+    fn eq(&self, other: &Members) -> bool {
+        let summary = |it: &Members| (it.own, it.live, it.view_id, it.agreement);
+        summary(self) == summary(other)
+            && (self.shares_list_with(other) || self.iter_shared().eq(other.iter_shared()))
+    }
+}
+
+impl Eq for Members {}
+
+impl fmt::Debug for Members {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Members")
+            .field("list", &self.list.as_slice())
+            .field("own", &self.own)
+            .field("live", &self.live)
+            .field("view_id", &self.view_id)
+            .field("agreement", &self.agreement)
+            .finish()
+    }
+}
+
 impl<'a> IntoIterator for &'a Members {
     type Item = &'a Member;
     type IntoIter = std::slice::Iter<'a, Member>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.list.iter()
+        self.list.as_slice().iter()
     }
 }

@@ -15,7 +15,7 @@ use crate::member::Accusation;
 const PER_MEMBER_MAX: usize = 8;
 
 /// At most this many members with accusations. The one whose last accusation is oldest makes room.
-const MEMBERS_MAX: usize = 1_024;
+pub(crate) const MEMBERS_MAX: usize = 1_024;
 
 /// The accusations of all members, oldest first.
 #[derive(Clone, Debug, Default)]

@@ -16,6 +16,7 @@ use headcount_state::Time;
 
 use crate::lifecycle::life_cycle_of;
 use crate::view::accusations::Accusations;
+pub(crate) use crate::view::accusations::MEMBERS_MAX as ACCUSED_MAX;
 use crate::view::agreement::ViewAgreement;
 use crate::view::census::CensusTaker;
 use crate::view::full_parts::FullParts;

@@ -52,6 +52,10 @@ impl Replacements {
         self.successor_of.len()
     }
 
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = MemberId> {
+        self.successor_of.keys().copied()
+    }
+
     pub(crate) fn successor_of(&self, id: MemberId) -> Option<MemberId> {
         self.successor_of.get(&id).copied()
     }

@@ -113,6 +113,11 @@ impl Strangers {
         });
     }
 
+    /// The members whose names the strangers have.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.heard.keys().copied()
+    }
+
     /// How often a stranger appeared, moved or became silent.
     pub(crate) fn changes(&self) -> u64 {
         self.changes

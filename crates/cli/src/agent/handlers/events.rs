@@ -82,21 +82,23 @@ impl Source for NodeEvents {
 }
 
 /// Records changes until the node stops. Each becomes a document once, whatever the number of readers.
-async fn record(node: Node, mut events: Events, changes: watch::Sender<Changes<Change>>) {
+async fn record(node: Node, events: Events, changes: watch::Sender<Changes<Change>>) {
     let mut leaders = LeaderChanges::new(&node);
-    loop {
-        let event = tokio::select! {
-            event = events.next() => event,
-            Some((group, leader)) = leaders.next() => {
-                let change = leader_change(&group, leader);
-                changes.send_modify(|changes| changes.push(change));
-                continue;
-            }
-        };
-        let Some(event) = event else { return };
+    // Each call of `next` reads the keys of all members, so an event must not interrupt it.
+    let record_leaders = async {
+        while let Some((group, leader)) = leaders.next().await {
+            let change = leader_change(&group, leader);
+            changes.send_modify(|changes| changes.push(change));
+        }
+    };
+    tokio::join!(record_events(&node, events, &changes), record_leaders);
+}
+
+async fn record_events(node: &Node, mut events: Events, changes: &watch::Sender<Changes<Change>>) {
+    while let Some(event) = events.next().await {
         let mut batch = vec![event];
         batch.extend(std::iter::from_fn(|| events.try_next()).take(CHANGES_KEPT - 1));
-        let mut members = MemberView::of_events(&node, &batch).into_iter();
+        let mut members = MemberView::of_events(node, &batch).into_iter();
         let at_ms = unix_ms();
         let documents: Vec<_> = batch
             .iter()

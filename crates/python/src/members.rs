@@ -41,18 +41,34 @@ pub(crate) struct Members(pub(crate) headcount::Members);
 
 #[pymethods]
 impl Members {
+    fn __len__(&self) -> usize {
+        self.0.len()
+    }
+
+    fn row(&self, name: &str) -> Option<Row> {
+        self.0.get(name).map(Row::of)
+    }
+
     fn rows(&self) -> Vec<Row> {
-        self.0.iter().map(Row::of).collect()
+        self.0.iter_shared().map(|member| Row::of(member)).collect()
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.0.iter_shared().map(|member| member.name().as_str()).collect()
+    }
+
+    /// The members that may differ from another snapshot.
+    fn changed_since(&self, earlier: &Members) -> Vec<String> {
+        self.0.changed_since(&earlier.0).iter().map(ToString::to_string).collect()
     }
 
     fn own_name(&self) -> Option<&str> {
-        self.0.iter().find(|member| self.0.is_own(member)).map(|own| own.name().as_str())
+        self.0.iter_shared().find(|member| self.0.is_own(member)).map(|own| own.name().as_str())
     }
 
     /// Whether both share one list, in constant time.
     fn is_same(&self, other: &Members) -> bool {
-        let list = |members: &Members| members.0.iter().next().map(std::ptr::from_ref);
-        list(self) == list(other)
+        self.0.shares_list_with(&other.0)
     }
 }
 

@@ -20,6 +20,14 @@ impl Assignment {
         self.0.id()
     }
 
+    fn __len__(&self) -> usize {
+        self.0.members().len()
+    }
+
+    fn row(&self, name: &str) -> Option<Row> {
+        self.0.members().find(|member| member.name().as_str() == name).map(Row::of)
+    }
+
     fn rows(&self) -> Vec<Row> {
         self.0.members().map(Row::of).collect()
     }

@@ -1,5 +1,7 @@
 """Clusters in memory."""
 
+import pickle
+
 import pytest
 
 import headcount
@@ -39,3 +41,25 @@ def test_mistakes_are_explained():
             cluster.cut(["n1"])
         with pytest.raises(TimeoutError, match="n0 sees"):
             cluster.until(lambda: False, timeout=0)
+
+
+def test_lookups_convert_only_the_members_that_they_return(monkeypatch):
+    with BlockingCluster(5) as cluster:
+        node, converted, convert = cluster["n0"], [], headcount._members.member_of
+        before = list(node.members)
+        for module in headcount._members, headcount._ownership:
+            monkeypatch.setattr(module, "member_of", lambda row: converted.append(row[0]) or convert(row))
+        node.change_tags(role="cache")
+        members = node.members
+        assert (len(members), members["n0"].tags, members.get("n9"), 7 in members) == (
+            5,
+            {"role": "cache"},
+            None,
+            False,
+        )
+        assert node.ring(role="cache").owner("key") == members["n0"]
+        assert list(members) == [members["n0"], *before[1:]]
+        assert converted == ["n0"]
+        owner = node.assignment().owner("key")
+        assert converted == ["n0", owner.name]
+        assert pickle.loads(pickle.dumps(members)).others() == before[1:]

@@ -9,7 +9,7 @@ from contextvars import ContextVar
 
 from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name, to_names
-from ._members import Member, Members, Serving, check_tags, member_of, members_of
+from ._members import LazyMembers, Member, Members, Serving, check_tags, member_of
 from ._ownership import Assignment, AssignmentChange
 from ._records import Health, Leader, Problem, Quorum, Reliability
 from ._ring import Ring
@@ -102,7 +102,7 @@ class BaseNode:
         self._closes: list[float | None] = []
         self._started: _native.Node | None = None
         self._writes_delivered = False
-        self._members: tuple[_native.Members, Members] | None = None
+        self._members: LazyMembers | None = None
         self._ring: tuple[Members, dict[str, str], Ring] | None = None
         self._assignment: tuple[Members, dict[str, str], Assignment] | None = None
 
@@ -138,7 +138,7 @@ class BaseNode:
 
     @property
     def members(self) -> Members:
-        """A snapshot of the members. It follows a change within milliseconds, and is cheap while nothing changes."""
+        """A snapshot of the members. Taking it, looking up a member and `len` are cheap at any cluster size."""
         return self._convert(self._node.members())
 
     @property
@@ -226,9 +226,9 @@ class BaseNode:
 
     def _convert(self, snapshot: _native.Members) -> Members:
         known = self._members
-        if known is None or not known[0].is_same(snapshot):
-            known = self._members = snapshot, members_of(snapshot)
-        return known[1]
+        if known is None or not known.native.is_same(snapshot):
+            known = self._members = LazyMembers(snapshot, known)
+        return known
 
     def _call(self, member: Member | str, service: str, body: Data, repeatable: bool) -> _native.Source[bytes]:
         return self._node.call(to_name(member), service, to_bytes(body), repeatable, _scope.get())

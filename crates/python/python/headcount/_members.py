@@ -1,6 +1,7 @@
 """Members, and snapshots of them."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NoReturn
@@ -165,5 +166,58 @@ def member_of(row: "_native._Row") -> Member:
     return Member(name, address, Status(status), Serving(serving), _Tags(tags), *row[5:])
 
 
-def members_of(snapshot: _native.Members) -> Members:
-    return Members(map(member_of, snapshot.rows()), snapshot.own_name())
+class LazyMembers(Members):
+    """A node's snapshot. It converts a member when that is first read, so a lookup does not depend on their number."""
+
+    __slots__ = ("_found", "_last_listed", "native")
+
+    def __init__(self, native: _native.Members, earlier: "LazyMembers | None" = None) -> None:
+        self.native = native
+        self._found: dict[str, Member] = {}
+        # The snapshots of one node share this list. It holds the last one that was read as a whole, if there is one.
+        self._last_listed: list[tuple[_native.Members, dict[str, Member]]] = []
+        if earlier is not None:
+            self._last_listed = earlier._last_listed
+
+    def __getattr__(self, slot: str) -> object:
+        """Fill a slot of `Members` when it is first read."""
+        if slot == "_by_name":
+            self._by_name = self._convert_all()
+        elif slot == "_own":
+            self._own = self.native.own_name()
+        return object.__getattribute__(self, slot)
+
+    def _convert_all(self) -> dict[str, Member]:
+        if self._last_listed:
+            native, known = self._last_listed[0]
+            changed = set(self.native.changed_since(native))
+            by_name = {name: self[name] if name in changed else known[name] for name in self.native.names()}
+        else:
+            by_name = {member.name: member for member in map(member_of, self.native.rows())}
+        self._found = by_name
+        self._last_listed[:] = [(self.native, by_name)]
+        return by_name
+
+    def get(self, name: str) -> Member | None:
+        member = self._found.get(name)
+        # Other objects, and strings with surrogates, cannot be names and cannot be passed to Rust.
+        with suppress(TypeError, UnicodeError):
+            if member is None and (row := self.native.row(name)):
+                member = self._found.setdefault(name, member_of(row))
+        return member
+
+    def __getitem__(self, name: str) -> Member:
+        if member := self._found.get(name) or self.get(name):
+            return member
+        raise KeyError(name)
+
+    def __contains__(self, member: object) -> bool:
+        if isinstance(member, Member):
+            return self.get(member.name) == member
+        return isinstance(member, str) and self.get(member) is not None
+
+    def __len__(self) -> int:
+        return len(self.native)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Members, (list(self), self._own)

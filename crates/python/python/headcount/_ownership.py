@@ -1,5 +1,7 @@
 """Which members hold a key, with the same answer at every node."""
 
+from functools import cached_property
+
 from . import _native
 from ._arguments import to_bytes
 from ._members import Member, member_of
@@ -11,17 +13,21 @@ class Assignment:
 
     It uses only gossiped state, so all nodes with equal member tables agree on it, even if a link is broken. An owner
     that this node cannot reach stays the owner, and has `is_unreachable` set. Rust nodes compute the same assignment.
-
-    Attributes:
-        members: The members that hold keys.
-        id: A hash of their names and zones. Assignments with equal ids give every key the same replicas.
     """
 
     def __init__(self, native: _native.Assignment) -> None:
-        self.members = tuple(map(member_of, native.rows()))
-        self.id = native.id()
-        self._by_name = {member.name: member for member in self.members}
         self._native = native
+        self._found: dict[str, Member] = {}
+
+    @cached_property
+    def members(self) -> tuple[Member, ...]:
+        """The members that hold keys."""
+        return tuple(map(member_of, self._native.rows()))
+
+    @cached_property
+    def id(self) -> int:
+        """A hash of the members' names and zones. Assignments with equal ids give every key the same replicas."""
+        return self._native.id()
 
     def owner(self, key: str | bytes) -> Member:
         """Return the member that owns a key. Raises `NoOwnerError` if the assignment is empty."""
@@ -31,13 +37,21 @@ class Assignment:
 
     def replicas(self, key: str | bytes, count: int) -> list[Member]:
         """Return up to `count` members for a key: the owner first, and in as many different zones as possible."""
-        return [self._by_name[name] for name in self._native.replicas(to_bytes(key), _checked(count))]
+        return [self._member(name) for name in self._native.replicas(to_bytes(key), _checked(count))]
 
     def __len__(self) -> int:
-        return len(self.members)
+        return len(self._native)
 
     def __repr__(self) -> str:
-        return f"<Assignment to {list(self._by_name)}>"
+        return f"<Assignment to {self._names()}>"
+
+    def _member(self, name: str) -> Member:
+        if name not in self._found and (row := self._native.row(name)):
+            self._found[name] = member_of(row)
+        return self._found[name]
+
+    def _names(self) -> list[str]:
+        return [member.name for member in self.members]
 
 
 class AssignmentChange:
@@ -56,10 +70,10 @@ class AssignmentChange:
 
     def new_replicas(self, key: str | bytes, count: int) -> list[Member]:
         """Return the replicas of a key that need a copy: those that may not have been replicas since `old`."""
-        return [self.new._by_name[name] for name in self._native.new_replicas(to_bytes(key), _checked(count))]
+        return [self.new._member(name) for name in self._native.new_replicas(to_bytes(key), _checked(count))]
 
     def __repr__(self) -> str:
-        return f"<AssignmentChange from {list(self.old._by_name)} to {list(self.new._by_name)}>"
+        return f"<AssignmentChange from {self.old._names()} to {self.new._names()}>"
 
 
 def _checked(count: int) -> int:

@@ -1,11 +1,12 @@
 """Which member owns a key."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import cached_property
 from typing import Generic, NamedTuple, TypeVar
 
 from . import _native
 from ._arguments import to_bytes
-from ._members import Member, check_tags
+from ._members import LazyMembers, Member, check_tags
 from .errors import NoOwnerError, StaleFenceError
 
 K = TypeVar("K", bound=str | bytes)
@@ -25,16 +26,24 @@ class Ring:
     A ring is immutable. Equal members give equal owners in every process, and when one of N members comes or goes,
     one key in N moves (rendezvous hashing). While a change spreads, and in a partition, nodes disagree about owners.
     So do nodes that cannot reach a member, since they leave it out. `Node.assignment` does not depend on that.
-
-    Attributes:
-        members: The members that own keys.
     """
 
     def __init__(self, members: Iterable[Member], /, **tags: str) -> None:
         check_tags(tags)
-        self.members = tuple(it for it in members if it.is_serving and tags.items() <= it.tags.items())
         self._tags = tags
-        self._native = _native.Ring([member.name for member in self.members])
+        self._member_at: Callable[[int], Member]
+        if isinstance(members, LazyMembers):
+            native = self._native = _native.Ring.of(members.native, tags)
+            self._len, self._member_at = native.name_count(), lambda at: members[native.name(at)]
+        else:
+            serving = [it for it in members if it.is_serving and tags.items() <= it.tags.items()]
+            self._native = _native.Ring([member.name for member in serving])
+            self._len, self._member_at = len(serving), serving.__getitem__
+
+    @cached_property
+    def members(self) -> tuple[Member, ...]:
+        """The members that own keys."""
+        return tuple(map(self._member_at, range(self._len)))
 
     def owner(self, key: str | bytes) -> Member:
         """Return the member that owns a key. Raises `NoOwnerError` if the ring is empty."""
@@ -45,7 +54,7 @@ class Ring:
 
     def replicas(self, key: str | bytes, count: int) -> list[Member]:
         """Return up to `count` members for a key: the owner first, then those that would take over, in order."""
-        return [self.members[at] for at in self._native.pick_n(to_bytes(key), count)]
+        return [self._member_at(at) for at in self._native.pick_n(to_bytes(key), count)]
 
     def moved(self, keys: Iterable[K], *, since: "Ring") -> list[Move[K]]:
         """Return the keys that have another owner than in an earlier ring. A restarted owner is another one."""
@@ -65,14 +74,14 @@ class Ring:
             raise StaleFenceError(f"{key!r} belongs to {current}, not to {fence}; try again with a new ring")
 
     def __len__(self) -> int:
-        return len(self.members)
+        return self._len
 
     def __repr__(self) -> str:
         return f"<Ring of {[member.name for member in self.members]}>"
 
     def _pick(self, key: str | bytes) -> Member | None:
         at = self._native.pick(to_bytes(key))
-        return None if at is None else self.members[at]
+        return None if at is None else self._member_at(at)
 
 
 def _fence_of(member: Member | None) -> str:

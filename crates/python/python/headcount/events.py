@@ -15,7 +15,7 @@ Rarer kinds have no class of their own. They have the names and fields that the 
 from typing import Any
 
 from . import _native
-from ._members import Member, Members, member_of, members_of
+from ._members import LazyMembers, Member, Members, member_of
 
 
 class Event:
@@ -113,5 +113,5 @@ def _event_of(row: "_native._EventRow") -> Event:
     if member:
         return _CLASSES.get(kind, MemberEvent)(kind, text, document, member_of(member))
     if members:
-        return (Gap if kind == "gap" else Snapshot)(kind, text, document, members_of(members))
+        return (Gap if kind == "gap" else Snapshot)(kind, text, document, LazyMembers(members))
     return Event(kind, text, document)

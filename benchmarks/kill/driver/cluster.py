@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import os
 import signal
 import subprocess
 import sys
@@ -17,6 +18,9 @@ PATIENCE_S = 180
 PARTITION_S = 20
 # A new process has finished its start by then.
 START_S = 0.5
+STALL_S = 3.5
+# A verdict that a stall has caused arrives by then. The range spreads stalls over the protocol period.
+AFTER_STALL_S = (2, 3)
 
 
 class Stuck(Exception):
@@ -39,6 +43,8 @@ class Cluster:
         self.powered_off: list[Member] = []
         self.leaving: list[Member] = []
         self.cut_off: str | None = None
+        self.stalled: str | None = None
+        self.has_stalled_failed = False
         self.changed_at = 0.0
         self.listeners: list[asyncio.Task[None]] = []
         self.numbers = itertools.count()
@@ -48,22 +54,37 @@ class Cluster:
         member = await self.spawn()
         await self.until(f"{member.name} to start", lambda: bool(member.sees))
 
-    async def start_at_once(self, members: int) -> float:
-        """Starts the seed, then all others together. Returns the seconds from then until all see all."""
+    async def start_at_once(self, members: int, is_gated: bool) -> float:
+        """Starts the seed, then all others together. Returns the seconds from then until all see all.
+
+        Launching a process competes with the members that already run. If `is_gated`, each process waits in a shell
+        until all are launched, and the time begins then.
+        """
         await self.add()
         started_at = time.monotonic()
-        await asyncio.gather(*(self.spawn() for _ in range(members - 1)))
+        gate, opener = os.pipe()
+        await asyncio.gather(*(self.spawn(gate=gate if is_gated else None) for _ in range(members - 1)))
+        print(f"launching took {time.monotonic() - started_at:.3f} s", file=sys.stderr)
+        if is_gated:
+            await asyncio.sleep(START_S)
+            started_at = time.monotonic()
+        os.close(opener)
+        os.close(gate)
         await self.agree()
         return self.changed_at - started_at
 
-    async def spawn(self, is_alone: bool = False) -> Member:
+    async def spawn(self, is_alone: bool = False, gate: int | None = None) -> Member:
         """Starts a member with a new name and port, so that nothing answers for a victim."""
         number = next(self.numbers)
         name, port = f"n{number}", FIRST_PORT + number
         seed = port if is_alone else next((member.port for member in self.live.values()), port)
         command = self.system.command(name, port, f"127.0.0.1:{seed}")
+        if gate is not None:
+            command = ["sh", "-c", f'read -r _ </dev/fd/{gate}; exec "$@"', "sh", *command]
         try:
-            process = await asyncio.create_subprocess_exec(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            process = await asyncio.create_subprocess_exec(
+                *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=[] if gate is None else [gate]
+            )
         except OSError as error:
             raise Stuck(f"cannot start {command[0]}: {error.strerror}") from error
         member = self.live[name] = Member(name, port, process)
@@ -83,7 +104,9 @@ class Cluster:
             member.sees.discard(name)
             if self.cut_off in (name, member.name):
                 continue
-            if name in self.live:
+            if name == self.stalled:
+                self.has_stalled_failed = True
+            elif name in self.live:
                 if name not in self.falsely_failed:
                     print(f"false failure: {member.name} reports {name}, which is running", file=sys.stderr)
                 self.falsely_failed.add(name)
@@ -91,7 +114,12 @@ class Cluster:
                 member.told_at.setdefault(name, time.monotonic())
 
     async def agree(self) -> None:
-        await self.until("all to see all", lambda: all(each.sees == self.live.keys() for each in self.live.values()))
+        def is_agreed() -> bool:
+            # The sizes come first: comparing all names would take CPU time from hundreds of members that still start.
+            members, names = self.live.values(), self.live.keys()
+            return all(len(each.sees) == len(names) for each in members) and all(each.sees == names for each in members)
+
+        await self.until("all to see all", is_agreed)
 
     async def join_one(self) -> float:
         """Starts a member alone, then tells it to join. Returns the seconds from then until all others report it."""
@@ -155,6 +183,20 @@ class Cluster:
         rule = f"add rule ip dead input meta l4proto {{ tcp, udp }} th dport {{ {ports} }} drop"
         subprocess.run(["nft", f"{chain}; {rule}"], check=True)
         return await self.known_to_all(victims) - stopped_at
+
+    async def stall(self, times: int) -> int:
+        """Stops members for a while, one after the other. Returns how many of them any member reported as failed."""
+        failed, members = 0, self.random.sample(list(self.live.values()), len(self.live))
+        for member in itertools.islice(itertools.cycle(members), times):
+            self.stalled, self.has_stalled_failed = member.name, False
+            member.process.send_signal(signal.SIGSTOP)
+            await asyncio.sleep(STALL_S)
+            member.process.send_signal(signal.SIGCONT)
+            await asyncio.sleep(self.random.uniform(*AFTER_STALL_S))
+            await self.agree()
+            failed += self.has_stalled_failed
+        self.stalled = None
+        return failed
 
     async def partition_repeatedly(self, times: int) -> float:
         """Cuts one member off again and again. Returns the seconds from the last heal until all see it."""

@@ -1,4 +1,4 @@
-"""Compares the systems on start-up, idle cost, three planned changes, three kinds of failure, and a return."""
+"""Compares the systems on start-up, idle cost, three planned changes, three kinds of failure, stalls, and a return."""
 
 import asyncio
 import os
@@ -8,13 +8,13 @@ from pathlib import Path
 from random import Random
 from statistics import mean, median
 
-from .cluster import Cluster, Stuck
-from .measure import SETTLE_S, WARM_UP_S, bytes_sent
+from .cluster import STALL_S, Cluster, Stuck
+from .measure import SETTLE_S, bytes_sent
 from .systems import System
 
 # What `--rows` selects. The start is always measured.
 CHANGES = ("tag", "leave", "join")
-STEPS = ("idle", *CHANGES, "kill", "host", "outage", "return")
+STEPS = ("idle", *CHANGES, "kill", "host", "stall", "outage", "return")
 
 # The field of `Samples`, its title, and its decimal places.
 ROWS = (
@@ -33,6 +33,19 @@ ROWS = (
 )
 
 
+@dataclass(frozen=True)
+class Plan:
+    """What each round does."""
+
+    steps: list[str]
+    members: int
+    kills: int
+    stalls: int
+    warm_up_s: int
+    idle_s: int
+    is_gated: bool
+
+
 @dataclass
 class Samples:
     """The measurements of one system, in all rounds. Times end when the last member has told its program."""
@@ -49,6 +62,8 @@ class Samples:
     dead_hosts_s: list[float] = field(default_factory=list)
     outages_s: list[float] = field(default_factory=list)
     returns_s: list[float] = field(default_factory=list)
+    stalls: int = 0
+    failed_stalls: int = 0
     false_failures: int = 0
     completed_rounds: int = 0
     load: list[float] = field(default_factory=list)
@@ -72,48 +87,62 @@ async def measure_idle(cluster: Cluster, seconds: int, samples: Samples) -> None
     samples.idle_pss_mib.append(mean(map(pss_mib, pids)))
 
 
-async def run_round(system: System, steps: list[str], members: int, kills: int, idle_s: int, samples: Samples) -> None:
+async def run_round(system: System, plan: Plan, samples: Samples) -> None:
     """Measures the selected rows on a new cluster."""
     random = Random(len(samples.start_s))
-    cluster = Cluster(system, random)
+    cluster, steps, members = Cluster(system, random), plan.steps, plan.members
 
     def record(row: list[float], what: str, seconds: float) -> None:
         row.append(seconds)
         print(f"{samples.system}: all know of {what} after {seconds:.3f} s", file=sys.stderr)
 
-    async def settle() -> None:
-        await cluster.agree()
-        await asyncio.sleep(random.uniform(*SETTLE_S))
+    is_settled = True
 
-    async def replace_victim() -> None:
-        await cluster.add()
-        await settle()
+    async def settle() -> None:
+        """Precedes each change, so that a round does not wait after its last one."""
+        nonlocal is_settled
+        if not is_settled:
+            while len(cluster.live) < members:
+                await cluster.add()
+            await cluster.agree()
+            await asyncio.sleep(random.uniform(*SETTLE_S))
+        is_settled = False
 
     try:
-        record(samples.start_s, "each other", await cluster.start_at_once(members))
+        record(samples.start_s, "each other", await cluster.start_at_once(members, plan.is_gated))
         print(f"{samples.system}: {members} members idle", file=sys.stderr)
-        await asyncio.sleep(WARM_UP_S)
+        await asyncio.sleep(plan.warm_up_s)
         if "idle" in steps:
-            await measure_idle(cluster, idle_s, samples)
+            await measure_idle(cluster, plan.idle_s, samples)
         samples.load.append(os.getloadavg()[0])
-        for _ in range(kills):
+        for _ in range(plan.kills):
             if "tag" in steps:
-                record(samples.tags_s, "a tag change", await cluster.change_tag())
                 await settle()
+                record(samples.tags_s, "a tag change", await cluster.change_tag())
             # Always both, so that the cluster keeps its size.
             if "leave" in steps or "join" in steps:
+                await settle()
                 record(samples.leaves_s, "a leave", await cluster.leave_one())
-                await settle()
+                await cluster.agree()
+                await asyncio.sleep(random.uniform(*SETTLE_S))
                 record(samples.joins_s, "a join", await cluster.join_one())
-                await settle()
             if "kill" in steps:
+                await settle()
                 record(samples.kills_s, "a killed process", await cluster.kill_one())
-                await replace_victim()
             if "host" in steps:
+                await settle()
                 record(samples.dead_hosts_s, "a dead host", await cluster.power_off(1))
-                await replace_victim()
+        if "stall" in steps:
+            await settle()
+            failed = await cluster.stall(plan.stalls)
+            samples.stalls += plan.stalls
+            samples.failed_stalls += failed
+            print(f"{samples.system}: {failed} of {plan.stalls} stalls end in a failure", file=sys.stderr)
         if "outage" in steps:
+            await settle()
             record(samples.outages_s, "a third of the hosts", await cluster.power_off(members // 3))
+        elif "return" in steps:
+            await settle()
         samples.completed_rounds += 1
         if "return" in steps:
             try:
@@ -136,6 +165,9 @@ def table(results: list[Samples]) -> str:
     for name, title, places in ROWS:
         if any(getattr(each, name) for each in results):
             rows.append([title, *(cell(getattr(each, name), places) for each in results)])
+    if any(each.stalls for each in results):
+        stalls = (f"{each.failed_stalls} of {each.stalls}" if each.stalls else "-" for each in results)
+        rows.append([f"failed in a stall of {STALL_S} s", *stalls])
     rows.append(["false failures", *(str(each.false_failures) if each.start_s else "-" for each in results)])
     rows.append(["completed rounds", *(str(each.completed_rounds) for each in results)])
     return "\n".join(f"{title:30}" + "".join(f"{text:>20}" for text in cells) for title, *cells in rows)

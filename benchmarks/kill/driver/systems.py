@@ -17,9 +17,14 @@ from typing import Literal, Protocol
 MEMBERS = Path(__file__).resolve().parents[1] / "members"
 DEBIAN_GOPATH = "/usr/share/gocode"
 NAMES = ("headcount", "headcount-encrypted", "headcount-will-off", "memberlist", "kinship")
-# Three libraries and two agents, all unencrypted.
-COMPARED = ("headcount-library", "kinship-rust", "memberlist", "headcount", "serf")
-RUST_MEMBERS = {"headcount-library": "headcount-member", "kinship-rust": "kinship-member"}
+# Three libraries, one of them also with shorter timeouts, and two agents. All are unencrypted.
+COMPARED = ("headcount-library", "kinship-rust", "kinship-tuned", "memberlist", "headcount", "serf")
+# The program in `members/rust`, and its options.
+RUST_MEMBERS = {
+    "headcount-library": ("headcount-member",),
+    "kinship-rust": ("kinship-member",),
+    "kinship-tuned": ("kinship-member", "--tuned"),
+}
 SERF_EVENTS = {"Join": "up", "Update": "updated", "Leave": "left", "Failed": "failed"}
 LIVE = ("alive", "suspect")
 
@@ -154,12 +159,13 @@ def serf() -> System:
     return Serf()
 
 
-def rust_member(program: str) -> System:
+def rust_member(program: str, *options: str) -> System:
     command = ["cargo", "build", "--release", "--message-format=json-render-diagnostics", f"--bin={program}"]
     build = subprocess.run(command, cwd=MEMBERS / "rust", stdout=subprocess.PIPE)
     if build.returncode:
         sys.exit(f"cannot build {program}: see the errors above")
-    return Printing(next(path for line in build.stdout.splitlines() if (path := json.loads(line).get("executable"))))
+    path = next(path for line in build.stdout.splitlines() if (path := json.loads(line).get("executable")))
+    return Printing(path, *options)
 
 
 def memberlist(folder: Path) -> System:
@@ -174,6 +180,13 @@ def kinship() -> System:
     if not find_spec("kinship"):
         sys.exit(f"kinship is missing: pip install -r {MEMBERS.parent}/requirements.txt")
     return Printing(sys.executable, str(MEMBERS / "kinship_member.py"), base64.b64encode(os.urandom(32)).decode())
+
+
+def built_member(name: str, program: str) -> System:
+    """A program that behaves like those in `members`. It gets the options of the system with this name."""
+    if not shutil.which(program):
+        sys.exit(f"{program} is missing or no program: correct --program {name}=FILE")
+    return Printing(program, *RUST_MEMBERS.get(name, ())[1:])
 
 
 def fetch_dependencies(names: list[str]) -> None:
@@ -195,7 +208,7 @@ def prepare(name: str, headcount: Path, folder: Path) -> System:
     if name == "serf":
         return serf()
     if name in RUST_MEMBERS:
-        return rust_member(RUST_MEMBERS[name])
+        return rust_member(*RUST_MEMBERS[name])
     if not shutil.which(headcount):
         sys.exit(f"{headcount} is missing or no program: run cargo build --release, or correct --headcount")
     if name == "headcount-encrypted":

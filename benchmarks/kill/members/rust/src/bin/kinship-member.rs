@@ -1,6 +1,6 @@
 //! A member with kinship's defaults for a LAN, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
 //!
-//! Arguments: NAME PORT SEED
+//! Arguments: [--tuned] NAME PORT SEED. With `--tuned`, a silent member fails about as soon as with Headcount.
 
 use std::error::Error;
 
@@ -9,10 +9,13 @@ use kinship::{Cluster, Config, Event};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut arguments = std::env::args().skip(1).peekable();
+    let is_tuned = arguments.next_if_eq("--tuned").is_some();
+    let arguments: Vec<String> = arguments.collect();
     let [name, port, seed] = &arguments[..] else { return Err("give NAME PORT SEED".into()) };
     let config = Config::lan().with_name(name).with_bind(format!("127.0.0.1:{port}").parse()?);
     let config = config.with_seeds([seed.parse()?]).with_insecure_plaintext(true);
+    let config = if is_tuned { config.with_suspicion_mult(2) } else { config };
     let cluster = Cluster::start(config).await?;
     let mut events = cluster.events();
     cluster.members().iter().for_each(|it| println!("up {}", it.name));

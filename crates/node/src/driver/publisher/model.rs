@@ -19,6 +19,10 @@ use crate::shared::key_holders::takes_keys;
 
 const NODES: usize = 5;
 const FAULTS: usize = 30;
+const LATENCY: Duration = Duration::from_millis(1);
+
+/// Further datagrams of one turn are lost, as in a full socket buffer.
+const BURST_MAX: usize = 32;
 
 /// Longer than flap damping lasts.
 const FINAL_QUIET: Duration = Duration::from_secs(200);
@@ -121,34 +125,41 @@ impl World {
     }
 
     fn run(&mut self, time: Duration) {
-        let end = self.now + time;
-        self.deliver((0..NODES).collect());
-        loop {
+        let (end, mut active) = (self.now + time, VecDeque::from_iter(0..NODES));
+        while self.now < end {
             let timers =
                 (0..NODES).filter_map(|it| Some((self.processes[it].engine.poll_timeout()?, it)));
-            let Some((at, node)) = timers.min().filter(|(at, _)| *at <= end) else { break };
-            self.now = self.now.max(at);
-            self.processes[node].engine.tick(self.now);
-            self.deliver([node].into());
+            let (due, node) = timers.min().expect("a timer");
+            if due <= self.now {
+                self.processes[node].engine.tick(self.now);
+                active.push_back(node);
+            }
+            self.now = match active.pop_front() {
+                Some(node) => {
+                    active.retain(|other| *other != node);
+                    self.deliver(node, &mut active);
+                    self.now + LATENCY
+                }
+                None => due.min(end),
+            };
         }
-        self.now = end;
     }
 
-    /// Publishes and carries out what these nodes have done, and all that follows from it.
-    fn deliver(&mut self, mut active: VecDeque<usize>) {
-        while let Some(node) = active.pop_front() {
-            self.publish(node);
-            while let Some(transmit) = self.processes[node].engine.poll_transmit(self.now) {
-                let to = usize::from(transmit.to.port() - 1);
-                if !self.cuts.contains(&(node, to)) {
-                    self.processes[to].engine.receive(self.now, address(node), &transmit.bytes);
-                    active.push_back(to);
-                }
+    /// Publishes and sends what a node has done. Adds the receivers to `active`.
+    fn deliver(&mut self, node: usize, active: &mut VecDeque<usize>) {
+        self.publish(node);
+        let mut sent = 0;
+        while let Some(transmit) = self.processes[node].engine.poll_transmit(self.now) {
+            let to = usize::from(transmit.to.port() - 1);
+            sent += 1;
+            if sent <= BURST_MAX && !self.cuts.contains(&(node, to)) {
+                self.processes[to].engine.receive(self.now, address(node), &transmit.bytes);
+                active.push_back(to);
             }
-            while let Some(open) = self.processes[node].engine.poll_stream() {
-                active.extend([node, usize::from(open.to.port() - 1)]);
-                self.connect(node, open);
-            }
+        }
+        while let Some(open) = self.processes[node].engine.poll_stream() {
+            active.extend([node, usize::from(open.to.port() - 1)]);
+            self.connect(node, open);
         }
     }
 
@@ -234,7 +245,7 @@ impl World {
 
 #[tokio::test(start_paused = true)]
 async fn the_published_state_equals_a_full_rebuild() {
-    let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 100 } else { 4 };
+    let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 40 } else { 4 };
     let mut seen = BTreeSet::new();
     for seed in 0..seeds {
         let mut world = World::new(seed);

@@ -77,6 +77,8 @@ def class_facts(path, cls):
         member = inspect.getattr_static(cls, name)
         if name.startswith("_") and not PROTOCOLS.fullmatch(name):
             continue
+        if isinstance(member, functools.cached_property):
+            yield f"{path}.{name}", "exists"
         if isinstance(member, property | functools.cached_property):
             getter = member.fget if isinstance(member, property) else member.func
             yield f"{path}.{name}", text(inspect.signature(getter).return_annotation)

@@ -112,6 +112,6 @@ def _event_of(row: "_native._EventRow") -> Event:
     kind, text, member, members, document = row
     if member:
         return _CLASSES.get(kind, MemberEvent)(kind, text, document, member_of(member))
-    if members:
+    if members is not None:
         return (Gap if kind == "gap" else Snapshot)(kind, text, document, LazyMembers(members))
     return Event(kind, text, document)

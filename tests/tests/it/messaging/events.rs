@@ -1,17 +1,28 @@
 //! `headcount publish` and `headcount subscribe`.
 
-use headcount_tests::{eventually, request};
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
+
+use headcount_tests::{Agent, eventually, request};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::{BINARY, Site, await_members, finish, has_ended, json_lines};
+
+fn await_message(agent: &Agent, publisher: &str) {
+    let path = format!("/v1/state/messages%2F0?member={publisher}");
+    eventually("the first message has arrived", || {
+        request(&agent.http, "HEAD", &path, "").0 == 200
+    });
+}
 
 #[test]
 fn every_subscriber_gets_the_later_messages_of_its_topic_in_order() {
     let site = Site::new();
     let a = site.agent("a", &[], &[]);
     site.run("a", "publish t early").assert(0, "knows no other member");
-    let _b = site.agent("b", &[&a], &[]);
+    let b = site.agent("b", &[&a], &[]);
+    await_message(&b, "a");
     let script = "echo $HEADCOUNT_TOPIC $HEADCOUNT_SENDER >>got; cat >>got; echo . >>got; exit 3";
     let _subscribers = [
         site.listen("text", "a", "subscribe t", ""),
@@ -65,6 +76,31 @@ fn a_restarted_seed_delivers_no_old_message_and_its_clients_reconnect() {
     });
     assert_eq!(["earlier.out", "later.out"].map(|it| site.read(it).matches("old").count()), [1, 0]);
     eventually("the handler is back", || site.run("b", "call q again").stdout == "a: again\n");
+}
+
+#[test]
+fn a_message_that_is_skipped_during_the_start_is_reported() {
+    let site = Site::new();
+    let a = site.agent("a", &[], &[]);
+    let (stopped, _b) = (site.agent("stopped", &[&a], &[]), site.agent("b", &[], &[]));
+    site.run("b", "publish t x").assert(0, "");
+    // The start of the subscription waits for this member.
+    stopped.signal("STOP");
+    let mut stream = UnixStream::connect(site.path("a.sock")).unwrap();
+    stream.write_all(b"GET /v1/topics/t HTTP/1.0\r\n\r\n").unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+    assert!(lines.next().unwrap().contains("200"));
+    site.run("b", &format!("join {}", a.gossip)).assert(0, "");
+    await_message(&a, "b");
+    stopped.signal("CONT");
+
+    // The comments that keep the stream alive bound the wait.
+    let events = lines.take(30).filter_map(|line| Some(line.strip_prefix("data:")?.to_owned()));
+    let expected = [
+        json!({"event": "subscribed", "member": "a"}),
+        json!({"event": "skipped", "member": "b", "count": 1}),
+    ];
+    assert_eq!(json_lines(&events.take(2).collect::<Vec<_>>().join("\n")), expected);
 }
 
 #[test]

@@ -147,14 +147,11 @@ impl Subscription {
                 Published::Missed { .. } => {}
             }
         }
-        // Before the start, the subscriber expects no messages.
-        if self.start_deadline.is_none() {
-            let report = |(member, count): (Name, u64)| TopicEvent::Skipped {
-                member: member.to_string(),
-                count,
-            };
-            self.ready.extend(skipped.into_iter().map(report));
-        }
+        let report = |(member, count): (Name, u64)| TopicEvent::Skipped {
+            member: member.to_string(),
+            count,
+        };
+        self.ready.extend(skipped.into_iter().map(report));
     }
 }
 

@@ -1,8 +1,15 @@
 //! Messages that reach each member once.
 
-use headcount_store::{Error, Published, Subscription};
+use std::time::Duration;
 
-use crate::store::{Changes, Store};
+use headcount_store::{Error, Published, Subscription};
+use headcount_swim::Member;
+use tokio::time::{Instant, sleep};
+
+use crate::store::{Changes, LOOK_INTERVAL, Store, process};
+
+/// The pause between requests for a confirmation doubles up to this, so that they add little to the load of busy peers.
+const CONFIRM_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl Store {
     /// Publishes a message to all members that have subscribed to the topic. Returns immediately. Each member may
@@ -17,10 +24,28 @@ impl Store {
         self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }
 
-    /// For the agent: the revision that has this node's last message, for [`Store::spread`].
+    /// For the agent: waits until one live member that `is_peer` accepts has this node's last message. Returns false
+    /// once there is no such member. The caller bounds the wait. Cancel safe.
     #[doc(hidden)]
-    pub fn message_revision(&self) -> u64 {
-        self.lock().message_revision()
+    pub async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
+        let revision = self.lock().message_revision();
+        let (mut ask_at, mut pause) = (Instant::now(), LOOK_INTERVAL);
+        loop {
+            let mut peers = self.live_peers();
+            peers.retain(&is_peer);
+            if peers.iter().any(|peer| self.lock().has_confirmed(process(peer), revision)) {
+                return true;
+            }
+            if peers.is_empty() || !self.inner.shared.is_running() {
+                return false;
+            }
+            if ask_at <= Instant::now() {
+                self.change_and_send(|store| store.ask_to_confirm(revision));
+                ask_at = Instant::now() + pause;
+                pause = CONFIRM_PAUSE_MAX.min(pause * 2);
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
     }
 
     /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order. If this node has just

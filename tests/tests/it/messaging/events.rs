@@ -104,6 +104,22 @@ fn a_message_that_is_skipped_during_the_start_is_reported() {
 }
 
 #[test]
+fn one_peer_confirms_a_message_and_an_own_session_does_not() {
+    let site = Site::new();
+    let a = site.agent("a", &[], &[]);
+    a.put_session("session", &json!({"ttl": "1h"}));
+    await_members(&a, 2);
+    site.run("a", "publish t x").assert(0, "knows no other member");
+    let peers = ["b", "c"].map(|name| site.agent(name, &[], &[]));
+    for name in ["b", "c"] {
+        site.run(name, &format!("join {}", a.gossip)).assert(0, "");
+    }
+    peers.iter().chain([&a]).for_each(|agent| await_members(agent, 4));
+    peers[0].signal("STOP");
+    site.run("a", "publish t x").assert(0, "a peer has the message");
+}
+
+#[test]
 fn publishing_too_much_or_too_fast_is_refused() {
     let site = Site::new();
     let _agents = ["a", "b"].map(|name| site.agent(name, &[], &[]));

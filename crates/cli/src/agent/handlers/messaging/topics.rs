@@ -12,7 +12,7 @@ use futures_util::stream::unfold;
 use headcount::store::Error;
 use headcount::{Member, Node, Status};
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use super::subscription::Subscription;
@@ -26,9 +26,6 @@ use crate::api::messaging::{self, PublishAnswer, TopicEvent};
 
 /// How long a publisher waits for the first confirmation.
 const CONFIRM_DEADLINE: Duration = Duration::from_secs(3);
-
-/// The first round of requests for a confirmation takes this long, and each further round twice as long as the last.
-const FIRST_ROUND: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
@@ -70,33 +67,15 @@ pub(super) async fn publish(
 }
 
 async fn await_confirmation(node: &Node) -> PublishAnswer {
-    let (revision, deadline) = (node.store().message_revision(), Instant::now() + CONFIRM_DEADLINE);
     // The sessions of this agent end with it.
-    let is_peer = |it: &&Member| {
+    let is_peer = |it: &Member| {
         let is_here = it.name().as_str() == node.name()
             || it.tags().get(SESSION_TAG).is_some_and(|agent| agent == node.name());
         !is_here && it.status() != Status::Left
     };
-    let mut round = FIRST_ROUND;
-    loop {
-        let before = node.members();
-        let unconfirmed = node.store().spread(revision, round).await;
-        let peers: Vec<_> = before.iter().filter(is_peer).collect();
-        // The list has only the members that are live at its end.
-        let confirmed = peers.iter().any(|peer| {
-            let is_live = || node.member(peer.name().as_str()).is_some_and(|it| it.is_live());
-            peer.is_live() && !unconfirmed.contains(peer.name()) && is_live()
-        });
-        let left = deadline.saturating_duration_since(Instant::now());
-        if confirmed || left.is_zero() || !peers.iter().any(|peer| peer.is_live()) {
-            return PublishAnswer { confirmed, peers: peers.len() };
-        }
-        if unconfirmed.is_empty() {
-            // `spread` has returned at once, because the snapshot is about to change.
-            sleep(FIRST_ROUND).await;
-        }
-        round = left.min(round * 2);
-    }
+    let confirmed = timeout(CONFIRM_DEADLINE, node.store().confirm_message(is_peer)).await;
+    let peers = node.members().iter().filter(|it| is_peer(it)).count();
+    PublishAnswer { confirmed: confirmed.unwrap_or(false), peers }
 }
 
 /// Follows the new messages of a topic, as server-sent events. Only on the Unix socket

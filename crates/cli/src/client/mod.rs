@@ -252,15 +252,22 @@ impl Agent {
         };
         match timeout(deadline, exchange).await {
             Ok(Ok(Ok(response))) => Ok((address, response)),
-            Ok(Ok(Err((status, body)))) => Err(refusal(&address, status, &body)),
+            Ok(Ok(Err((status, body)))) => {
+                Err(refusal(&address, status, &body, self.is_socket_only))
+            }
             Ok(Err(error)) => Err(no_answer(&address, &format!("no agent answers: {error}"))),
             Err(_) => Err(too_late(&address, deadline)),
         }
     }
 }
 
-/// An error that the agent itself reports.
-fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestError {
+/// An error that the agent itself reports. `is_messaging` marks the requests of events and queries.
+fn refusal(
+    address: &AgentAddress,
+    status: StatusCode,
+    body: &[u8],
+    is_messaging: bool,
+) -> RequestError {
     let Ok(ErrorAnswer { mut error }) = serde_json::from_slice(body) else {
         let cause = match status {
             StatusCode::FORBIDDEN => {
@@ -277,7 +284,8 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8]) -> RequestEr
         Code::UnknownEntry => {
             Some("pass --lifetime if its writer did, or see `headcount state list`")
         }
-        Code::UnknownPath => Some("the agent runs an older release, so upgrade it"),
+        // Other commands also get this code for an empty name.
+        Code::UnknownPath if is_messaging => Some("the agent runs an older release, so upgrade it"),
         Code::NoAnswer => Some("`headcount members` tells its status"),
         _ => None,
     };

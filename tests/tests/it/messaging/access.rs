@@ -94,3 +94,11 @@ fn the_number_of_streams_is_bounded() {
     streams.pop();
     eventually("there is room", || subscribe().is_some());
 }
+
+#[test]
+fn an_empty_key_is_not_blamed_on_an_older_agent() {
+    let site = Site::new();
+    let _a = site.agent("a", &[], &[]);
+    let refused = finish(site.command("a", "state get", "").arg(""), b"");
+    assert!(refused.code == Some(2) && !refused.stderr.contains("older"), "{}", refused.stderr);
+}

@@ -42,13 +42,19 @@ pub(crate) struct Command {
 /// Kills the command when the time is up, and when this process stops.
 struct Running {
     child: Child,
+    /// An answer is unfinished for as long as a process holds the output, even if the command has exited.
+    is_answering: bool,
     /// Writes the standard input.
     _writer: JoinSet<()>,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.child.kill();
+        if self.is_answering {
+            self.child.kill_all();
+        } else {
+            self.child.kill();
+        }
         if let Some(warning) = self.child.take_survivors().warning() {
             say(&warning);
         }
@@ -143,7 +149,7 @@ impl Command {
             // A command need not read its input.
             writer.spawn(async move { drop(stdin.write_all(&input).await) });
         }
-        Ok(Running { child, _writer: writer })
+        Ok(Running { child, is_answering: false, _writer: writer })
     }
 
     /// Runs the command with these variables and this standard input. Its output goes to the log.
@@ -188,6 +194,7 @@ impl Command {
                 let _ = sender.send(chunk.to_vec());
             }
         })?;
+        running.is_answering = true;
         let read = async {
             let mut output = Vec::new();
             while let Some(chunk) = chunks.recv().await {
@@ -196,6 +203,7 @@ impl Command {
                     return Err(format!("printed more than {bytes_max} bytes"));
                 }
             }
+            running.is_answering = false;
             let exit = running.child.ended().await.map_err(|error| format!("failed: {error}"))?;
             Ok((output, exit))
         };
@@ -212,7 +220,6 @@ impl Command {
                 "was killed at the time limit of the call; use an event for a longer job".to_owned()
             }
         };
-        // The command is unfinished for as long as a process holds its output.
         running.child.kill_all();
         let _ = timeout(EXIT_TIME, running.child.ended()).await;
         Err(format!("{} {failure}", self.name))

@@ -84,6 +84,20 @@ fn a_process_that_keeps_the_answer_open_is_killed() {
 }
 
 #[test]
+fn a_process_that_keeps_the_answer_open_ends_with_the_handler() {
+    let site = Site::new();
+    let _a = site.agent("a", &[], &[]);
+    let mut server = site.listen("server", "a", "serve q", "sleep 600 & echo $$ $! >ids");
+    let _caller = site.spawn("caller", &mut site.command("a", "call q", ""));
+    site.wait_for("ids", "\n");
+    let ids = site.read("ids");
+    let (command, child) = ids.split_once(' ').unwrap();
+    eventually("the command has exited", || has_ended(command));
+    assert_eq!(server.terminate(), Some(0));
+    eventually("the child has ended", || has_ended(child));
+}
+
+#[test]
 fn the_number_and_the_time_of_commands_are_bounded_and_delay_no_other_handler() {
     let site = Site::new();
     // A call has 5 s.

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{MemberId, Record, Status, Time};
 
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 use crate::timers::Timer;
 
 /// This many peers must acknowledge that a node leaves, or all of them in a smaller cluster. With
@@ -167,16 +167,16 @@ fn latest(cx: &Context<'_>, count: usize, matches: impl Fn(&Record<'_>) -> bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::{START, ground, id};
+    use crate::shared::fixture::{START, id, shared_state};
 
     #[test]
     fn leaving_is_done_once_when_enough_peers_have_acknowledged_it() {
-        let mut ground = ground(2);
+        let mut shared = shared_state(2);
         let mut leaving = Leaving::new(1);
-        leaving.ask_for_acks(&mut ground.at(START));
+        leaving.ask_for_acks(&mut shared.at(START));
 
         assert!(!leaving.take_done());
-        leaving.ack(&mut ground.at(START), id(1), START);
+        leaving.ack(&mut shared.at(START), id(1), START);
         assert!(leaving.take_done());
         assert!(!leaving.take_done(), "reported already");
         assert_eq!(leaving.acknowledged(), 1);
@@ -189,11 +189,11 @@ mod tests {
 
     #[test]
     fn a_silent_peer_is_asked_again_and_then_replaced() {
-        let mut ground = ground(100);
+        let mut shared = shared_state(100);
         let mut leaving = Leaving::new(99);
         let round = |_| {
-            leaving.ask_for_acks(&mut ground.at(START));
-            ground.outbox.take().iter().filter_map(|ping| ping.peer).collect()
+            leaving.ask_for_acks(&mut shared.at(START));
+            shared.outbox.take().iter().filter_map(|ping| ping.peer).collect()
         };
         let asked: Vec<BTreeSet<MemberId>> = (0..=ATTEMPTS).map(round).collect();
         let as_at_first: Vec<bool> = asked.iter().map(|peers| *peers == asked[0]).collect();

@@ -105,16 +105,16 @@ mod detector;
 mod engine;
 mod event;
 mod facts;
-mod ground;
 mod leave;
 mod lifecycle;
 mod member;
 mod quorum;
 mod reconnect;
-mod session;
+mod shared;
 mod spread;
 mod stats;
 mod store_news;
+mod stream_protocol;
 mod timers;
 mod transport;
 mod view;
@@ -122,7 +122,7 @@ mod will;
 
 pub use config::electorate::{Electorate, VOTERS_MAX};
 pub use config::{Config, ConfigError, Detector, Exchange};
-pub use detector::facts::Link;
+pub use detector::outputs::Link;
 pub use engine::Engine;
 #[doc(hidden)]
 pub use engine::facts::StoredFacts;

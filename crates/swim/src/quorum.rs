@@ -32,9 +32,9 @@ use rand::RngExt;
 
 use crate::config::electorate::{Electorate, VOTERS_MAX};
 use crate::config::{Config, LOST_TTL};
-use crate::ground::Ground;
-use crate::ground::context::Context;
-use crate::ground::pings::{Ping, Purpose};
+use crate::shared::SharedState;
+use crate::shared::context::Context;
+use crate::shared::pings::{Ping, Purpose};
 
 /// At most this many voters of an expected size. It exceeds the largest expected size, so that an
 /// excess of members is noticed.
@@ -114,32 +114,37 @@ impl VoterLeases {
     }
 
     /// When a voter may need a ping, or the verdict changes by itself.
-    pub(crate) fn next_due(&self, ground: &Ground, count: &QuorumCount, now: Time) -> Option<Time> {
+    pub(crate) fn next_due(
+        &self,
+        shared: &SharedState,
+        count: &QuorumCount,
+        now: Time,
+    ) -> Option<Time> {
         if count.basis == Basis::Learned {
             return None;
         }
-        let own_vote = Some(first_vote_at(ground)).filter(|at| self.own && *at > now);
+        let own_vote = Some(first_vote_at(shared)).filter(|at| self.own && *at > now);
         [self.voters.next_due(), count.ends(now), own_vote].into_iter().flatten().min()
     }
 
     /// Counts the votes that are current at `now`.
-    pub(crate) fn count(&self, ground: &Ground, now: Time) -> QuorumCount {
-        let (of, excess) = self.electorate_size(ground);
-        let basis = ground.config.electorate.basis();
-        let is_member = ground.table.standing() == Standing::Member && !ground.leaving;
+    pub(crate) fn count(&self, shared: &SharedState, now: Time) -> QuorumCount {
+        let (of, excess) = self.electorate_size(shared);
+        let basis = shared.config.electorate.basis();
+        let is_member = shared.table.standing() == Standing::Member && !shared.leaving;
         let own = match basis {
             Basis::Learned => true,
-            _ => self.own && now >= first_vote_at(ground),
+            _ => self.own && now >= first_vote_at(shared),
         };
         // A single voter is a majority without any answers.
-        let isolated = ground.isolated && of > 1;
+        let isolated = shared.isolated && of > 1;
         if !is_member || isolated {
             let heard = usize::from(own && is_member);
             return QuorumCount { excess, heard, ..QuorumCount::lost(basis, of) };
         }
-        let detection_time = ground.config.detection_time;
+        let detection_time = shared.config.detection_time;
         if basis == Basis::Learned {
-            let (live, _) = ground.independent_members();
+            let (live, _) = shared.independent_members();
             let until = Some(now + detection_time);
             return QuorumCount {
                 heard: live,
@@ -164,22 +169,22 @@ impl VoterLeases {
     }
 
     /// The names of voters without a current vote, sorted.
-    pub(crate) fn silent_voters(&self, ground: &Ground, now: Time) -> Vec<String> {
+    pub(crate) fn silent_voters(&self, shared: &SharedState, now: Time) -> Vec<String> {
         let is_current =
-            |vote: Option<Time>| vote.is_some_and(|vote| vote + ground.config.detection_time > now);
+            |vote: Option<Time>| vote.is_some_and(|vote| vote + shared.config.detection_time > now);
         let silent = self.voters.iter().filter(|(_, voter)| !is_current(voter.last_vote));
-        let own = (self.own && now < first_vote_at(ground)).then(|| ground.table.own_id());
+        let own = (self.own && now < first_vote_at(shared)).then(|| shared.table.own_id());
         let mut names: Vec<String> =
-            silent.map(|(id, _)| id).chain(own).map(|id| voter_name(ground, id)).collect();
+            silent.map(|(id, _)| id).chain(own).map(|id| voter_name(shared, id)).collect();
         names.sort_unstable();
         names
     }
 
     /// The number of voters, and the number of members known beyond the expected size.
-    fn electorate_size(&self, ground: &Ground) -> (usize, usize) {
-        match &ground.config.electorate {
+    fn electorate_size(&self, shared: &SharedState) -> (usize, usize) {
+        match &shared.config.electorate {
             Electorate::Learned => {
-                let (live, missing) = ground.independent_members();
+                let (live, missing) = shared.independent_members();
                 (live + missing, 0)
             }
             Electorate::Voters(names) => (names.len(), 0),
@@ -319,19 +324,19 @@ fn is_given_up(cx: &Context<'_>, voter: &Voter) -> bool {
     expected && cx.now.since(voter.last_alive) >= LOST_TTL
 }
 
-fn voter_name(ground: &Ground, id: MemberId) -> String {
-    let listed = match &ground.config.electorate {
+fn voter_name(shared: &SharedState, id: MemberId) -> String {
+    let listed = match &shared.config.electorate {
         Electorate::Voters(names) => names.iter().find(|name| name.id() == id),
         _ => None,
     };
-    let known = || ground.table.get(id).map(|record| record.attributes.name.to_string());
+    let known = || shared.table.get(id).map(|record| record.attributes.name.to_string());
     listed.map(Name::to_string).or_else(known).unwrap_or_else(|| id.to_string())
 }
 
 /// When this process gets its vote: all leases that rest on an earlier process of its name are
 /// over by then.
-fn first_vote_at(ground: &Ground) -> Time {
-    ground.started + ground.config.detection_time
+fn first_vote_at(shared: &SharedState) -> Time {
+    shared.started + shared.config.detection_time
 }
 
 #[cfg(test)]
@@ -341,27 +346,27 @@ mod tests {
     use headcount_wire::Vitals;
 
     use super::*;
-    use crate::ground::fixture::{START, ground, heartbeat, name};
+    use crate::shared::fixture::{START, heartbeat, name, shared_state};
 
     #[test]
     fn a_vote_counts_for_the_detection_time_if_its_voter_was_up_as_long() {
-        let mut ground = ground(3);
-        Arc::make_mut(&mut ground.config).electorate =
+        let mut shared = shared_state(3);
+        Arc::make_mut(&mut shared.config).electorate =
             Electorate::Voters((0..3).map(name).collect());
-        let lease = ground.config.detection_time;
+        let lease = shared.config.detection_time;
         let mut leases = VoterLeases::default();
-        leases.begin(&mut ground.at(START));
-        assert_eq!(leases.silent_voters(&ground, START), ["n0", "n1", "n2"]);
+        leases.begin(&mut shared.at(START));
+        assert_eq!(leases.silent_voters(&shared, START), ["n0", "n1", "n2"]);
 
         let now = START + lease;
-        leases.ask_voters(&mut ground.at(now));
-        assert_eq!(ground.outbox.take().len(), 2);
+        leases.ask_voters(&mut shared.at(now));
+        assert_eq!(shared.outbox.take().len(), 2);
         for (place, uptime) in [(1, lease), (2, lease / 2)] {
             let vitals = Some(Vitals { load: None, uptime, warning: 0 });
-            leases.renew_lease(&ground.at(now), &Heartbeat { vitals, ..heartbeat(place) }, now);
+            leases.renew_lease(&shared.at(now), &Heartbeat { vitals, ..heartbeat(place) }, now);
         }
-        assert_eq!(leases.silent_voters(&ground, now), ["n2"]);
-        assert_eq!(leases.count(&ground, now).lease, Some(now + lease));
-        assert_eq!(leases.silent_voters(&ground, now + lease), ["n1", "n2"]);
+        assert_eq!(leases.silent_voters(&shared, now), ["n2"]);
+        assert_eq!(leases.count(&shared, now).lease, Some(now + lease));
+        assert_eq!(leases.silent_voters(&shared, now + lease), ["n1", "n2"]);
     }
 }

@@ -23,7 +23,7 @@ const SPREAD_FACTOR: u32 = 2;
 const PEERS_IN_CONTACT: usize = 6;
 
 /// What the agent knows in addition to its view.
-pub(super) struct Facts {
+pub(super) struct AgentInfo {
     pub(super) detection_time: Duration,
     pub(super) proven_dead: Vec<String>,
 }
@@ -57,18 +57,18 @@ impl FailOpen {
     pub(super) fn narrow(
         &mut self,
         selection: &mut Selection,
-        facts: &Facts,
+        agent_info: &AgentInfo,
         now: Instant,
     ) -> Exceptions {
         let Selection { view, members, .. } = selection;
         let is_proven = |member: &&MemberView| {
-            facts.proven_dead.contains(&member.name)
+            agent_info.proven_dead.contains(&member.name)
                 || self.proven_dead.get(&member.name) == Some(&member.generation)
         };
         let down = members.values().map(|member| &member.view).filter(|member| is_down(member));
         self.proven_dead =
             down.filter(is_proven).map(|it| (it.name.clone(), it.generation)).collect();
-        let spread_s = (facts.detection_time * SPREAD_FACTOR).as_secs_f64();
+        let spread_s = (agent_info.detection_time * SPREAD_FACTOR).as_secs_f64();
         // Members that are long gone say nothing about the network now.
         members.retain(|name, member| {
             let member = &member.view;
@@ -81,9 +81,9 @@ impl FailOpen {
             !is_down(member) || (!self.proven_dead.contains_key(name) && (is_recent || is_listed))
         });
         let pool: Vec<_> = members.values().map(|member| &member.view).collect();
-        let is_outage = self.holds_for_outage(&pool, facts.detection_time, now);
+        let is_outage = self.holds_for_outage(&pool, agent_info.detection_time, now);
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
-        let may_be_cut_off = may_be_cut_off(view, facts.detection_time);
+        let may_be_cut_off = may_be_cut_off(view, agent_info.detection_time);
 
         let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
         for member in pool {
@@ -107,7 +107,7 @@ impl FailOpen {
             };
             let since = held_since.unwrap_or(now);
             let is_held = match is_silent(member) {
-                true => may_be_cut_off && now < since + facts.detection_time,
+                true => may_be_cut_off && now < since + agent_info.detection_time,
                 false => held_since.is_some() && now < since + HOLD_MAX,
             };
             if is_outage || is_held {
@@ -220,9 +220,9 @@ mod tests {
             let view = View { live: contacts.len() + 1, contacts, ..view(members(false)) };
             let mut selection = selector.select(view, members(true).iter());
             let proven_dead = states().filter(|it| it.1 == 'K').map(|it| it.0.into()).collect();
-            let facts = Facts { detection_time: Duration::from_secs(5), proven_dead };
+            let agent_info = AgentInfo { detection_time: Duration::from_secs(5), proven_dead };
             let now = start + Duration::from_secs(words[0].parse().unwrap());
-            fail_open.narrow(&mut selection, &facts, now);
+            fail_open.narrow(&mut selection, &agent_info, now);
             let listed: String = selection.members.into_keys().collect();
             assert_eq!(listed, words[2].replace('-', ""), "at {step} of {steps}");
         }

@@ -8,7 +8,7 @@ use headcount::view::View;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::fail_open::{Exceptions, Facts, FailOpen};
+use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
@@ -89,10 +89,11 @@ async fn read_views(
         let read = read_view(agent, &selector, &mut views, &needed).await;
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
         let interval = match read.and_then(|read| trust.check(&read.0, begun).map(|()| read)) {
-            Ok((view, facts)) => {
+            Ok((view, agent_info)) => {
                 waiting.clear("the agent answers, and its view can be trusted");
                 let mut selection = selector.select(view, trust.forgotten());
-                let exceptions = facts.map(|facts| fail_open.narrow(&mut selection, &facts, begun));
+                let exceptions = agent_info
+                    .map(|agent_info| fail_open.narrow(&mut selection, &agent_info, begun));
                 let exceptions = exceptions.unwrap_or_default();
                 report_addresses(&mut addresses, &selection.without_address);
                 report_exceptions(&mut holding, &mut failing, &exceptions);
@@ -115,7 +116,7 @@ async fn read_view(
     selector: &Selector,
     views: &mut RecentViews,
     needed: &BTreeSet<String>,
-) -> Result<(View, Option<Facts>), Failure> {
+) -> Result<(View, Option<AgentInfo>), Failure> {
     let view = match selector.filter.has_status() && selector.filter.admits_down() {
         true => agent.get("/v1/view").await?,
         false => views.read(agent, needed).await?,
@@ -128,7 +129,7 @@ async fn read_view(
     // Agents of earlier releases report no proofs, so all their failures count as silence.
     let path = format!("/v1/proven-dead?{}", views.query());
     let proven_dead = agent.get_if_known(&path).await?.unwrap_or_default();
-    Ok((view, Some(Facts { detection_time, proven_dead })))
+    Ok((view, Some(AgentInfo { detection_time, proven_dead })))
 }
 
 /// Returns whether the selection has changed.

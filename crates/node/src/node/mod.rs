@@ -23,7 +23,7 @@ use crate::error::NodeError;
 use crate::history::SharedHistory;
 use crate::join::{JoinReport, join};
 use crate::listing::Listing;
-use crate::problem::diagnosis::Facts;
+use crate::problem::diagnosis::Diagnosis;
 use crate::problem::{Problem, ProblemReporter};
 use crate::quorum::Quorum;
 use crate::rpc::client::{Delivery, Requester};
@@ -265,7 +265,7 @@ impl Node {
     pub(crate) fn problems_of(&self, listing: &Listing) -> Vec<Problem> {
         let Inner { name, shared, .. } = &*self.inner;
         let ban = self.bans().into_iter().find(|ban| ban.name == *name);
-        let facts = Facts {
+        let diagnosis = Diagnosis {
             name,
             tcp_only: self.inner.tcp_only,
             condition: self.condition(),
@@ -279,7 +279,7 @@ impl Node {
             rejoins_at: shared.report.load().rejoins_at,
             now: self.now(),
         };
-        facts.problems()
+        diagnosis.problems()
     }
 
     /// Lets the application add a problem of its own to [`Node::problems`].

@@ -34,7 +34,7 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
 }
 
 /// What a node knows when it is asked for its problems.
-pub(crate) struct Facts<'a> {
+pub(crate) struct Diagnosis<'a> {
     pub(crate) name: &'a Name,
     pub(crate) tcp_only: bool,
     pub(crate) condition: Condition,
@@ -54,7 +54,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) now: Time,
 }
 
-impl Facts<'_> {
+impl Diagnosis<'_> {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         problems.extend(self.of_process());
@@ -422,7 +422,7 @@ mod tests {
         let ban = Some((u64::MAX, "too slow".to_owned()));
         let (listing, now) = (&Listing::new(members.clone(), Default::default()), Time::ZERO);
         let (reported, parts, quorum) = (&[][..], &[][..], None);
-        Facts {
+        Diagnosis {
             reported,
             parts,
             quorum,

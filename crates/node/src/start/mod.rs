@@ -76,10 +76,10 @@ impl Builder {
         let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
         let cluster = text::escape_controls(&self.cluster);
         let span = tracing::info_span!("headcount", %cluster, node = %name);
-        let facts = prepare::TransportFacts::of(&transport);
+        let transport_info = prepare::TransportInfo::of(&transport);
         // Boxed, so that the caller's future stays small.
         let prepared =
-            Box::pin(self.prepare(name, facts, process)).instrument(span.clone()).await?;
+            Box::pin(self.prepare(name, transport_info, process)).instrument(span.clone()).await?;
         Ok(span.in_scope(|| prepared.launch(transport, thread)))
     }
 

@@ -24,15 +24,15 @@ const STORE_BYTES_MAX: usize = 16 << 20;
 
 /// What the settings depend on, of any transport.
 #[derive(Clone, Copy)]
-pub(super) struct TransportFacts {
+pub(super) struct TransportInfo {
     bound: SocketAddr,
     is_encrypted: bool,
     datagram_max: usize,
 }
 
-impl TransportFacts {
-    pub(super) fn of(transport: &impl Transport) -> TransportFacts {
-        TransportFacts {
+impl TransportInfo {
+    pub(super) fn of(transport: &impl Transport) -> TransportInfo {
+        TransportInfo {
             bound: transport.local(),
             is_encrypted: transport.is_encrypted(),
             datagram_max: transport.datagram_max(),
@@ -66,7 +66,7 @@ impl Builder {
     pub(super) async fn prepare(
         mut self,
         name: Name,
-        transport: TransportFacts,
+        transport: TransportInfo,
         process: NewProcess,
     ) -> Result<Prepared, NodeError> {
         if let Some(voters) = self.voters.take() {
@@ -136,7 +136,7 @@ impl Builder {
     }
 
     /// Leaves room for encryption in each datagram, unless the transport encrypts.
-    fn fit_to(&mut self, transport: TransportFacts, keys: &KeyList) -> Result<(), NodeError> {
+    fn fit_to(&mut self, transport: TransportInfo, keys: &KeyList) -> Result<(), NodeError> {
         let budget = &mut self.config.datagram_budget;
         *budget = transport.datagram_max.min(*budget);
         if transport.is_encrypted {

@@ -10,8 +10,8 @@ use headcount_state::{ChangeKind, MemberId, Time};
 
 use super::observers::timing::Timing;
 use crate::detector::FailureDetector;
-use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, MemberChange};
+use crate::shared::context::Context;
 use crate::timers::Timers;
 
 /// The latest pings by which a node judges its own links.

@@ -8,8 +8,8 @@ use headcount_wire::{Heartbeat, Hello};
 use crate::detector::link::DatagramPath;
 use crate::detector::observers::backoff::Backoff;
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
 use crate::lifecycle::LifeCycle;
+use crate::shared::context::Context;
 
 impl FailureDetector {
     /// A frame has arrived. The context still has the silence before it.

@@ -6,7 +6,7 @@
 //!                                       └──── member_changed ───────┘
 //! ```
 //! The detector owns its state. It reads the rest of the engine through a [`Context`] and changes no
-//! member itself. `inputs.rs` has what the engine tells it, and `facts.rs` what the engine may read.
+//! member itself. `inputs.rs` has what the engine tells it, and `outputs.rs` what the engine may read.
 //!
 //! | question | answer |
 //! |---|---|
@@ -23,12 +23,12 @@
 //! | all | `suspicion.rs`, `local_health.rs`, `verification.rs`, `reach.rs`, `name_conflict.rs` |
 
 mod condition;
-pub(crate) mod facts;
 mod inputs;
 pub(crate) mod link;
 mod local_health;
 mod name_conflict;
 pub(crate) mod observers;
+pub(crate) mod outputs;
 mod port;
 mod probe;
 mod reach;
@@ -45,9 +45,9 @@ use headcount_state::{ChangeKind, Evidence, Life, MemberId, Reason, Status, Time
 use headcount_wire::Finding;
 
 use crate::config::Config;
-use crate::ground::context::Context;
-use crate::ground::pings::{Ack, Ping, Purpose};
 use crate::lifecycle::{MemberChange, life_cycle_of};
+use crate::shared::context::Context;
+use crate::shared::pings::{Ack, Ping, Purpose};
 use condition::{Condition, OwnHistory};
 use local_health::LocalHealth;
 use name_conflict::NameConflict;

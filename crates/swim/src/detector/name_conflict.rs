@@ -15,8 +15,8 @@ use headcount_state::{Standing, Time};
 
 use super::suspicion::SuspicionTimeout;
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 
 /// A newcomer takes its name if the owner has not answered for this many periods.
 const NEWCOMER_PERIODS: u32 = 3;

@@ -19,10 +19,10 @@ use headcount_wire::{Body, Target};
 use crate::config::{self, Config};
 use crate::detector::FailureDetector;
 use crate::detector::link::Answer;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
-use crate::ground::pings::{Ack, Ping, Purpose, Via};
 use crate::lifecycle::{LifeCycle, MemberChange};
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
+use crate::shared::pings::{Ack, Ping, Purpose, Via};
 use crate::timers::Timer;
 
 /// At most this many suspects are kept from being relays. With more, the fault is probably here.

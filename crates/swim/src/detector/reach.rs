@@ -24,8 +24,8 @@ use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 use super::observers::timing::{OWN_LOSS_MAX, RECHECKS_PER_PERIOD};
 use super::record::{MemberRecord, Records, Silence};
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, Size};
+use crate::shared::context::Context;
 
 /// The most members whose reports are kept.
 pub(crate) const REPORTERS_MAX: usize = 1_024;

@@ -19,8 +19,8 @@ use headcount_state::{Claim, DelayMap, MemberId, Status, Time, Version};
 
 use crate::config::{self, Config};
 use crate::detector::FailureDetector;
-use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, Size};
+use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
 
 /// How long a suspicion lasts, by the configuration and the size of the cluster.

@@ -7,12 +7,12 @@ use headcount_wire::{Body, Finding, Target};
 
 use super::observers::investigation::Opinion;
 use super::{Conclusion, FailureDetector};
-use crate::ground::Ground;
-use crate::ground::context::Context;
-use crate::ground::fixture::{START, claim, ground, id, life};
-use crate::ground::outbox::Outgoing;
-use crate::ground::pings::{Ack, Ping, Purpose, Via};
 use crate::lifecycle::{LifeCycle, MemberChange};
+use crate::shared::SharedState;
+use crate::shared::context::Context;
+use crate::shared::fixture::{START, claim, id, life, shared_state};
+use crate::shared::outbox::Outgoing;
+use crate::shared::pings::{Ack, Ping, Purpose, Via};
 
 const SEC: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ const SUBJECT: usize = 1;
 /// The detector of member 0 in a small cluster, with everything that its context needs.
 struct Cluster {
     now: Time,
-    ground: Ground,
+    shared: SharedState,
     detector: FailureDetector,
     /// Whether the subject answers a ping.
     acks: fn(&Ping) -> bool,
@@ -39,11 +39,11 @@ fn opinion(finding: Finding, refused: bool) -> Opinion {
 impl Cluster {
     /// Nobody hears the subject any more, and the others confirm that.
     fn new(members: usize) -> Cluster {
-        let ground = ground(members);
+        let shared = shared_state(members);
         Cluster {
             now: START,
-            detector: FailureDetector::new(&ground.config, START),
-            ground,
+            detector: FailureDetector::new(&shared.config, START),
+            shared,
             acks: |_| false,
             opinion: opinion(Finding::Confirm, false),
             claims: Vec::new(),
@@ -52,8 +52,8 @@ impl Cluster {
 
     /// Lets the detector work, then applies its claims and answers what it sent.
     fn detect<R>(&mut self, work: impl FnOnce(&mut FailureDetector, &mut Context<'_>) -> R) -> R {
-        self.ground.last_heard = self.now;
-        let result = work(&mut self.detector, &mut self.ground.at(self.now));
+        self.shared.last_heard = self.now;
+        let result = work(&mut self.detector, &mut self.shared.at(self.now));
         for conclusion in self.detector.take_conclusions() {
             if let Conclusion::Claim(update) = conclusion {
                 let reason = update.evidence.map(|evidence| evidence.reason);
@@ -61,7 +61,7 @@ impl Cluster {
                 self.hear_claim(&update);
             }
         }
-        for outgoing in self.ground.outbox.take() {
+        for outgoing in self.shared.outbox.take() {
             self.answer(outgoing);
         }
         result
@@ -69,7 +69,7 @@ impl Cluster {
 
     /// A claim changes the table.
     fn hear_claim(&mut self, update: &Update) {
-        let merged = self.ground.table.merge(self.now, update, Trust::Accept);
+        let merged = self.shared.table.merge(self.now, update, Trust::Accept);
         let Outcome::Changed(Change { id, kind }) = merged.outcome else { return };
         let change = MemberChange {
             now: self.now,
@@ -80,8 +80,8 @@ impl Cluster {
             accuser: update.accuser,
             evidence: update.evidence,
             heard: None,
-            live: self.ground.table.live_len(),
-            detection_time: self.ground.config.detection_time,
+            live: self.shared.table.live_len(),
+            detection_time: self.shared.config.detection_time,
         };
         self.detector.records.member_changed(&change);
         self.detect(|detector, cx| detector.follow_change(cx, &change));
@@ -93,11 +93,11 @@ impl Cluster {
             Body::Ping { nonce, .. } => {
                 let responder = Target::of(from, life(SUBJECT));
                 let ack = Ack { nonce, responder, not_me: false, via: Via::Datagram(outgoing.to) };
-                let ping = self.ground.pings.answered(&ack).expect("it was just sent");
+                let ping = self.shared.pings.answered(&ack).expect("it was just sent");
                 if (self.acks)(&ping) {
                     self.detect(|detector, cx| detector.ping_acked(cx, &ping, &ack));
                 } else {
-                    self.ground.pings.insert(nonce, ping);
+                    self.shared.pings.insert(nonce, ping);
                 }
             }
             Body::Query { nonce, .. } => {
@@ -112,12 +112,12 @@ impl Cluster {
     fn run_until(&mut self, end: Time) {
         let due = |it: &Cluster| {
             let FailureDetector { records, link_tests, .. } = &it.detector;
-            let parts: [&dyn LifeCycle; 3] = [&it.ground.pings, records, link_tests];
+            let parts: [&dyn LifeCycle; 3] = [&it.shared.pings, records, link_tests];
             parts.into_iter().filter_map(|part| part.due()).min()
         };
         while let Some(due) = due(self).filter(|due| *due <= end) {
             self.now = due.max(self.now);
-            while let Some((nonce, ping)) = self.ground.pings.pop_late(self.now) {
+            while let Some((nonce, ping)) = self.shared.pings.pop_late(self.now) {
                 self.detect(|detector, cx| detector.ping_late(cx, nonce, &ping));
             }
             while self.detect(FailureDetector::next_inquiry_due) {}
@@ -181,7 +181,7 @@ fn two_members_that_see_the_port_refuse_fail_it_at_once() {
         cluster.detector.records.entry(id(SUBJECT)).link.port.answered();
         cluster.opinion = opinion(Finding::Confirm, others_refused);
         cluster.detect(|detector, cx| detector.ping_by_stream(cx, id(SUBJECT), Purpose::Evidence));
-        let nonce = cluster.ground.pings.nonces().next().expect("the stream's ping");
+        let nonce = cluster.shared.pings.nonces().next().expect("the stream's ping");
         cluster.detect(|detector, cx| detector.stream_refused(cx, nonce));
         cluster.run_until(START + SEC);
         assert_eq!(cluster.verdicts(), expected);
@@ -210,8 +210,8 @@ fn a_member_is_failed_if_another_process_answers_in_its_place_unless_it_has_move
         let mut cluster = Cluster::new(9);
         cluster.opinion = opinion(finding, false);
         cluster.ping_subject();
-        let nonce = cluster.ground.pings.nonces().next().expect("the ping");
-        let ping = cluster.ground.pings.take(nonce).expect("it is pending");
+        let nonce = cluster.shared.pings.nonces().next().expect("the ping");
+        let ping = cluster.shared.pings.take(nonce).expect("it is pending");
         cluster.detect(|detector, cx| detector.replaced(cx, &ping));
         if moves {
             cluster.detector.member_moved(id(SUBJECT));
@@ -250,8 +250,8 @@ fn an_ack_ends_the_investigation() {
 fn a_process_that_stands_aside_counts_as_silent_and_not_as_replaced() {
     let mut cluster = Cluster::new(9);
     cluster.ping_subject();
-    let nonce = cluster.ground.pings.nonces().next().expect("the ping");
-    let ping = cluster.ground.pings.take(nonce).expect("it is pending");
+    let nonce = cluster.shared.pings.nonces().next().expect("the ping");
+    let ping = cluster.shared.pings.take(nonce).expect("it is pending");
     let via = Via::Datagram(ping.address);
     let ack = Ack { nonce, responder: ping.target(), not_me: true, via };
     cluster.detect(|detector, cx| detector.ping_acked(cx, &ping, &ack));

@@ -22,8 +22,8 @@ use headcount_state::{MemberId, Reason, Record, Status, Time, Trust, Update};
 
 use super::record::Inquiry;
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
-use crate::ground::pings::{Purpose, Via};
+use crate::shared::context::Context;
+use crate::shared::pings::{Purpose, Via};
 
 /// The most pings of a verification, one a period.
 const PINGS: u32 = 3;
@@ -223,7 +223,7 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::claim;
+    use crate::shared::fixture::claim;
 
     #[test]
     fn a_verification_takes_three_periods_unless_it_is_brief_or_the_port_refuses() {

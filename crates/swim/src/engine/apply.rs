@@ -77,7 +77,7 @@ impl Engine {
             }
             Conclusion::Report(unreachable) => self.report_unreachable(now, unreachable),
             Conclusion::BackOff { claim, reason, wait } => {
-                if self.ground.table.back_off(now, &claim) {
+                if self.shared.table.back_off(now, &claim) {
                     self.detect(now, |detector, cx| detector.begin_backoff(cx, reason, wait));
                     self.events.push_back(Event::BackingOff { reason, wait });
                 }
@@ -88,11 +88,11 @@ impl Engine {
                 drop(self.set_own(now, OwnAttributes::Serving(self.serving)))
             }
             Conclusion::NotReached => {
-                let address = self.ground.table.own_attributes().address;
+                let address = self.shared.table.own_attributes().address;
                 self.events.push_back(Event::NotReached { address });
             }
             Conclusion::NameIsFree => {
-                if let Some(change) = self.ground.table.take_name(now) {
+                if let Some(change) = self.shared.table.take_name(now) {
                     self.own_changed(now, change);
                 }
             }
@@ -103,7 +103,7 @@ impl Engine {
     fn report_unreachable(&mut self, now: Time, unreachable: Vec<MemberId>) {
         // If the application's tags leave no room for it, nothing is reported.
         if self.set_own(now, OwnAttributes::Unreachable(unreachable)).is_ok() {
-            let own = self.ground.table.own_id();
+            let own = self.shared.table.own_id();
             self.detect(now, |detector, cx| detector.follow_report(cx, own));
         }
     }
@@ -111,7 +111,7 @@ impl Engine {
     /// Ends a rejoin back-off, if there is one.
     pub(super) fn rejoin(&mut self, now: Time) {
         self.detector.end_backoff();
-        if let Some(change) = self.ground.table.end_backoff(now) {
+        if let Some(change) = self.shared.table.end_backoff(now) {
             self.own_changed(now, change);
         }
     }
@@ -124,11 +124,11 @@ impl Engine {
         trust: Trust,
     ) -> Option<MemberId> {
         let id = update.claim.id;
-        let (is_banned, own) = (self.facts.settings.is_banned(id), self.ground.table.own_id());
+        let (is_banned, own) = (self.facts.settings.is_banned(id), self.shared.table.own_id());
         if update.claim.status() == Status::Evicted && !is_banned {
             // Only an operator evicts members, and nobody has told this node.
-            self.ground.stats.claims_refused += 1;
-            if id == own && update.claim.life() == self.ground.table.own_life() {
+            self.shared.stats.claims_refused += 1;
+            if id == own && update.claim.life() == self.shared.table.own_life() {
                 self.facts.settings.expect_own_ban(now);
             }
             return None;
@@ -150,18 +150,18 @@ impl Engine {
 
     /// Merges a claim that has passed all checks, and does what follows from the outcome.
     fn merge(&mut self, now: Time, update: &Update, trust: Trust) -> Option<MemberId> {
-        let (id, own_life) = (update.claim.id, self.ground.table.own_life());
+        let (id, own_life) = (update.claim.id, self.shared.table.own_life());
         let predecessor = self.live_predecessor(&update.claim);
-        let before = self.ground.table.get(id).map(|it| (it.attributes.address, it.since));
-        let merged = self.ground.table.merge(now, update, trust);
+        let before = self.shared.table.get(id).map(|it| (it.attributes.address, it.since));
+        let merged = self.shared.table.merge(now, update, trust);
         if let Some((address, since)) = before {
             self.follow_record(now, id, address, since, merged);
         }
         if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))
-            && let Some(record) = self.ground.table.get(id)
+            && let Some(record) = self.shared.table.get(id)
         {
-            self.ground.session_count.note(id, record.attributes);
-            self.view.replacements.record_changed(&self.ground.config, record);
+            self.shared.session_count.note(id, record.attributes);
+            self.view.replacements.record_changed(&self.shared.config, record);
         }
         let mut behind = None;
         match merged.outcome {
@@ -177,13 +177,13 @@ impl Engine {
             Outcome::Own(change) => {
                 let accused = matches!(update.claim.status(), Status::Suspect | Status::Failed);
                 if accused && update.claim.life() == own_life {
-                    self.ground.stats.refutations += 1;
+                    self.shared.stats.refutations += 1;
                     self.detector.refuted_accusation(now);
                 }
                 self.own_changed(now, change);
             }
-            Outcome::Refused(_) => self.ground.stats.claims_refused += 1,
-            Outcome::Buried => self.leases.stranger_buried(&mut self.ground.at(now), update),
+            Outcome::Refused(_) => self.shared.stats.claims_refused += 1,
+            Outcome::Buried => self.leases.stranger_buried(&mut self.shared.at(now), update),
             Outcome::Outdated | Outcome::NeedsAttributes => {}
         }
         if merged.attributes_outdated {
@@ -226,7 +226,7 @@ impl Engine {
             _ => {}
         }
         if merged.attributes_changed
-            && self.ground.table.peer_address(id).is_some_and(|to| to != address)
+            && self.shared.table.peer_address(id).is_some_and(|to| to != address)
         {
             self.detect(now, |detector, _| detector.member_moved(id));
         }
@@ -235,14 +235,14 @@ impl Engine {
     /// The address of the process whose name the claim takes over, if that process is live here.
     fn live_predecessor(&self, claim: &Claim) -> Option<SocketAddr> {
         let over = claim.over.filter(|over| claim.is_live() && *over != claim.life().instance)?;
-        let record = self.ground.table.get(claim.id).filter(|record| record.is_live())?;
+        let record = self.shared.table.get(claim.id).filter(|record| record.is_live())?;
         (record.claim.life().instance == over).then_some(record.attributes.address)
     }
 
     /// Another member sent a claim that this node holds already.
     fn known_claim(&mut self, now: Time, update: &Update) {
         let id = update.claim.id;
-        self.spread.copy_received(&self.ground.at(now), id);
+        self.spread.copy_received(&self.shared.at(now), id);
         // Another accusation is gossiped while it still shortens the suspicion.
         if update.claim.status() == Status::Suspect
             && let Some(accuser) = update.accuser
@@ -256,10 +256,10 @@ impl Engine {
         let Change { id, kind } = change;
         let joined =
             matches!(kind, ChangeKind::Joined | ChangeKind::Recovered | ChangeKind::Restarted);
-        let exchanged = joined && self.spread.count_new_member(&mut self.ground.at(now));
-        let Some(record) = self.ground.table.get(id) else { return };
+        let exchanged = joined && self.spread.count_new_member(&mut self.shared.at(now));
+        let Some(record) = self.shared.table.get(id) else { return };
         let Record { claim, since, accuser, evidence, .. } = record;
-        let heard = self.ground.heartbeats.get(id).map(|heartbeat| heartbeat.at);
+        let heard = self.shared.heartbeats.get(id).map(|heartbeat| heartbeat.at);
         self.update_peers(now, claim);
         let change = MemberChange {
             now,
@@ -270,8 +270,8 @@ impl Engine {
             accuser,
             evidence,
             heard,
-            live: self.ground.table.live_len(),
-            detection_time: self.ground.config.detection_time,
+            live: self.shared.table.live_len(),
+            detection_time: self.shared.config.detection_time,
         };
         self.member_changed(&change);
         let was_verified = self.detect(now, |detector, cx| detector.follow_change(cx, &change));
@@ -299,21 +299,21 @@ impl Engine {
     /// This node's own record changed after a claim about it.
     pub(super) fn own_changed(&mut self, now: Time, change: OwnChange) {
         if change == OwnChange::Returned
-            && self.facts.settings.is_banned(self.ground.table.own_id())
+            && self.facts.settings.is_banned(self.shared.table.own_id())
         {
             // The table ends an eviction together with its record. The ban lasts longer.
             return self.enforce_bans(now);
         }
         if !matches!(change, OwnChange::Refuted | OwnChange::NewGeneration) {
-            self.view.renewals.forget(self.ground.table.own_id());
+            self.view.renewals.forget(self.shared.table.own_id());
         }
         self.detector.end_backoff();
-        self.ground.own = Target::of(self.ground.table.own_id(), self.ground.table.own_life());
+        self.shared.own = Target::of(self.shared.table.own_id(), self.shared.table.own_life());
         match change {
             OwnChange::Displaced { .. } | OwnChange::Evicted => {
                 self.detect(now, |detector, cx| detector.stop_judging(cx));
             }
-            OwnChange::Returned if self.ground.leaving => self.ground.table.leave(now),
+            OwnChange::Returned if self.shared.leaving => self.shared.table.leave(now),
             OwnChange::Returned => self.detect(now, |detector, cx| detector.resume_judging(cx)),
             OwnChange::Refuted | OwnChange::NewGeneration => {}
         }
@@ -323,11 +323,11 @@ impl Engine {
             OwnChange::Returned => Some(Event::Returned),
             OwnChange::Evicted => Some(Event::Evicted),
         });
-        if self.ground.table.is_member() || self.ground.leaving {
-            self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
+        if self.shared.table.is_member() || self.shared.leaving {
+            self.broadcast(now, self.shared.table.own_id(), Priority::Urgent);
         }
         self.follow_wills(now);
-        if matches!(change, OwnChange::Displaced { .. }) && self.ground.peers.is_empty() {
+        if matches!(change, OwnChange::Displaced { .. }) && self.shared.peers.is_empty() {
             self.detect(now, FailureDetector::begin_name_check);
         }
     }
@@ -335,13 +335,13 @@ impl Engine {
     /// Keeps the peers for gossip and probes in step with the live members.
     pub(super) fn update_peers(&mut self, now: Time, claim: Claim) {
         let id = claim.id;
-        if id == self.ground.table.own_id() {
+        if id == self.shared.table.own_id() {
             return;
         }
         if claim.is_live() {
             self.met_others = true;
-            self.ground.peers.insert(id, &mut self.ground.rng);
-            self.spread.peer_added(&mut self.ground.at(now));
+            self.shared.peers.insert(id, &mut self.shared.rng);
+            self.spread.peer_added(&mut self.shared.at(now));
         } else {
             LifeCycle::forget(self, id);
         }
@@ -349,7 +349,7 @@ impl Engine {
 
     /// Gossips the latest claim about `id`.
     pub(super) fn broadcast(&mut self, now: Time, id: MemberId, priority: Priority) {
-        self.spread.broadcast(&mut self.ground.at(now), id, priority);
+        self.spread.broadcast(&mut self.shared.at(now), id, priority);
     }
 }
 

@@ -16,15 +16,15 @@ impl Engine {
     /// this node itself is ignored. A configured seed counts as contacted if it is among the
     /// members.
     pub fn bootstrap_with<'a>(&mut self, now: Time, updates: impl IntoIterator<Item = &'a Update>) {
-        let own = self.ground.table.own_id();
+        let own = self.shared.table.own_id();
         let updates = updates.into_iter();
         let (at_least, _) = updates.size_hint();
-        self.ground.table.reserve(at_least.min(self.ground.config.limits.records));
-        self.ground.peers.reserve(at_least.min(self.ground.config.limits.records));
+        self.shared.table.reserve(at_least.min(self.shared.config.limits.records));
+        self.shared.peers.reserve(at_least.min(self.shared.config.limits.records));
         for update in updates.filter(|update| update.claim.id != own) {
-            let merged = self.ground.table.merge(now, update, Trust::Accept);
+            let merged = self.shared.table.merge(now, update, Trust::Accept);
             let Outcome::Changed(change) = merged.outcome else { continue };
-            let Some(record) = self.ground.table.get(change.id) else { continue };
+            let Some(record) = self.shared.table.get(change.id) else { continue };
             let (claim, address) = (record.claim, record.attributes.address);
             self.update_peers(now, claim);
             self.reconnect.seed_answered(address, change.id);
@@ -38,13 +38,13 @@ impl Engine {
     /// with the same configuration and driver. Much cheaper than [`Engine::bootstrap_with`]. Seeds
     /// that `other` has contacted count as contacted.
     pub fn bootstrap_from(&mut self, now: Time, other: &Engine) {
-        let own = self.ground.table.own_id();
-        self.ground.table.bootstrap_from(now, &other.ground.table);
-        self.ground.peers = Peers::copied_for(&other.ground.peers, own, &mut self.ground.rng);
+        let own = self.shared.table.own_id();
+        self.shared.table.bootstrap_from(now, &other.shared.table);
+        self.shared.peers = Peers::copied_for(&other.shared.peers, own, &mut self.shared.rng);
         self.detect(now, FailureDetector::resume_judging);
         self.facts.set_established(now);
         let answered = other.reconnect.answered();
-        let other = (other.ground.table.own_attributes().address, other.ground.table.own_id());
+        let other = (other.shared.table.own_attributes().address, other.shared.table.own_id());
         for (address, member) in answered.chain([other]) {
             self.reconnect.seed_answered(address, member);
         }
@@ -64,7 +64,7 @@ impl Engine {
         lives: impl IntoIterator<Item = (MemberId, Life)>,
     ) {
         for (id, life) in lives {
-            self.ground.table.remember_ended(now, id, life);
+            self.shared.table.remember_ended(now, id, life);
         }
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::engine::own::Identity;
-    use crate::ground::context::own_record;
+    use crate::shared::context::own_record;
 
     const MEMBERS: u64 = 10_000;
 
@@ -135,23 +135,23 @@ mod tests {
         let mut listed = Engine::new(config(), identity(1_000), 1, Time::ZERO).unwrap();
         let mut copied = Engine::new(config(), identity(1_000), 1, Time::ZERO).unwrap();
         let own = source
-            .ground
+            .shared
             .table
-            .get(source.ground.table.own_id())
+            .get(source.shared.table.own_id())
             .map(|record| record.update(Time::ZERO));
-        copied.set_seeds(vec![source.ground.table.own_attributes().address]);
+        copied.set_seeds(vec![source.shared.table.own_attributes().address]);
         listed.bootstrap_with(Time::ZERO, all.iter().chain(&own));
         copied.bootstrap_from(Time::ZERO, &source);
-        assert_eq!(copied.ground.table.version_vector(), listed.ground.table.version_vector());
-        assert_eq!(copied.ground.table.summary(), listed.ground.table.summary());
-        assert!(copied.ground.peers.iter().eq(listed.ground.peers.iter()));
+        assert_eq!(copied.shared.table.version_vector(), listed.shared.table.version_vector());
+        assert_eq!(copied.shared.table.summary(), listed.shared.table.summary());
+        assert!(copied.shared.peers.iter().eq(listed.shared.peers.iter()));
         assert_eq!((copied.detector.suspects(), listed.detector.suspects()), (1, 1));
         assert_eq!(
             copied.reconnect.answered().next().map(|(_, member)| member),
-            Some(source.ground.table.own_id())
+            Some(source.shared.table.own_id())
         );
         let record =
-            own_record(&copied.ground.table).map(|record| (record.claim.life(), record.attributes));
+            own_record(&copied.shared.table).map(|record| (record.claim.life(), record.attributes));
         assert!(record.is_some_and(|(l, a)| l == life && a.name == name && a.address == address));
     }
 
@@ -162,7 +162,7 @@ mod tests {
         let all: Vec<Update> = (0..MEMBERS).map(member).collect();
         let mut engine = engine();
         engine.bootstrap_with(Time::ZERO, &all);
-        assert_eq!(engine.ground.table.len() as u64, MEMBERS + 1);
+        assert_eq!(engine.shared.table.len() as u64, MEMBERS + 1);
         let bytes_per_member = |engine: &Engine| engine.heap_bytes() as f64 / MEMBERS as f64;
         assert!(
             bytes_per_member(&engine) < 68.0,
@@ -187,7 +187,7 @@ mod tests {
             let failed = update.claim.with_status(Status::Failed);
             engine.apply_with(Time::ZERO, &Update::claim(failed), Trust::Accept);
         }
-        assert_eq!(engine.ground.table.occupancy().tombstones as u64, MEMBERS / 10);
+        assert_eq!(engine.shared.table.occupancy().tombstones as u64, MEMBERS / 10);
         assert!(
             bytes_per_member(&engine) < 105.0,
             "{} bytes with failed members",

@@ -24,17 +24,17 @@ impl Engine {
     /// The next timer that fires although sends block. `None` if they do not block.
     pub(super) fn next_without_sends(&self) -> Option<Option<(Time, Timer)>> {
         let gossip_waits = self.calibration.sends_block?;
-        let probing = self.ground.pings.probe_runs();
+        let probing = self.shared.pings.probe_runs();
         let timers =
             [(Timer::Suspicion, true), (Timer::Period, !probing), (Timer::Gossip, !gossip_waits)];
         let running = timers.into_iter().filter(|(_, runs)| *runs);
-        let due = running.filter_map(|(timer, _)| Some((self.ground.timers.get(timer)?, timer)));
+        let due = running.filter_map(|(timer, _)| Some((self.shared.timers.get(timer)?, timer)));
         Some(due.min_by_key(|(at, _)| *at))
     }
 
     /// A timer fires although sends block.
     pub(super) fn fired_without_sends(&mut self, timer: Timer) {
-        self.ground.timers.set(timer, None);
+        self.shared.timers.set(timer, None);
         if timer == Timer::Gossip {
             self.calibration.sends_block = Some(true);
         }

@@ -11,8 +11,8 @@ use crate::facts::members::Scope;
 use crate::facts::older;
 use crate::facts::settings::epoch_of;
 use crate::facts::source::FactsSource;
-use crate::ground::hosts::{foreign_agent_of, is_other_host, is_session, other_hosts};
-use crate::ground::streams::Role;
+use crate::shared::hosts::{foreign_agent_of, is_other_host, is_session, other_hosts};
+use crate::shared::streams::Role;
 
 /// The facts of a state file.
 #[doc(hidden)]
@@ -114,7 +114,7 @@ impl Engine {
         introduced: Option<&Attributes>,
         is_established: bool,
     ) {
-        let table = &self.ground.table;
+        let table = &self.shared.table;
         let attributes = introduced.or_else(|| Some(&**table.get(peer)?.attributes));
         if !attributes.is_some_and(|attributes| is_other_host(table, attributes)) {
             return;
@@ -164,8 +164,8 @@ impl Engine {
         if !is_ahead && hash == 0 && !self.facts.source.is_surpassed_by(now, heartbeat) {
             return;
         }
-        let Some(address) = self.ground.table.peer_address(peer) else { return };
-        let is_older = older::is_older(&self.ground.table, peer);
+        let Some(address) = self.shared.table.peer_address(peer) else { return };
+        let is_older = older::is_older(&self.shared.table, peer);
         if is_older {
             self.meet(now, peer, None, older::is_established(heartbeat));
         }
@@ -176,8 +176,8 @@ impl Engine {
         };
         // An agent has all the claims of which its session keeps only a few.
         let (holder, holder_address) =
-            foreign_agent_of(&self.ground.table, peer).unwrap_or((peer, address));
-        let (fetches, cx) = (&mut self.facts.fetches, &mut self.ground.at(now));
+            foreign_agent_of(&self.shared.table, peer).unwrap_or((peer, address));
+        let (fetches, cx) = (&mut self.facts.fetches, &mut self.shared.at(now));
         if is_older && is_ahead {
             // An older member sends its settings in a table exchange.
             cx.open_exchange(peer, address);
@@ -192,7 +192,7 @@ impl Engine {
     fn ask_better_source(&mut self, now: Time, heartbeat: &Heartbeat) {
         let (source, sender) = (&self.facts.source, heartbeat.sender.id);
         if !source.is_surpassed_by(now, heartbeat)
-            || !self.facts.fetches.may_retry(&self.ground.at(now))
+            || !self.facts.fetches.may_retry(&self.shared.at(now))
         {
             return;
         }
@@ -200,13 +200,13 @@ impl Engine {
             true => Some(sender),
             // An agent with many sessions may probe no other host.
             false if !source.is_known() => {
-                other_hosts(&self.ground.table).choose(&mut self.ground.rng)
+                other_hosts(&self.shared.table).choose(&mut self.shared.rng)
             }
             false => None,
         };
         let Some(peer) = peer else { return };
-        let Some(address) = self.ground.table.peer_address(peer) else { return };
-        let cx = &mut self.ground.at(now);
+        let Some(address) = self.shared.table.peer_address(peer) else { return };
+        let cx = &mut self.shared.at(now);
         match older::is_older(cx.table, peer) {
             true => self.facts.fetches.begin_with_older(cx, peer, address),
             false => self.facts.fetches.begin(cx, peer, address),
@@ -233,10 +233,10 @@ impl Engine {
         is_joining: bool,
     ) -> Result<(), String> {
         let Some(theirs) = hello.parameters else { return Ok(()) };
-        let usable = self.ground.config.with_parameters(theirs).map(drop);
+        let usable = self.shared.config.with_parameters(theirs).map(drop);
         if is_joining {
             usable.clone()?;
-            self.facts.settings.drop_stored_ban_of(self.ground.own.id);
+            self.facts.settings.drop_stored_ban_of(self.shared.own.id);
         }
         let known_epoch = match theirs.epoch {
             epoch if epoch > self.epoch_max(now) => u32::MAX,
@@ -269,7 +269,7 @@ impl Engine {
         if has_all {
             self.record_source(now, heartbeat);
         } else if is_ahead || self.facts.source.is_surpassed_by(now, heartbeat) {
-            self.facts.fetches.begin(&mut self.ground.at(now), heartbeat.sender.id, address);
+            self.facts.fetches.begin(&mut self.shared.at(now), heartbeat.sender.id, address);
         }
     }
 
@@ -297,11 +297,11 @@ impl Engine {
         let peer = heartbeat.sender.id;
         let Some(theirs) = page.parameters else { return };
         self.meet(now, peer, None, page.is_established);
-        self.ground.stats.parameters_refused +=
-            u64::from(self.ground.config.with_parameters(theirs).is_err());
+        self.shared.stats.parameters_refused +=
+            u64::from(self.shared.config.with_parameters(theirs).is_err());
         self.merge_facts(now, theirs, theirs.epoch > self.epoch(), page);
         if page.cursor > cursor {
-            self.ground.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
+            self.shared.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
         } else {
             self.record_source(now, heartbeat);
             if self.own_scope() == Scope::Failures {
@@ -318,7 +318,7 @@ impl Engine {
             message.is_established && std::mem::take(&mut self.facts.fetches.needs_parameters);
         if (adopts || is_awaited)
             && is_admissible
-            && self.ground.config.with_parameters(theirs).is_ok()
+            && self.shared.config.with_parameters(theirs).is_ok()
         {
             self.facts.settings.agree_on(theirs);
         }
@@ -332,15 +332,15 @@ impl Engine {
 
     /// A later epoch could never be replaced.
     fn epoch_max(&self, now: Time) -> u32 {
-        epoch_of(self.ground.table.max_generation(now))
+        epoch_of(self.shared.table.max_generation(now))
     }
 
     pub(super) fn own_scope(&self) -> Scope {
-        self.scope_of(self.ground.own.id)
+        self.scope_of(self.shared.own.id)
     }
 
     fn scope_of(&self, id: MemberId) -> Scope {
-        let table = &self.ground.table;
+        let table = &self.shared.table;
         match table.get(id).is_some_and(|record| is_session(table, record.attributes)) {
             true => Scope::Failures,
             false => Scope::All,
@@ -348,7 +348,7 @@ impl Engine {
     }
 
     fn is_on_other_host(&self, id: MemberId) -> bool {
-        let table = &self.ground.table;
+        let table = &self.shared.table;
         table.get(id).is_some_and(|record| is_other_host(table, record.attributes))
     }
 }

@@ -6,7 +6,7 @@ use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, Quo
 use headcount_state::{MemberId, Name, Reason, Record, Standing, Table, Time};
 
 use crate::config::Config;
-use crate::detector::facts::Link;
+use crate::detector::outputs::Link;
 use crate::engine::Engine;
 use crate::lifecycle::{LifeCycle, Part, Size};
 use crate::member::{Member, Members, Observed, RESTART_GRACE};
@@ -15,37 +15,37 @@ use crate::stats::Stats;
 impl Engine {
     /// The configuration.
     pub fn config(&self) -> &Config {
-        &self.ground.config
+        &self.shared.config
     }
 
     /// The member table.
     pub fn table(&self) -> &Table {
-        &self.ground.table
+        &self.shared.table
     }
 
     /// Whether this node is a member, and if not, why.
     pub fn standing(&self) -> Standing {
-        self.ground.table.standing()
+        self.shared.table.standing()
     }
 
     /// The member with this id. Failed members are included until they are forgotten.
     pub fn member(&self, id: MemberId) -> Option<Member> {
-        self.ground.table.get(id).map(|record| self.to_member(record))
+        self.shared.table.get(id).map(|record| self.to_member(record))
     }
 
     /// The member with this node's name: this node, unless another process has won the name.
     pub fn own_member(&self) -> Option<Member> {
-        self.member(self.ground.table.own_id())
+        self.member(self.shared.table.own_id())
     }
 
     /// All members in id order, including those that failed or left.
     pub fn members(&self) -> impl Iterator<Item = Member> {
-        self.ground.table.records().map(|record| self.to_member(record))
+        self.shared.table.records().map(|record| self.to_member(record))
     }
 
     /// A snapshot of all members. Copies the view.
     pub fn snapshot(&self, now: Time) -> Members {
-        Members::new(self.members(), &self.ground.table, self.agreement(now))
+        Members::new(self.members(), &self.shared.table, self.agreement(now))
     }
 
     /// An earlier snapshot with the present agreement. Takes constant time.
@@ -56,24 +56,24 @@ impl Engine {
     /// The latest heartbeat from a member, if it arrived within ten periods, or within
     /// [`Config::check_age`](crate::Config::check_age) if that is longer.
     pub fn contact(&self, id: MemberId) -> Option<PeerHeartbeat> {
-        self.ground.heartbeats.get(id)
+        self.shared.heartbeats.get(id)
     }
 
     /// The latest heartbeats from all members heard lately. See [`Engine::contact`].
     pub fn contacts(&self) -> impl Iterator<Item = (MemberId, PeerHeartbeat)> {
-        self.ground.heartbeats.iter()
+        self.shared.heartbeats.iter()
     }
 
     /// How many of the peers heard within the last ten periods have the same view as this node.
     pub fn agreement(&self, now: Time) -> Agreement {
-        self.view.agreement.count(&self.ground, now)
+        self.view.agreement.count(&self.shared, now)
     }
 
     /// How much of the cluster is up, as this node sees it. The numbers are current. The level is
     /// updated once per period.
     pub fn cluster_health(&self) -> ClusterHealth {
         self.view.health.cluster(
-            &self.ground,
+            &self.shared,
             self.detector.suspects(),
             self.view.losses.together(),
             self.detector.silent_members(),
@@ -87,7 +87,7 @@ impl Engine {
         let ClusterHealth { present, missing, .. } = self.cluster_health();
         let replacements = &self.view.replacements;
         let missing = missing.saturating_sub(replacements.count());
-        let dead = self.wills.proofs.dead_since(&self.ground.table, now - RESTART_GRACE);
+        let dead = self.wills.proofs.dead_since(&self.shared.table, now - RESTART_GRACE);
         let restarting = dead.filter(|id| replacements.successor_of(*id).is_none()).count();
         HealthLevel::of(present + restarting.min(missing), present + missing)
     }
@@ -107,32 +107,32 @@ impl Engine {
     /// member computes it from the grades of its observers, its late timers, its local health and
     /// its load, and sends it in each ack. 0 for members not heard within ten periods. Advisory.
     pub fn warning(&self, id: MemberId, now: Time) -> u8 {
-        if id == self.ground.table.own_id() {
+        if id == self.shared.table.own_id() {
             return self.own_warning(now);
         }
-        self.ground.heartbeats.get(id).map_or(0, |heartbeat| heartbeat.warning)
+        self.shared.heartbeats.get(id).map_or(0, |heartbeat| heartbeat.warning)
     }
 
     /// Whether the timers of this node fire so late that its machine must be short of processor time.
     pub fn is_late(&self, now: Time) -> bool {
-        self.view.health.is_late(now, self.ground.config.period)
+        self.view.health.is_late(now, self.shared.config.period)
     }
 
     pub(super) fn own_warning(&self, now: Time) -> u8 {
         let local_health = self.detector.local_health().share();
-        self.view.health.own_warning(now, self.ground.config.period, local_health, self.load)
+        self.view.health.own_warning(now, self.shared.config.period, local_health, self.load)
     }
 
     /// Whether this node is on the majority side of a network partition, as far as it knows at
     /// `now`.
     pub fn quorum(&self, now: Time) -> QuorumCount {
-        self.leases.count(&self.ground, now)
+        self.leases.count(&self.shared, now)
     }
 
     /// The names of voters without a current vote, sorted. They may include this node. A voter with
     /// an unknown name appears by its id. Empty with a learned electorate.
     pub fn silent_voters(&self, now: Time) -> Vec<String> {
-        self.leases.silent_voters(&self.ground, now)
+        self.leases.silent_voters(&self.shared, now)
     }
 
     /// Number of peers that have acknowledged that this node leaves.
@@ -164,9 +164,9 @@ impl Engine {
     /// The failed members that have not returned, and when each failed, the latest first. Their records may be
     /// gone.
     pub fn missing(&self) -> impl Iterator<Item = (&Name, Time)> {
-        self.ground.lost.latest().filter_map(|(id, at)| {
-            let recorded = self.ground.table.get(id).map(|record| &record.attributes.name);
-            Some((self.ground.lost.kept(id).map(Member::name).or(recorded)?, at))
+        self.shared.lost.latest().filter_map(|(id, at)| {
+            let recorded = self.shared.table.get(id).map(|record| &record.attributes.name);
+            Some((self.shared.lost.kept(id).map(Member::name).or(recorded)?, at))
         })
     }
 
@@ -178,27 +178,27 @@ impl Engine {
     /// [`Engine::missing_members`], without copying the members whose records have expired.
     #[doc(hidden)]
     pub fn shared_missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
-        self.ground.lost.latest().filter_map(|(id, _)| Some(self.missing_member(id)?.0))
+        self.shared.lost.latest().filter_map(|(id, _)| Some(self.missing_member(id)?.0))
     }
 
     /// One of [`Engine::shared_missing_members`], and when it was lost.
     #[doc(hidden)]
     pub fn missing_member(&self, id: MemberId) -> Option<(Arc<Member>, Time)> {
-        let lost_at = self.ground.lost.lost_at(id)?;
-        Some((self.ground.lost.shared(id).or_else(|| self.member(id).map(Arc::new))?, lost_at))
+        let lost_at = self.shared.lost.lost_at(id)?;
+        Some((self.shared.lost.shared(id).or_else(|| self.member(id).map(Arc::new))?, lost_at))
     }
 
     /// The name of the member that has taken the place of a missing member.
     #[doc(hidden)]
     pub fn successor_of(&self, missing: MemberId) -> Option<&Name> {
         let successor = self.view.replacements.successor_of(missing)?;
-        Some(&self.ground.table.get(successor)?.attributes.name)
+        Some(&self.shared.table.get(successor)?.attributes.name)
     }
 
     /// The number of live members that are no HTTP sessions.
     #[doc(hidden)]
     pub fn independent_live_len(&self) -> usize {
-        self.ground.independent_members().0
+        self.shared.independent_members().0
     }
 
     /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
@@ -211,7 +211,7 @@ impl Engine {
     /// Whether this node hears no other member, although some are live or missing, or although a seed has stopped
     /// answering.
     pub fn is_isolated(&self) -> bool {
-        self.ground.isolated
+        self.shared.isolated
     }
 
     /// By how many milliseconds the clocks of most peers with which this node exchanged tables lately are ahead of its own.
@@ -222,16 +222,16 @@ impl Engine {
 
     /// The counters of this engine.
     pub fn stats(&self) -> &Stats {
-        &self.ground.stats
+        &self.shared.stats
     }
 
     fn to_member(&self, record: Record<'_>) -> Member {
         let id = record.id();
-        let damped_until = match id == self.ground.own.id {
+        let damped_until = match id == self.shared.own.id {
             true => self.detector.damped_until(),
-            false => self.view.recovery.damped_until(id).filter(|at| *at > self.ground.last_heard),
+            false => self.view.recovery.damped_until(id).filter(|at| *at > self.shared.last_heard),
         };
-        let flaps_until = match id == self.ground.own.id {
+        let flaps_until = match id == self.shared.own.id {
             true => self.detector.flaps_until(),
             false => self.view.recovery.flaps_until(id),
         };
@@ -243,7 +243,7 @@ impl Engine {
             namesake: self.view.strangers.namesake(id).filter(|_| record.is_live()),
             heard_from: self.view.strangers.failed(id).filter(|_| !record.is_live()),
             accusations: self.view.accusations.of(id).cloned(),
-            ..self.detector.observed(record.claim, self.ground.own.id)
+            ..self.detector.observed(record.claim, self.shared.own.id)
         };
         Member::new(Record { since: self.view.renewals.since(&record), ..record }, observed)
     }
@@ -260,7 +260,7 @@ impl Engine {
     }
 
     fn size(&self) -> Size {
-        let mut size = Size::new(self.ground.config.limits.records);
+        let mut size = Size::new(self.shared.config.limits.records);
         self.measure(&mut size);
         size
     }

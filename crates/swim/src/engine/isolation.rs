@@ -25,38 +25,38 @@ impl Engine {
     /// After a stall of this node. The peers may have been paused too, so they get a period to answer. That happens
     /// once in each silence, so that a node that keeps stalling still reports its isolation.
     pub(super) fn postpone_isolation(&mut self, now: Time) {
-        if !self.ground.isolated {
-            self.isolation.grace.get_or_insert(now + self.ground.config.period);
+        if !self.shared.isolated {
+            self.isolation.grace.get_or_insert(now + self.shared.config.period);
         }
     }
 
     /// Once per period. `is_silent`: this node has heard nobody for too long.
     pub(super) fn check_isolation(&mut self, now: Time, is_silent: bool) {
         let is_silent = is_silent && self.isolation.grace < Some(now);
-        let expects_others = !self.ground.peers.is_empty()
-            || (self.ground.table.occupancy().roster > 0
-                && (self.ground.independent_members().1 > 0
-                    || self.reconnect.misses_seed(&self.ground.at(now))));
-        self.ground.isolated = self.ground.table.is_member() && is_silent && expects_others;
-        if self.ground.isolated && !std::mem::replace(&mut self.isolation.is_reported, true) {
+        let expects_others = !self.shared.peers.is_empty()
+            || (self.shared.table.occupancy().roster > 0
+                && (self.shared.independent_members().1 > 0
+                    || self.reconnect.misses_seed(&self.shared.at(now))));
+        self.shared.isolated = self.shared.table.is_member() && is_silent && expects_others;
+        if self.shared.isolated && !std::mem::replace(&mut self.isolation.is_reported, true) {
             self.events.push_back(Event::Isolated);
         }
-        if !self.ground.isolated {
+        if !self.shared.isolated {
             self.detect(now, FailureDetector::end_isolation);
         }
     }
 
     /// A frame of another process has arrived.
     pub(super) fn end_silence(&mut self, now: Time) {
-        let silence = now.since(self.ground.last_heard);
+        let silence = now.since(self.shared.last_heard);
         self.detect(now, FailureDetector::silence_ends);
-        self.ground.last_heard = now;
+        self.shared.last_heard = now;
         self.isolation.grace = None;
         if std::mem::take(&mut self.isolation.is_reported) {
             self.events.push_back(Event::Reconnected);
         }
-        if std::mem::take(&mut self.ground.isolated) {
-            if silence > self.ground.config.detection_time {
+        if std::mem::take(&mut self.shared.isolated) {
+            if silence > self.shared.config.detection_time {
                 self.view.isolation_end = IsolationEnd::at(now);
             }
             self.detect(now, FailureDetector::end_isolation);

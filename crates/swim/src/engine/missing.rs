@@ -15,8 +15,8 @@ use headcount_wire::PROTOCOL;
 use crate::engine::Engine;
 use crate::facts::members::Scope;
 use crate::facts::older;
-use crate::ground::hosts::other_hosts;
 use crate::member::Member;
+use crate::shared::hosts::other_hosts;
 
 impl Engine {
     /// Calls [`Engine::restore_member`] for members whose claims are unknown.
@@ -67,13 +67,13 @@ impl Engine {
     /// Whether this node has learned which members were missing before it started.
     #[doc(hidden)]
     pub fn knows_missing_members(&self) -> bool {
-        let is_alone = || other_hosts(&self.ground.table).next().is_none();
+        let is_alone = || other_hosts(&self.shared.table).next().is_none();
         !self.awaits_restored_members() && (self.facts.source.is_known() || is_alone())
     }
 
     /// The doubtful claims of the state file, with their present ages.
     pub(super) fn recalled(&self, now: Time) -> impl Iterator<Item = Update> {
-        let uptime = now.since(self.ground.started);
+        let uptime = now.since(self.shared.started);
         let aged = move |it: &Update| Update { age: it.age.saturating_add(uptime), ..it.clone() };
         self.facts.doubts.recalled.iter().map(aged)
     }
@@ -83,7 +83,7 @@ impl Engine {
     pub(super) fn miss_recalled(&mut self, now: Time) {
         let doubts = &mut self.facts.doubts;
         if doubts.recalled.is_empty()
-            || now.since(self.ground.started) < self.ground.config.detection_time
+            || now.since(self.shared.started) < self.shared.config.detection_time
         {
             return;
         }
@@ -93,7 +93,7 @@ impl Engine {
         }
         self.facts.changes += 1;
         let hash = self.facts.hash();
-        let absent = self.recalled(now).filter(|it| self.ground.table.get(it.claim.id).is_none());
+        let absent = self.recalled(now).filter(|it| self.shared.table.get(it.claim.id).is_none());
         for update in absent.collect::<Vec<Update>>() {
             let known = self.facts.members.claim(update.claim.id).map(|claim| claim.version);
             if is_accepted {
@@ -106,17 +106,17 @@ impl Engine {
             self.facts.doubts.recalled = Vec::new();
         }
         if self.facts.hash() != hash {
-            self.facts.fetches.announce(&self.ground.at(now));
+            self.facts.fetches.announce(&self.shared.at(now));
         }
     }
 
     /// The first peer has restarted too, so the file is the best source. Members that were already missing get no time
     /// to appear: the cluster would look healthy meanwhile.
     pub(super) fn miss_stored_failures(&mut self, now: Time, peer: MemberId) {
-        let uptime = now.since(self.ground.started);
+        let uptime = now.since(self.shared.started);
         let failures = self.recalled(now).filter(|update| {
             let Claim { id, version, .. } = update.claim;
-            let is_absent = id != peer && self.ground.table.get(id).is_none();
+            let is_absent = id != peer && self.shared.table.get(id).is_none();
             let is_latest = self.facts.members.claim(id).is_none_or(|it| it.version < version);
             older::lists_missing(update) && update.age > uptime && is_absent && is_latest
         });
@@ -132,7 +132,7 @@ impl Engine {
         for id in recalled.iter().map(|update| update.claim.id) {
             let has_failed =
                 self.facts.members.claim(id).is_some_and(|it| it.status() == Status::Failed);
-            if !has_failed && self.ground.table.get(id).is_none() {
+            if !has_failed && self.shared.table.get(id).is_none() {
                 self.stop_missing(id);
             }
         }
@@ -143,7 +143,7 @@ impl Engine {
     /// The table's claim about a member has changed. `has_failed`: the member was live until now.
     pub(super) fn record_member_fact(&mut self, now: Time, id: MemberId, has_failed: bool) {
         let known = self.facts.members.claim(id);
-        let Some(record) = self.ground.table.get(id) else { return };
+        let Some(record) = self.shared.table.get(id) else { return };
         let claim = record.claim;
         let update = match claim.status() {
             Status::Alive | Status::Suspect => {
@@ -165,7 +165,7 @@ impl Engine {
             }
         };
         if self.keep_claim(now, &update) {
-            self.facts.fetches.table_changed(&self.ground.at(now));
+            self.facts.fetches.table_changed(&self.shared.at(now));
         } else if has_failed {
             // This node may have fetched the member's leave before it noticed the silence.
             self.follow_member_fact(now, id);
@@ -174,9 +174,9 @@ impl Engine {
 
     /// Merges a claim from a peer, a file or a command.
     pub(super) fn merge_member_fact(&mut self, now: Time, update: &Update) {
-        let is_admissible = update.claim.life().generation <= self.ground.table.max_generation(now);
+        let is_admissible = update.claim.life().generation <= self.shared.table.max_generation(now);
         if is_admissible
-            && update.age < self.ground.config.missing_ttl
+            && update.age < self.shared.config.missing_ttl
             && self.keep_claim(now, update)
         {
             self.facts.changes += 1;
@@ -194,8 +194,8 @@ impl Engine {
 
     fn follow_member_fact(&mut self, now: Time, id: MemberId) {
         let Some(fact) = self.facts.members.get(now, id) else { return };
-        let recorded = self.ground.table.get(id).map(|record| record.claim);
-        if id == self.ground.own.id {
+        let recorded = self.shared.table.get(id).map(|record| record.claim);
+        if id == self.shared.own.id {
             return self.refute_fact(now, fact.claim);
         }
         if recorded.is_some_and(|claim| claim.is_live() || claim.life() > fact.claim.life()) {
@@ -206,7 +206,7 @@ impl Engine {
             Status::Failed => self.miss(now, &fact),
             Status::Left => {
                 self.stop_missing(id);
-                self.ground.table.drop_address(id);
+                self.shared.table.drop_address(id);
                 if recorded.is_some_and(|claim| claim.status() < Status::Left) {
                     self.apply_with(now, &fact, Trust::Accept);
                 }
@@ -219,8 +219,8 @@ impl Engine {
 
     /// Begins a new life if a fact says that this one has failed or left.
     fn refute_fact(&mut self, now: Time, claim: Claim) {
-        let table = &self.ground.table;
-        if table.standing() == Standing::Member && !self.ground.leaving && !claim.is_live() {
+        let table = &self.shared.table;
+        if table.standing() == Standing::Member && !self.shared.leaving && !claim.is_live() {
             if table.get(claim.id).is_some_and(|own| own.claim.version < claim.version) {
                 self.apply_with(
                     now,
@@ -235,21 +235,21 @@ impl Engine {
     fn miss(&mut self, now: Time, failure: &Update) {
         let id = failure.claim.id;
         if let Some(member) = Member::reported(failure, now)
-            && failure.age < self.ground.config.missing_ttl
+            && failure.age < self.shared.config.missing_ttl
             && !self.facts.settings.is_banned(id)
         {
-            self.view.replacements.failure_reported(&self.ground.config, &member);
-            self.ground.lost.inherit(member);
+            self.view.replacements.failure_reported(&self.shared.config, &member);
+            self.shared.lost.inherit(member);
             if let Some(attributes) = &failure.attributes {
-                self.ground.session_count.note(id, attributes);
+                self.shared.session_count.note(id, attributes);
             }
-            self.leases.count_missing(&mut self.ground.at(now), id);
+            self.leases.count_missing(&mut self.shared.at(now), id);
         }
     }
 
     fn stop_missing(&mut self, id: MemberId) {
-        self.ground.lost.forget_lost(id);
-        self.leases.forget_member(&self.ground.config, id);
+        self.shared.lost.forget_lost(id);
+        self.leases.forget_member(&self.shared.config, id);
     }
 
     /// A banned member is not missing, and stays forgotten after its ban.
@@ -264,7 +264,7 @@ impl Engine {
     pub(super) fn forget_member(&mut self, now: Time, id: MemberId) {
         self.forget_failure(now, id);
         if self.facts.members.claim(id).is_none()
-            && let Some(claim) = self.ground.table.latest_claim(id)
+            && let Some(claim) = self.shared.table.latest_claim(id)
         {
             self.merge_member_fact(now, &Update::claim(claim.with_status(Status::Left)));
         }
@@ -272,8 +272,8 @@ impl Engine {
 
     /// Marks the known failure of a member as forgotten, and stops contacting its address.
     pub(super) fn forget_failure(&mut self, now: Time, id: MemberId) {
-        let shown = self.ground.lost.kept(id).map(|member| member.update(now).claim);
-        let recorded = self.ground.table.get(id).map(|record| record.claim);
+        let shown = self.shared.lost.kept(id).map(|member| member.update(now).claim);
+        let recorded = self.shared.table.get(id).map(|record| record.claim);
         let claims = [self.facts.members.claim(id), shown, recorded].into_iter().flatten();
         if let Some(claim) =
             claims.max_by_key(|claim| claim.version).filter(|it| it.status() < Status::Left)
@@ -281,6 +281,6 @@ impl Engine {
             self.merge_member_fact(now, &Update::claim(claim.with_status(Status::Left)));
         }
         self.stop_missing(id);
-        self.ground.table.drop_address(id);
+        self.shared.table.drop_address(id);
     }
 }

@@ -52,16 +52,16 @@ use crate::engine::isolation::Isolation;
 use crate::engine::own::{Error, Identity, check_size};
 use crate::event::Event;
 use crate::facts::ClusterFacts;
-use crate::ground::Ground;
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
 use crate::leave::Leaving;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
 use crate::quorum::VoterLeases;
 use crate::reconnect::Reconnect;
-use crate::session::Sessions;
+use crate::shared::SharedState;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 use crate::spread::Spread;
 use crate::store_news::StoreNews;
+use crate::stream_protocol::StreamHandlers;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::will::Wills;
@@ -80,11 +80,11 @@ const OVERHEAD_BYTES_MAX: usize = 160;
 /// The same configuration, seed and inputs give the same outputs on any machine.
 #[derive(Debug)]
 pub struct Engine {
-    ground: Ground,
+    shared: SharedState,
 
     detector: FailureDetector,
     spread: Spread,
-    sessions: Sessions,
+    stream_handlers: StreamHandlers,
     leases: Box<VoterLeases>,
     facts: Box<ClusterFacts>,
     reconnect: Reconnect,
@@ -108,7 +108,7 @@ pub struct Engine {
     calibration: Calibration,
 }
 
-life_cycle_of!(Engine: ground, detector, spread, view, wills, facts);
+life_cycle_of!(Engine: shared, detector, spread, view, wills, facts);
 
 impl Engine {
     /// An engine that knows no other member. `seed` determines all its random choices. Several
@@ -153,15 +153,15 @@ impl Engine {
             met_others: false,
             isolation: Isolation::default(),
             leaving: Leaving::default(),
-            sessions: Sessions::default(),
+            stream_handlers: StreamHandlers::default(),
             spread: Spread::new(&config, now),
             store_news: StoreNews::default(),
             wills: Wills::default(),
             view: View::new(table.summary().view_id, now),
-            ground: Ground::new(config, table, seed, now),
+            shared: SharedState::new(config, table, seed, now),
         };
         engine.begin(now);
-        engine.leases.begin(&mut engine.ground.at(now));
+        engine.leases.begin(&mut engine.shared.at(now));
         engine.update_timers(now);
         Ok(engine)
     }
@@ -170,18 +170,18 @@ impl Engine {
     /// not act at the same moments.
     fn begin(&mut self, now: Time) {
         let intervals = [
-            (Timer::Period, self.ground.config.period),
-            (Timer::Look, self.ground.config.period),
-            (Timer::Exchange, self.ground.config.exchange_interval),
-            (Timer::Reconnect, self.ground.config.reconnect_interval),
+            (Timer::Period, self.shared.config.period),
+            (Timer::Look, self.shared.config.period),
+            (Timer::Exchange, self.shared.config.exchange_interval),
+            (Timer::Reconnect, self.shared.config.reconnect_interval),
         ];
         for (timer, interval) in intervals {
-            let offset = interval.mul_f64(self.ground.rng.random::<f64>());
-            self.ground.timers.set(timer, Some(now + offset));
+            let offset = interval.mul_f64(self.shared.rng.random::<f64>());
+            self.shared.timers.set(timer, Some(now + offset));
         }
         #[cfg(feature = "calibration")]
-        if self.ground.config.as_memberlist() {
-            self.spread.begin_gossip_clock(&mut self.ground.at(now));
+        if self.shared.config.as_memberlist() {
+            self.spread.begin_gossip_clock(&mut self.shared.at(now));
         }
     }
 
@@ -191,8 +191,8 @@ impl Engine {
     /// accuses members whose acks wait in its socket.
     pub fn tick(&mut self, now: Time) {
         self.wake(now);
-        if let Some(due) = self.ground.timers.next() {
-            self.view.health.fired(due, now, self.ground.config.period);
+        if let Some(due) = self.shared.timers.next() {
+            self.view.health.fired(due, now, self.shared.config.period);
         }
         while let Some(timer) = self.next_due(now) {
             self.fire(now, timer);
@@ -203,7 +203,7 @@ impl Engine {
 
     /// Does the periodic work that is almost due, so that the driver need not wake up for it.
     fn do_periodic_work(&mut self, now: Time) {
-        while let Some(timer) = self.ground.timers.pop_open(now) {
+        while let Some(timer) = self.shared.timers.pop_open(now) {
             self.fire(now, timer);
             self.update_timers(now);
         }
@@ -227,39 +227,39 @@ impl Engine {
             }
             Timer::Backoff => self.detect(now, FailureDetector::backoff_due),
             Timer::Suspicion => while self.detect(now, FailureDetector::next_suspicion_due) {},
-            Timer::Gossip => self.spread.gossip_round(&mut self.ground.at(now)),
+            Timer::Gossip => self.spread.gossip_round(&mut self.shared.at(now)),
             Timer::Exchange => {
-                self.spread.exchange_round(&mut self.ground.at(now));
-                self.spread.schedule_exchange_round(&mut self.ground.at(now));
+                self.spread.exchange_round(&mut self.shared.at(now));
+                self.spread.schedule_exchange_round(&mut self.shared.at(now));
             }
             Timer::Reconnect => {
-                if let Some(seed) = self.reconnect.round(&mut self.ground.at(now)) {
+                if let Some(seed) = self.reconnect.round(&mut self.shared.at(now)) {
                     self.join(now, seed);
                 }
             }
             Timer::Census => {
-                let census = self.view.census.next_batch(&mut self.ground.at(now));
+                let census = self.view.census.next_batch(&mut self.shared.at(now));
                 self.events.extend(census.map(Event::Census));
             }
             Timer::Leave => self.ask_for_acks(now),
-            Timer::Quorum => self.leases.ask_voters(&mut self.ground.at(now)),
-            Timer::Knock => self.wills.knocks_due(&self.ground.at(now)),
+            Timer::Quorum => self.leases.ask_voters(&mut self.shared.at(now)),
+            Timer::Knock => self.wills.knocks_due(&self.shared.at(now)),
             Timer::Expire => self.expire(now),
         }
     }
 
     /// Handles pings whose timeout is over.
     fn pings_due(&mut self, now: Time) {
-        while let Some((nonce, ping)) = self.ground.pings.pop_late(now) {
+        while let Some((nonce, ping)) = self.shared.pings.pop_late(now) {
             // A member that ignores the pings of other parts is silent too.
             if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease | Purpose::Size) {
-                self.detector.expect_answer(&self.ground.at(now), ping.id);
+                self.detector.expect_answer(&self.shared.at(now), ping.id);
             }
             match ping.purpose {
-                Purpose::Relay(sender, true) => self.ground.at(now).send_nack(sender),
+                Purpose::Relay(sender, true) => self.shared.at(now).send_nack(sender),
                 Purpose::Size => {
                     if self.detector.pings_pass(ping.id) && self.spread.large_ping_lost() {
-                        let bytes = self.ground.config.datagram_budget;
+                        let bytes = self.shared.config.datagram_budget;
                         self.events.push_back(Event::LargeDatagramsLost { bytes });
                     }
                 }
@@ -275,28 +275,28 @@ impl Engine {
         now: Time,
         work: impl FnOnce(&mut FailureDetector, &mut Context<'_>) -> R,
     ) -> R {
-        let result = work(&mut self.detector, &mut self.ground.at(now));
+        let result = work(&mut self.detector, &mut self.shared.at(now));
         self.apply_conclusions(now);
         result
     }
 
     /// After every input: sets the timers that follow from the state, and reports a changed quorum.
     fn update_timers(&mut self, now: Time) {
-        self.view.agreement.set_view(self.ground.table.summary().view_id, now);
-        self.ground.set_own_timers();
-        self.detector.set_timers(&mut self.ground.timers);
-        self.detector.set_sign_timer(&mut self.ground.at(now));
-        self.spread.set_timers(&mut self.ground.timers);
-        self.view.set_timers(&mut self.ground.timers);
-        self.wills.set_timers(&mut self.ground.timers);
-        self.ground.session_count.update(&self.ground.table, &self.ground.lost);
-        self.view.replacements.update(&self.ground, &self.view.strangers, now);
-        self.leases.follow_members(&mut self.ground.at(now));
+        self.view.agreement.set_view(self.shared.table.summary().view_id, now);
+        self.shared.set_own_timers();
+        self.detector.set_timers(&mut self.shared.timers);
+        self.detector.set_sign_timer(&mut self.shared.at(now));
+        self.spread.set_timers(&mut self.shared.timers);
+        self.view.set_timers(&mut self.shared.timers);
+        self.wills.set_timers(&mut self.shared.timers);
+        self.shared.session_count.update(&self.shared.table, &self.shared.lost);
+        self.view.replacements.update(&self.shared, &self.view.strangers, now);
+        self.leases.follow_members(&mut self.shared.at(now));
         let quorum = self.quorum(now);
         if self.leases.has_changed(&quorum, now) {
             self.events.push_back(Event::QuorumChanged { verdict: quorum.verdict(now), quorum });
         }
-        self.ground.timers.set(Timer::Quorum, self.leases.next_due(&self.ground, &quorum, now));
+        self.shared.timers.set(Timer::Quorum, self.leases.next_due(&self.shared, &quorum, now));
     }
 
     /// When to call [`Engine::tick`] next.
@@ -305,7 +305,7 @@ impl Engine {
         if let Some(next) = self.next_without_sends() {
             return next.map(|(at, _)| at);
         }
-        self.ground.timers.next()
+        self.shared.timers.next()
     }
 
     fn next_due(&mut self, now: Time) -> Option<Timer> {
@@ -315,7 +315,7 @@ impl Engine {
             self.fired_without_sends(timer);
             return Some(timer);
         }
-        self.ground.timers.pop_due(now)
+        self.shared.timers.pop_due(now)
     }
 
     /// The next event.
@@ -325,6 +325,6 @@ impl Engine {
 
     /// Whether the detector is `observers`, not `swim` or `lifeguard`.
     fn has_observers(&self) -> bool {
-        self.ground.config.detector == config::Detector::Observers
+        self.shared.config.detector == config::Detector::Observers
     }
 }

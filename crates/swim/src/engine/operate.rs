@@ -13,14 +13,14 @@ use crate::engine::Engine;
 use crate::event::Event;
 use crate::facts::older;
 use crate::facts::settings::{BanError, Clocks, EPOCH_STEP_MAX};
-use crate::ground::context::own_record;
-use crate::ground::transfer_budget::TransferBudget;
+use crate::shared::context::own_record;
+use crate::shared::transfer_budget::TransferBudget;
 
 impl Engine {
     /// The current parameters of the cluster and their epoch, as this node knows them.
     pub fn parameters(&self) -> Parameters {
         let Parameters { epoch, changed_by, .. } = self.facts.settings.parameters();
-        Parameters { epoch, changed_by, ..self.ground.config.parameters() }
+        Parameters { epoch, changed_by, ..self.shared.config.parameters() }
     }
 
     /// Changes the parameters of the cluster: at this node now, and at the other members within a
@@ -38,9 +38,9 @@ impl Engine {
     ) -> Result<(), ConfigError> {
         self.wake(now);
         let round_trip = self.detector.round_trip_max();
-        let parameters = self.ground.config.new_parameters(detector, detection_time, round_trip)?;
+        let parameters = self.shared.config.new_parameters(detector, detection_time, round_trip)?;
         let (clocks, step, changed_by) =
-            (self.clocks(now), self.epoch_step(), Some(self.ground.own.id));
+            (self.clocks(now), self.epoch_step(), Some(self.shared.own.id));
         self.facts.settings.set(clocks, step, Parameters { changed_by, ..parameters });
         self.enforce_settings(now);
         self.update_timers(now);
@@ -97,8 +97,8 @@ impl Engine {
     #[doc(hidden)]
     pub fn forget_members(&mut self, now: Time, mut names: Vec<Name>) -> Vec<Name> {
         self.wake(now);
-        names.retain(|name| self.ground.table.live_life(name.id()).is_none());
-        if older::is_any_live(&self.ground.table) {
+        names.retain(|name| self.shared.table.live_life(name.id()).is_none());
+        if older::is_any_live(&self.shared.table) {
             names.retain(|name| {
                 self.facts.settings.is_banned(name.id())
                     || self
@@ -115,7 +115,7 @@ impl Engine {
     }
 
     pub(super) fn clocks(&self, now: Time) -> Clocks {
-        let (own_ms, wall_clock) = (self.ground.table.unix_millis(now), &self.view.wall_clock);
+        let (own_ms, wall_clock) = (self.shared.table.unix_millis(now), &self.view.wall_clock);
         Clocks {
             own_ms,
             most_ms: own_ms.saturating_sub(wall_clock.lead_over_most_ms()),
@@ -124,14 +124,14 @@ impl Engine {
     }
 
     fn epoch_step(&mut self) -> u32 {
-        self.ground.rng.random_range(1..=EPOCH_STEP_MAX)
+        self.shared.rng.random_range(1..=EPOCH_STEP_MAX)
     }
 
     /// Applies the parameters and the bans in force. This node keeps its parameters if it cannot use the new ones.
     pub(super) fn enforce_settings(&mut self, now: Time) {
         let wanted = self.facts.settings.parameters();
         if wanted != self.parameters()
-            && let Ok(config) = self.ground.config.with_parameters(wanted)
+            && let Ok(config) = self.shared.config.with_parameters(wanted)
         {
             self.adopt(now, config);
         }
@@ -141,25 +141,25 @@ impl Engine {
     /// Continues with another configuration, as if this node had started with it. The member table
     /// stays.
     fn adopt(&mut self, now: Time, config: Config) {
-        self.ground.config = Arc::new(config);
+        self.shared.config = Arc::new(config);
         self.detect(now, |detector, cx| {
             detector.stop_judging(cx);
             detector.reconfigure(cx);
         });
-        self.ground.table_budget = TransferBudget::new(self.ground.config.period, now);
-        self.spread.reconfigure(&self.ground.config, now);
+        self.shared.table_budget = TransferBudget::new(self.shared.config.period, now);
+        self.spread.reconfigure(&self.shared.config, now);
         self.begin(now);
-        self.leases.check_leases_soon(&mut self.ground.at(now));
+        self.leases.check_leases_soon(&mut self.shared.at(now));
         if !self.has_observers() {
             self.rejoin(now);
         }
-        if self.ground.table.is_member() {
+        if self.shared.table.is_member() {
             self.detect(now, FailureDetector::resume_judging);
         }
         self.events.push_back(Event::ParametersChanged {
-            detector: self.ground.config.detector,
-            detection_time: self.ground.config.detection_time,
-            period: self.ground.config.period,
+            detector: self.shared.config.detector,
+            detection_time: self.shared.config.detection_time,
+            period: self.shared.config.period,
             by: self.parameters().changed_by.and_then(|id| Some(self.member(id)?.name().clone())),
         });
     }
@@ -169,9 +169,9 @@ impl Engine {
     pub(super) fn outlive_ban(&mut self, now: Time) {
         if self.facts.settings.eviction_lacks_ban(
             now,
-            self.ground.config.period,
-            self.ground.own.id,
-        ) && let Some(own) = own_record(&self.ground.table)
+            self.shared.config.period,
+            self.shared.own.id,
+        ) && let Some(own) = own_record(&self.shared.table)
         {
             let ended = Update::claim(own.claim.with_status(Status::Left));
             self.apply_with(now, &ended, Trust::Accept);
@@ -185,16 +185,16 @@ impl Engine {
         self.facts.settings.refresh(clocks);
         let banned: Vec<MemberId> = self.bans().iter().map(|ban| ban.name.id()).collect();
         for id in banned {
-            let record = self.ground.table.get(id).map(|record| record.claim);
+            let record = self.shared.table.get(id).map(|record| record.claim);
             if let Some(claim) = record.filter(|claim| claim.status() < Status::Left) {
                 let evicted = Update::claim(claim.with_status(Status::Evicted));
                 self.apply_with(now, &evicted, Trust::Accept);
             }
             self.forget_banned(now, id);
         }
-        if self.ground.table.standing() == Standing::Evicted
-            && !self.facts.settings.is_banned(self.ground.table.own_id())
-            && let Some(change) = self.ground.table.end_eviction(now)
+        if self.shared.table.standing() == Standing::Evicted
+            && !self.facts.settings.is_banned(self.shared.table.own_id())
+            && let Some(change) = self.shared.table.end_eviction(now)
         {
             self.own_changed(now, change);
         }

@@ -94,18 +94,18 @@ impl Engine {
     }
 
     fn publish(&mut self, now: Time, change: OwnAttributes) -> Result<(), Error> {
-        let own = self.ground.table.own_attributes();
+        let own = self.shared.table.own_attributes();
         let may_drop_list =
             !own.unreachable.is_empty() && !matches!(change, OwnAttributes::Unreachable(_));
-        if may_drop_list && check_size(&self.ground.config, &change.applied_to(own)).is_err() {
+        if may_drop_list && check_size(&self.shared.config, &change.applied_to(own)).is_err() {
             // The application's attributes matter more than the list of unreachable members.
             self.set_own(now, OwnAttributes::Unreachable(Vec::new()))?;
         }
-        check_size(&self.ground.config, &change.applied_to(self.ground.table.own_attributes()))?;
-        if self.ground.table.set_own(now, &change)?
-            && self.ground.table.standing() == Standing::Member
+        check_size(&self.shared.config, &change.applied_to(self.shared.table.own_attributes()))?;
+        if self.shared.table.set_own(now, &change)?
+            && self.shared.table.standing() == Standing::Member
         {
-            self.broadcast(now, self.ground.table.own_id(), Priority::Attributes);
+            self.broadcast(now, self.shared.table.own_id(), Priority::Attributes);
             let updated = self.own_member().map(Event::Updated);
             self.events.extend(updated);
             self.update_timers(now);
@@ -119,7 +119,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::set_own`].
     pub fn set_address(&mut self, now: Time, address: SocketAddr) -> Result<(), Error> {
-        if address == self.ground.table.own_attributes().address {
+        if address == self.shared.table.own_attributes().address {
             return Ok(());
         }
         self.set_own(now, OwnAttributes::Address(address))?;
@@ -147,20 +147,20 @@ impl Engine {
     /// [`Engine::clock_difference_ms`] follows at once. The time of the table, by which bans end, follows within a few
     /// periods, unless most peers agree on another time.
     pub fn set_wall_clock(&mut self, now: Time, unix_ms: u64) {
-        let (wall_clock, cx) = (&mut self.view.wall_clock, &self.ground.at(now));
+        let (wall_clock, cx) = (&mut self.view.wall_clock, &self.shared.at(now));
         wall_clock.set(cx, unix_ms);
         if !self.met_others
             && cx.peers.is_empty()
             && let Some(unix_ms) = wall_clock.trust_own(cx)
         {
-            self.ground.table.set_unix_millis(now, unix_ms);
+            self.shared.table.set_unix_millis(now, unix_ms);
         }
     }
 
     /// Replaces the seeds. This node contacts a seed whenever it, or a part of the cluster, may be
     /// cut off. Seeds only help to find members; a change of the seeds removes none.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
-        self.reconnect.set_seeds(seeds, self.ground.table.own_attributes().address);
+        self.reconnect.set_seeds(seeds, self.shared.table.own_attributes().address);
     }
 
     /// Says which of the seeds are configured. The others are peers of an earlier run, and fade if they are dead.
@@ -173,26 +173,26 @@ impl Engine {
     /// driver decides how long to wait.
     pub fn leave(&mut self, now: Time) {
         self.wake(now);
-        if self.ground.leaving {
+        if self.shared.leaving {
             return;
         }
-        let standing = self.ground.table.standing();
+        let standing = self.shared.table.standing();
         let was_member = matches!(standing, Standing::Member | Standing::BackingOff);
-        self.ground.table.leave(now);
+        self.shared.table.leave(now);
         self.detect(now, FailureDetector::stop_judging);
-        self.ground.leaving = true;
+        self.shared.leaving = true;
         self.follow_wills(now);
-        self.leaving = Leaving::new(if was_member { self.ground.peers.len() } else { 0 });
-        self.broadcast(now, self.ground.table.own_id(), Priority::Urgent);
+        self.leaving = Leaving::new(if was_member { self.shared.peers.len() } else { 0 });
+        self.broadcast(now, self.shared.table.own_id(), Priority::Urgent);
         if was_member {
-            notify_leaving_members(&mut self.ground.at(now));
+            notify_leaving_members(&mut self.shared.at(now));
         }
         self.ask_for_acks(now);
         self.update_timers(now);
     }
 
     pub(super) fn ask_for_acks(&mut self, now: Time) {
-        self.leaving.ask_for_acks(&mut self.ground.at(now));
+        self.leaving.ask_for_acks(&mut self.shared.at(now));
         self.report_departure();
     }
 

@@ -7,6 +7,6 @@ use crate::engine::Engine;
 impl Engine {
     /// Drops or restores rules of the merge. All are in force at first.
     pub fn set_rules(&mut self, rules: Rules) {
-        self.ground.table.set_rules(rules);
+        self.shared.table.set_rules(rules);
     }
 }

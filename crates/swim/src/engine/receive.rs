@@ -16,9 +16,9 @@ use headcount_wire::{Body, DatagramMessage, DecodeError, Heartbeat, Process, Tar
 use crate::detector::observers::investigation::Opinion;
 use crate::detector::observers::query::Query;
 use crate::engine::Engine;
-use crate::ground::context::own_record;
-use crate::ground::outbox::{Outgoing, Tunnel};
-use crate::ground::pings::{Ack, Purpose, RelayFor, Via};
+use crate::shared::context::own_record;
+use crate::shared::outbox::{Outgoing, Tunnel};
+use crate::shared::pings::{Ack, Purpose, RelayFor, Via};
 
 /// How a datagram arrived, and from which address. The address says nothing about who sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ impl Engine {
     /// dropped.
     pub fn receive(&mut self, now: Time, from: SocketAddr, bytes: &[u8]) {
         self.wake(now);
-        self.ground.stats.datagrams_received += 1;
-        self.ground.stats.bytes_received += bytes.len() as u64;
-        match DatagramMessage::decode(self.ground.config.cluster, bytes, Some(&self.attributes)) {
+        self.shared.stats.datagrams_received += 1;
+        self.shared.stats.bytes_received += bytes.len() as u64;
+        match DatagramMessage::decode(self.shared.config.cluster, bytes, Some(&self.attributes)) {
             Ok(datagram) => self.receive_datagram(now, Source::Datagram(from), datagram),
             Err(error) => self.count_refused(&error),
         }
@@ -68,8 +68,8 @@ impl Engine {
     ) {
         let DatagramMessage { heartbeat, body, updates, proofs, facts_hash, .. } = datagram;
         let (sender, from) = (heartbeat.sender.id, source.address());
-        self.reconnect.heard(from, heartbeat.sender, self.ground.own);
-        if heartbeat.sender == self.ground.own {
+        self.reconnect.heard(from, heartbeat.sender, self.shared.own);
+        if heartbeat.sender == self.shared.own {
             return;
         }
         if self.hear(now, &heartbeat) {
@@ -81,11 +81,11 @@ impl Engine {
             self.detector.datagram_heard(now, sender);
         }
 
-        let answers = !self.ground.config.as_memberlist();
+        let answers = !self.shared.config.as_memberlist();
         let introduces = matches!(body, Body::Ping { target: None, .. });
         // The members about which the sender has older claims than this node.
         let outdated = updates.iter().filter_map(|update| {
-            if introduces && self.ground.at(now).owner_of_name(update).is_some() {
+            if introduces && self.shared.at(now).owner_of_name(update).is_some() {
                 return Some(update.claim.id);
             }
             let proof = proofs.iter().find(|will| will.member() == update.claim.id);
@@ -100,7 +100,7 @@ impl Engine {
         outdated.dedup();
 
         // A peer that compares tables gets an answer if they differ, at least this node's hash.
-        let table = &self.ground.table;
+        let table = &self.shared.table;
         let compares = body == Body::Compare
             && heartbeat.sync != table.summary().sync
             && table.is_peer(sender);
@@ -115,7 +115,7 @@ impl Engine {
             && self.is_dead_here(&heartbeat)
             && self.spread.may_send_death_claim(now, sender);
         if answers && (compares || !outdated.is_empty() || dead) {
-            self.ground.at(now).send_news(from, sender, outdated);
+            self.shared.at(now).send_news(from, sender, outdated);
         }
     }
 
@@ -130,7 +130,7 @@ impl Engine {
     ) -> Vec<MemberId> {
         let (sender, from) = (heartbeat.sender.id, source.address());
         let is_verifying = |id| self.detector.verifying(id).is_some();
-        let cx = &mut self.ground.at(now);
+        let cx = &mut self.shared.at(now);
         let missing = self.spread.missing_at_sender(cx, from, heartbeat, body, is_verifying);
         if missing.is_empty() || matches!(source, Source::Caller(_)) {
             return missing;
@@ -158,13 +158,13 @@ impl Engine {
                 let direct = responder.is_none();
                 // This holds even if the ping's copy in a tunnel was answered first.
                 if direct && !source.is_tunnel() {
-                    self.ground.routes.datagrams_pass(sender);
+                    self.shared.routes.datagrams_pass(sender);
                 }
                 let responder = responder.unwrap_or(heartbeat.sender);
                 let counted = direct
                     && !not_me
                     && self.view.census.answered(
-                        &mut self.ground.at(now),
+                        &mut self.shared.at(now),
                         nonce,
                         sender,
                         heartbeat.view,
@@ -185,7 +185,7 @@ impl Engine {
             }
             Body::PingReq { nonce, target, want_nack } => {
                 let sender = RelayFor { id: sender, address: from, nonce };
-                self.ground.at(now).relay_ping(sender, target, want_nack);
+                self.shared.at(now).relay_ping(sender, target, want_nack);
             }
             Body::Nack { nonce } => self.detector.probe_nacked(nonce),
             Body::Query { nonce, subject, since, refused, link_test } => {
@@ -198,20 +198,20 @@ impl Engine {
                 self.detect(now, |it, cx| it.receive_opinion(cx, sender, nonce, opinion));
             }
             Body::Gossip { table: Some(part) } => {
-                self.spread.answer_table(&mut self.ground.at(now), part, sender);
+                self.spread.answer_table(&mut self.shared.at(now), part, sender);
             }
             Body::Sketch(part) => {
-                let cx = &mut self.ground.at(now);
+                let cx = &mut self.shared.at(now);
                 if let Some(mut decoding) = self.spread.receive_sketch(cx, from, heartbeat, part) {
-                    decoding.subtract(self.ground.table.sketch(decoding.symbols_needed()));
-                    self.spread.answer_sketch(&mut self.ground.at(now), decoding);
+                    decoding.subtract(self.shared.table.sketch(decoding.symbols_needed()));
+                    self.spread.answer_sketch(&mut self.shared.at(now), decoding);
                 }
             }
             Body::More { first, count } => {
-                self.spread.receive_more(&mut self.ground.at(now), sender, first, count);
+                self.spread.receive_more(&mut self.shared.at(now), sender, first, count);
             }
             Body::Wants { keys } => {
-                self.spread.receive_wants(&mut self.ground.at(now), heartbeat, &keys);
+                self.spread.receive_wants(&mut self.shared.at(now), heartbeat, &keys);
             }
             Body::Gossip { table: None } | Body::Ping { .. } | Body::Store(_) | Body::Compare => {}
         }
@@ -227,22 +227,22 @@ impl Engine {
         target: Option<Process>,
         mut outdated: Vec<MemberId>,
     ) {
-        let (own, sender) = (self.ground.own, heartbeat.sender.id);
+        let (own, sender) = (self.shared.own, heartbeat.sender.id);
         if target == Some(own.process) {
             self.detector.pinged(now);
-            if self.ground.table.is_peer(sender) {
+            if self.shared.table.is_peer(sender) {
                 self.view.health.record_grade(now, sender, heartbeat.grade);
             }
         }
         let is_target =
-            target.is_some_and(|process| self.ground.at(now).is_member_process(process));
+            target.is_some_and(|process| self.shared.at(now).is_member_process(process));
         let not_me = target.is_some() && !is_target;
         // The ack has this node's own record if the sender does not know this process, or pinged
         // another one. It always has it in rejoin back-off: it says that this node has failed, so
         // nobody needs to verify that. And when this node leaves: a sender that leaves too must not rely on it.
-        let backing_off = self.ground.table.standing() == Standing::BackingOff;
-        if (!is_target || backing_off || self.ground.leaving)
-            && own_record(&self.ground.table).is_some()
+        let backing_off = self.shared.table.standing() == Standing::BackingOff;
+        if (!is_target || backing_off || self.shared.leaving)
+            && own_record(&self.shared.table).is_some()
             && !outdated.contains(&own.id)
         {
             outdated.push(own.id);
@@ -251,15 +251,15 @@ impl Engine {
         // An ack takes the way of its ping. If UDP loses it, the sender tries a stream itself.
         let ack = Outgoing::new(source.address(), Some(sender), body);
         let ack = ack.with_news(outdated).with_tunnel(Tunnel::Never);
-        let same_table = heartbeat.sync == self.ground.table.summary().sync;
-        self.ground.at(now).send(ack.without_gossip_if(same_table));
+        let same_table = heartbeat.sync == self.shared.table.summary().sync;
+        self.shared.at(now).send(ack.without_gossip_if(same_table));
     }
 
     /// Whether the sender is dead in this node's table. It must learn that, to refute the claim or
     /// to introduce itself as a new process. A process that left and still sends needs no answer.
     fn is_dead_here(&self, heartbeat: &Heartbeat) -> bool {
         let Target { id, process } = heartbeat.sender;
-        self.ground.table.latest_claim(id).is_some_and(|claim| {
+        self.shared.table.latest_claim(id).is_some_and(|claim| {
             let same_process = Process::of(id, claim.life().instance) == process;
             let has_left = same_process && claim.status() == Status::Left;
             !claim.is_live() && !has_left
@@ -269,22 +269,22 @@ impl Engine {
     /// Records the heartbeat of a received frame. Returns whether its sender is a live member.
     pub(super) fn hear(&mut self, now: Time, heartbeat: &Heartbeat) -> bool {
         let sender = heartbeat.sender;
-        if sender.id == self.ground.table.own_id() {
+        if sender.id == self.shared.table.own_id() {
             return false;
         }
         self.end_silence(now);
-        let record = self.ground.table.get(sender.id).filter(|record| record.is_live());
+        let record = self.shared.table.get(sender.id).filter(|record| record.is_live());
         let life = record.map(|record| record.claim.life());
         let is_known = life.is_some_and(|life| Target::of(sender.id, life) == sender);
-        self.detector.heard(&self.ground.at(now), heartbeat, is_known);
+        self.detector.heard(&self.shared.at(now), heartbeat, is_known);
         if let Some(life) = life.filter(|_| is_known) {
             let Heartbeat { seq, view, vitals, .. } = *heartbeat;
             let load = vitals.and_then(|vitals| vitals.load);
             let uptime = vitals.map(|vitals| vitals.uptime);
             let warning = vitals.map_or(0, |vitals| vitals.warning);
             let latest = PeerHeartbeat { at: now, life, seq, load, uptime, warning, view };
-            self.ground.heartbeats.record(sender.id, latest);
-            self.spread.follow_view_in_back_off(&mut self.ground.at(now), sender.id, view);
+            self.shared.heartbeats.record(sender.id, latest);
+            self.spread.follow_view_in_back_off(&mut self.shared.at(now), sender.id, view);
         }
         is_known
     }
@@ -297,20 +297,20 @@ impl Engine {
         ack: &Ack,
         facts_hash: u32,
     ) {
-        let Some(ping) = self.ground.pings.answered(ack) else { return };
+        let Some(ping) = self.shared.pings.answered(ack) else { return };
         self.wills.executor.acked(ping.id, ping.sent);
         if !ack.not_me && ack.via != Via::Relay {
-            self.leases.renew_lease(&self.ground.at(now), heartbeat, ping.sent);
-            self.ground.routes.verify(now, ping.id, ping.address);
+            self.leases.renew_lease(&self.shared.at(now), heartbeat, ping.sent);
+            self.shared.routes.verify(now, ping.id, ping.address);
             self.detect(now, |detector, cx| detector.member_answered(cx, ping.id));
         }
         if !ack.not_me && matches!(ack.via, Via::Datagram(_)) {
-            self.ground.stats.round_trips.add(now.since(ping.sent));
+            self.shared.stats.round_trips.add(now.since(ping.sent));
         }
         match ping.purpose {
-            Purpose::Relay(sender, _) => self.ground.at(now).forward_ack(sender, ack),
+            Purpose::Relay(sender, _) => self.shared.at(now).forward_ack(sender, ack),
             Purpose::Leave if !ack.not_me => {
-                self.leaving.ack(&mut self.ground.at(now), ping.id, ping.sent);
+                self.leaving.ack(&mut self.shared.at(now), ping.id, ping.sent);
                 self.report_departure();
             }
             Purpose::Size => self.spread.large_ping_acked(now),
@@ -324,8 +324,8 @@ impl Engine {
 
     pub(super) fn count_refused(&mut self, error: &DecodeError) {
         match error {
-            DecodeError::ForeignCluster(_) => self.ground.stats.foreign_rejected += 1,
-            _ => self.ground.stats.malformed_rejected += 1,
+            DecodeError::ForeignCluster(_) => self.shared.stats.foreign_rejected += 1,
+            _ => self.shared.stats.malformed_rejected += 1,
         }
     }
 }

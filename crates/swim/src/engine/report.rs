@@ -10,9 +10,9 @@ use headcount_wire::{Hello, Target};
 use crate::detector::link::DatagramPath;
 use crate::engine::Engine;
 use crate::event::Event;
-use crate::ground::hosts::is_other_host;
 use crate::lifecycle::Part;
 use crate::member::Member;
+use crate::shared::hosts::is_other_host;
 use crate::view::partition::IsolationEnd;
 
 impl Engine {
@@ -20,18 +20,18 @@ impl Engine {
     /// if a census is under way.
     pub fn take_census(&mut self, now: Time) {
         self.wake(now);
-        self.view.census.begin(&mut self.ground.at(now));
+        self.view.census.begin(&mut self.shared.at(now));
     }
 
     /// Reports each partition when it begins and when it heals.
     pub(super) fn report_partitions(&mut self, now: Time, quiet: Duration) {
-        let live = self.ground.table.live_len();
-        if let Some(lost) = self.view.losses.review(&self.ground, now) {
+        let live = self.shared.table.live_len();
+        if let Some(lost) = self.view.losses.review(&self.shared, now) {
             self.events.push_back(Event::CutOff { lost, of: live + lost });
         }
-        self.ground.lost.expire(now, self.ground.config.missing_ttl);
-        let healed = self.ground.lost.take_healed(now, quiet);
-        let missing = self.ground.lost.len() + self.detector.silent_members();
+        self.shared.lost.expire(now, self.shared.config.missing_ttl);
+        let healed = self.shared.lost.take_healed(now, quiet);
+        let missing = self.shared.lost.len() + self.detector.silent_members();
         let reached = self.view.isolation_end.take_returned(now, quiet);
         if let Some((returned, missing)) = healed.or(reached.map(|returned| (returned, missing))) {
             self.view.isolation_end = IsolationEnd::default();
@@ -59,23 +59,23 @@ impl Engine {
     }
 
     pub(super) fn report_health(&mut self, now: Time) {
-        let usual_strain = self.detector.usual_strain(now, self.ground.config.detection_time);
-        self.view.replacements.update(&self.ground, &self.view.strangers, now);
+        let usual_strain = self.detector.usual_strain(now, self.shared.config.detection_time);
+        self.view.replacements.update(&self.shared, &self.view.strangers, now);
         let current = self.current_health_level(now);
-        if let Some(from) = self.view.health.follow(&self.ground, now, current, usual_strain) {
+        if let Some(from) = self.view.health.follow(&self.shared, now, current, usual_strain) {
             self.events.push_back(Event::HealthChanged { from, health: self.cluster_health() });
         }
         let own_warning = self.own_warning(now);
-        for (id, warning) in self.view.health.newly_degrading(&self.ground.at(now), own_warning) {
+        for (id, warning) in self.view.health.newly_degrading(&self.shared.at(now), own_warning) {
             self.report(id, |member| Event::Degrading { member, warning });
         }
-        for id in self.view.health.newly_steady(&self.ground.at(now)) {
+        for id in self.view.health.newly_steady(&self.shared.at(now)) {
             self.events.extend(self.member(id).filter(Member::is_live).map(Event::Steady));
         }
     }
 
     pub(super) fn report_datagrams(&mut self, now: Time) {
-        let lately = now - self.ground.config.detection_time * 2;
+        let lately = now - self.shared.config.detection_time * 2;
         for (id, datagrams) in self.detector.changed_datagrams(lately) {
             let Some(member) = self.member(id).filter(Member::is_live) else { continue };
             self.events.push_back(match datagrams {
@@ -88,31 +88,31 @@ impl Engine {
 
     /// A datagram came from a process that is no live member here.
     pub(super) fn hear_stranger(&mut self, now: Time, sender: Target, from: IpAddr) {
-        if sender.id == self.ground.own.id {
+        if sender.id == self.shared.own.id {
             self.hear_namesake(now, sender, from);
-        } else if self.view.strangers.hear_failed(&self.ground.at(now), sender, from) {
+        } else if self.view.strangers.hear_failed(&self.shared.at(now), sender, from) {
             self.report(sender.id, |member| Event::StillHeard { member, from });
         }
     }
 
     pub(super) fn hear_namesake(&mut self, now: Time, sender: Target, by: IpAddr) {
-        if self.view.strangers.hear_namesake(&self.ground.at(now), sender, by) {
+        if self.view.strangers.hear_namesake(&self.shared.at(now), sender, by) {
             self.report(sender.id, |member| Event::NameWanted { member, by });
         }
     }
 
     pub(super) fn compare_clocks(&mut self, now: Time, peer: MemberId, hello: &Hello) {
         let attributes = hello.own.as_ref().and_then(|own| own.attributes.as_ref());
-        if attributes.is_none_or(|attributes| is_other_host(&self.ground.table, attributes)) {
-            self.view.wall_clock.compare(&self.ground.at(now), peer, hello.unix_ms);
+        if attributes.is_none_or(|attributes| is_other_host(&self.shared.table, attributes)) {
+            self.view.wall_clock.compare(&self.shared.at(now), peer, hello.unix_ms);
             self.report_clock();
         }
     }
 
     /// Once per period.
     pub(super) fn follow_wall_clock(&mut self, now: Time) {
-        if let Some(unix_ms) = self.view.wall_clock.follow(&mut self.ground.at(now)) {
-            self.ground.table.set_unix_millis(now, unix_ms);
+        if let Some(unix_ms) = self.view.wall_clock.follow(&mut self.shared.at(now)) {
+            self.shared.table.set_unix_millis(now, unix_ms);
         }
         self.report_clock();
     }

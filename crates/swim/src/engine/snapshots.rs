@@ -91,7 +91,7 @@ impl Snapshots {
         // Counting takes a pass over the peers heard lately, and a tag does not change the result.
         if std::mem::take(&mut self.is_agreement_stale)
             || table.summary().view_id != self.latest.view_id()
-            || engine.ground.lost.len() != agreement.failed
+            || engine.shared.lost.len() != agreement.failed
         {
             agreement = engine.agreement(now);
         }
@@ -101,8 +101,8 @@ impl Snapshots {
 
     fn take_stale(&mut self, engine: &mut Engine) -> Vec<MemberId> {
         let mut ids = std::mem::take(&mut self.stale);
-        ids.append(&mut engine.ground.table.take_changed());
-        ids.append(&mut engine.ground.lost.take_changed());
+        ids.append(&mut engine.shared.table.take_changed());
+        ids.append(&mut engine.shared.lost.take_changed());
         let replacements = &engine.view.replacements;
         if self.replacement_changes != replacements.changes() {
             self.replacement_changes = replacements.changes();

@@ -5,7 +5,7 @@ use headcount_state::MemberId;
 use headcount_wire::Body;
 
 use crate::engine::Engine;
-use crate::ground::outbox::Outgoing;
+use crate::shared::outbox::Outgoing;
 use crate::store_news::StoreInput;
 
 impl Engine {
@@ -17,9 +17,9 @@ impl Engine {
     /// Sends news about keys to a live member, in a datagram of their own. Nothing comes back, and a lost datagram
     /// is not repeated.
     pub fn send_store_news(&mut self, to: MemberId, news: Bytes) {
-        if let Some(record) = self.ground.table.get(to).filter(|record| record.is_live()) {
+        if let Some(record) = self.shared.table.get(to).filter(|record| record.is_live()) {
             let news = Outgoing::new(record.attributes.address, Some(to), Body::Store(news));
-            self.ground.outbox.push(news.without_gossip_if(true), &mut self.ground.stats);
+            self.shared.outbox.push(news.without_gossip_if(true), &mut self.shared.stats);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Streams: the driver's calls, and what follows from the frames that a session receives.
+//! Streams: the driver's calls, and what follows from the frames that a stream handler receives.
 
 use std::net::SocketAddr;
 
@@ -10,25 +10,25 @@ use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::facts::members::Scope;
 use crate::facts::older;
-use crate::ground::hosts::has_only_own_sessions;
-use crate::ground::pings::Via;
-use crate::ground::streams::Role;
-use crate::session::end::Ended;
-use crate::session::{Received, Step};
+use crate::shared::hosts::has_only_own_sessions;
+use crate::shared::pings::Via;
+use crate::shared::streams::Role;
+use crate::stream_protocol::end::Ended;
+use crate::stream_protocol::{Received, Step};
 use crate::transport::{StreamEnd, StreamId, StreamOpen, StreamStep};
 
 impl Engine {
     /// The next stream that the driver must open.
     pub fn poll_stream(&mut self) -> Option<StreamOpen> {
-        self.ground.streams.next_to_open()
+        self.shared.streams.next_to_open()
     }
 
     /// A peer opened a stream to this node. `None` if too many streams are open: drop the
     /// connection.
     pub fn stream_accepted(&mut self, now: Time, from: SocketAddr) -> Option<StreamId> {
         self.wake(now);
-        let id = self.ground.streams.insert(Role::Serve, from);
-        self.ground.stats.streams_refused += u64::from(id.is_none());
+        let id = self.shared.streams.insert(Role::Serve, from);
+        self.shared.stats.streams_refused += u64::from(id.is_none());
         id
     }
 
@@ -36,10 +36,10 @@ impl Engine {
     pub fn stream_next(&mut self, now: Time, id: StreamId) -> StreamStep {
         let step = self.next_step(now, id);
         match &step {
-            StreamStep::Send(bytes) => self.ground.stats.stream_bytes_sent += bytes.len() as u64,
+            StreamStep::Send(bytes) => self.shared.stats.stream_bytes_sent += bytes.len() as u64,
             StreamStep::Receive => {}
             StreamStep::Close => {
-                self.end_session(now, id, None);
+                self.end_stream(now, id, None);
                 self.update_timers(now);
             }
         }
@@ -49,9 +49,9 @@ impl Engine {
     /// A frame has arrived on a stream. `frame` does not include its length prefix.
     pub fn stream_frame(&mut self, now: Time, id: StreamId, frame: &[u8]) {
         self.wake(now);
-        self.ground.stats.stream_bytes_received += frame.len() as u64;
-        let Some((role, address)) = self.ground.streams.get(id) else { return };
-        match FrameMessage::decode(self.ground.config.cluster, frame, Some(&self.attributes)) {
+        self.shared.stats.stream_bytes_received += frame.len() as u64;
+        let Some((role, address)) = self.shared.streams.get(id) else { return };
+        match FrameMessage::decode(self.shared.config.cluster, frame, Some(&self.attributes)) {
             Ok(message) => {
                 self.hear_frame(now, role, address, &message);
                 self.receive_frame(now, id, address, message);
@@ -59,9 +59,9 @@ impl Engine {
             Err(error) => {
                 self.count_refused(&error);
                 if let Some(error) =
-                    self.sessions.invalid_frame(&self.ground.at(now), id, frame, &error)
+                    self.stream_handlers.invalid_frame(&self.shared.at(now), id, frame, &error)
                 {
-                    self.end_session(now, id, Some(error));
+                    self.end_stream(now, id, Some(error));
                 }
             }
         }
@@ -82,7 +82,7 @@ impl Engine {
             }
             StreamEnd::Failed(reason) => SeedError::Unreachable(reason),
         };
-        self.end_session(now, id, Some(error));
+        self.end_stream(now, id, Some(error));
         self.update_timers(now);
     }
 
@@ -90,29 +90,30 @@ impl Engine {
     pub fn join(&mut self, now: Time, seed: SocketAddr) {
         self.wake(now);
         // Without peers, there is nobody to gossip the new members to.
-        let skip_gossip = self.ground.peers.is_empty();
+        let skip_gossip = self.shared.peers.is_empty();
         let role = Role::Join { seed, redirects: 0, skip_gossip };
-        if !self.ground.streams.connect(role, seed) {
+        if !self.shared.streams.connect(role, seed) {
             let result = Err(SeedError::Unreachable("too many streams are open".to_owned()));
             self.events.push_back(Event::Seed { address: seed, result });
         }
     }
 
     fn next_step(&mut self, now: Time, id: StreamId) -> StreamStep {
-        let step = self.sessions.next_step(&mut self.ground.at(now), id);
+        let step = self.stream_handlers.next_step(&mut self.shared.at(now), id);
         let (frame, datagrams, facts) = match step {
             Step::Receive => return StreamStep::Receive,
             Step::Close => return StreamStep::Close,
             Step::Chunk => {
                 let heartbeat = self.heartbeat(now, true);
-                let chunk = self.sessions.next_chunk(&mut self.ground.at(now), id, &heartbeat);
+                let chunk =
+                    self.stream_handlers.next_chunk(&mut self.shared.at(now), id, &heartbeat);
                 return chunk.map_or(StreamStep::Close, StreamStep::Send);
             }
             Step::Hello(hello) => {
                 let parameters = Some(self.facts.settings.parameters_to_send());
                 let bans = self.facts.settings.bans_to_send(self.clocks(now));
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
-                let facts = match self.ground.streams.get(id) {
+                let facts = match self.shared.streams.get(id) {
                     Some((Role::Serve, _)) => {
                         self.facts.answer(now, &FactsMessage::default(), Scope::All)
                     }
@@ -130,14 +131,14 @@ impl Engine {
         };
         let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
         (message.datagrams, message.facts) = (datagrams, facts);
-        StreamStep::Send(message.encode(self.ground.config.cluster))
+        StreamStep::Send(message.encode(self.shared.config.cluster))
     }
 
     /// Takes note of the sender of a frame.
     fn hear_frame(&mut self, now: Time, role: Role, address: SocketAddr, frame: &FrameMessage) {
         let sender = frame.heartbeat.sender;
-        self.reconnect.heard(address, sender, self.ground.own);
-        if sender == self.ground.own {
+        self.reconnect.heard(address, sender, self.shared.own);
+        if sender == self.shared.own {
             return;
         }
         if self.hear(now, &frame.heartbeat) {
@@ -164,7 +165,7 @@ impl Engine {
     ) {
         let FrameMessage { heartbeat, frame, datagrams, facts, .. } = message;
         let (datagrams, facts) = (datagrams.as_slice(), facts.as_ref());
-        match self.sessions.receive(&self.ground.at(now), id, heartbeat.sender, frame) {
+        match self.stream_handlers.receive(&self.shared.at(now), id, heartbeat.sender, frame) {
             Received::Nothing => {}
             Received::Caller(hello) => {
                 let is_established =
@@ -173,9 +174,9 @@ impl Engine {
                 self.meet(now, heartbeat.sender.id, introduced, is_established);
                 self.apply_from_stream(now, id, &hello.own);
                 if hello.purpose == Purpose::Join {
-                    self.detector.joined_with(&self.ground.at(now), &hello);
+                    self.detector.joined_with(&self.shared.at(now), &hello);
                 }
-                self.sessions.admit(&mut self.ground.at(now), id, &hello);
+                self.stream_handlers.admit(&mut self.shared.at(now), id, &hello);
             }
             Received::Welcome { hello, newcomer } => {
                 if self.is_joining(id) {
@@ -185,24 +186,24 @@ impl Engine {
                 let is_ahead = heartbeat.epoch > self.epoch();
                 match self.learn_from_hello(now, &heartbeat, &hello, facts, newcomer) {
                     Err(reason) if newcomer => {
-                        return self.end_session(now, id, Some(SeedError::Parameters(reason)));
+                        return self.end_stream(now, id, Some(SeedError::Parameters(reason)));
                     }
                     // The exchange continues with this node's own parameters.
-                    learned => self.ground.stats.parameters_refused += u64::from(learned.is_err()),
+                    learned => self.shared.stats.parameters_refused += u64::from(learned.is_err()),
                 }
                 self.apply_from_stream(now, id, &hello.own);
                 if let Some(facts) = facts {
                     self.fetch_after_hello(now, &heartbeat, address, facts, is_ahead);
                 }
                 if newcomer {
-                    self.detector.joined_with(&self.ground.at(now), &hello);
+                    self.detector.joined_with(&self.shared.at(now), &hello);
                 }
             }
             Received::Refusal(Refuse { code, detail, others }) => {
                 for other in &others {
                     self.apply_from_stream(now, id, [other]);
                     if code == RefuseCode::NameInUse
-                        && let Some(change) = self.ground.table.supersede(now, other)
+                        && let Some(change) = self.shared.table.supersede(now, other)
                     {
                         self.own_changed(now, change);
                     }
@@ -210,65 +211,65 @@ impl Engine {
                 if code == RefuseCode::Other {
                     self.lower_generation(now);
                 }
-                self.end_session(now, id, Some(SeedError::Rejected { code, detail }));
+                self.end_stream(now, id, Some(SeedError::Rejected { code, detail }));
             }
             Received::Updates(mut updates) => {
                 if self.is_joining(id) {
                     self.admit_times(now, generations(&updates));
                     for update in updates.iter().filter(|update| older::lists_missing(update)) {
-                        if self.ground.table.get(update.claim.id).is_none() {
+                        if self.shared.table.get(update.claim.id).is_none() {
                             self.merge_member_fact(now, update);
                         }
                     }
                 }
-                let is_older = older::is_older(&self.ground.table, heartbeat.sender.id);
+                let is_older = older::is_older(&self.shared.table, heartbeat.sender.id);
                 if self.is_joining(id) || is_older {
-                    updates.retain(|update| !older::only_lists_missing(&self.ground.table, update));
+                    updates.retain(|update| !older::only_lists_missing(&self.shared.table, update));
                 }
                 self.apply_from_stream(now, id, &updates);
-                if is_older && self.is_joining(id) && self.sessions.has_received_all(id) {
+                if is_older && self.is_joining(id) && self.stream_handlers.has_received_all(id) {
                     self.record_source(now, &heartbeat);
                 }
             }
             Received::Ping { not_me } => {
                 if let Some(request) = facts {
                     let page = self.answer_fetch(now, heartbeat.sender.id, request);
-                    return self.sessions.add_page(id, page);
+                    return self.stream_handlers.add_page(id, page);
                 }
                 if !not_me {
                     self.detector.pinged(now);
                 }
                 let answers = self.answer_tunneled(now, address, heartbeat.sender.id, datagrams);
-                self.sessions.add_answers(id, answers);
+                self.stream_handlers.add_answers(id, answers);
             }
             Received::TunnelAck => {
-                self.end_session(now, id, None);
+                self.end_stream(now, id, None);
                 self.receive_tunneled(now, Source::Server(address), heartbeat.sender.id, datagrams);
             }
             Received::Page(cursor) => {
-                self.end_session(now, id, None);
+                self.end_stream(now, id, None);
                 if let Some(page) = facts {
                     self.receive_page(now, &heartbeat, address, cursor, page);
                 }
             }
             Received::Ack(ack) => {
-                self.end_session(now, id, None);
+                self.end_stream(now, id, None);
                 self.receive_ack(now, &heartbeat, &ack, 0);
             }
-            Received::End(error) => self.end_session(now, id, error),
+            Received::End(error) => self.end_stream(now, id, error),
         }
     }
 
     /// Whether this node has asked for all that a newcomer needs on this stream.
     fn is_joining(&self, id: StreamId) -> bool {
-        let role = self.ground.streams.get(id).map(|(role, _)| role);
+        let role = self.shared.streams.get(id).map(|(role, _)| role);
         matches!(role, Some(Role::Join { .. } | Role::Exchange { purpose: Purpose::Join, .. }))
     }
 
     /// A cluster keeps the generations and the epoch that it admitted while its clocks were far ahead. A newcomer admits
     /// them too, if the clocks are right by now.
     fn admit_times(&mut self, now: Time, times_ms: impl Iterator<Item = u64>) {
-        let table = &mut self.ground.table;
+        let table = &mut self.shared.table;
         if let Some(latest) = times_ms.max().filter(|latest| *latest > table.max_generation(now))
             && self.view.wall_clock.difference_ms() == 0
         {
@@ -278,8 +279,8 @@ impl Engine {
 
     /// A peer may have refused this node for a generation from a clock that has been corrected since.
     fn lower_generation(&mut self, now: Time) {
-        let unix_ms = self.view.wall_clock.own_time_ms(self.ground.table.unix_millis(now));
-        if let Some(change) = self.ground.table.lower_generation(now, unix_ms) {
+        let unix_ms = self.view.wall_clock.own_time_ms(self.shared.table.unix_millis(now));
+        if let Some(change) = self.shared.table.lower_generation(now, unix_ms) {
             self.own_changed(now, change);
         }
     }
@@ -291,44 +292,44 @@ impl Engine {
         updates: impl IntoIterator<Item = &'a Update>,
     ) {
         let skip_gossip =
-            matches!(self.ground.streams.get(id), Some((Role::Join { skip_gossip: true, .. }, _)));
+            matches!(self.shared.streams.get(id), Some((Role::Join { skip_gossip: true, .. }, _)));
         self.spread.set_muted(skip_gossip);
         for update in updates {
             if let Some(member) = self.apply_update(now, update) {
-                self.sessions.outdated(id, member);
+                self.stream_handlers.outdated(id, member);
             }
         }
         self.spread.set_muted(false);
     }
 
-    /// Ends a session. `error` is `None` if it did its job.
-    fn end_session(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
-        match self.sessions.end(&mut self.ground.at(now), id, error) {
-            Some(Ended::Joined { seed }) if !self.met_others && self.ground.table.is_member() => {
+    /// Ends a stream. `error` is `None` if it did its job.
+    fn end_stream(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
+        match self.stream_handlers.end(&mut self.shared.at(now), id, error) {
+            Some(Ended::Joined { seed }) if !self.met_others && self.shared.table.is_member() => {
                 let detail =
                     "the seed is not a member, and knows none; join through another".to_owned();
                 let result = Err(SeedError::Rejected { code: RefuseCode::Leaving, detail });
                 self.events.push_back(Event::Seed { address: seed, result });
             }
             Some(Ended::Joined { seed }) => {
-                self.spread.catch_up_after_join(&mut self.ground.at(now));
-                let result = Ok(self.ground.table.live_len());
+                self.spread.catch_up_after_join(&mut self.shared.at(now));
+                let result = Ok(self.shared.table.live_len());
                 self.events.push_back(Event::Seed { address: seed, result });
             }
             Some(Ended::JoinFailed { seed, error }) => {
                 self.events.push_back(Event::Seed { address: seed, result: Err(error) });
-                if has_only_own_sessions(&self.ground.table) {
-                    self.reconnect.retry_seeds_soon(&mut self.ground.at(now));
+                if has_only_own_sessions(&self.shared.table) {
+                    self.reconnect.retry_seeds_soon(&mut self.shared.at(now));
                 }
             }
             Some(Ended::Contacted { address, member }) => {
-                let is_news = self.ground.table.mark_refused(address, member);
+                let is_news = self.shared.table.mark_refused(address, member);
                 if member.is_none() {
-                    self.reconnect.refused(&mut self.ground.at(now), address, is_news);
+                    self.reconnect.refused(&mut self.shared.at(now), address, is_news);
                 }
             }
             Some(Ended::ExchangeFailed { peer, address }) => {
-                self.spread.stream_exchange_failed(&mut self.ground.at(now), peer, address);
+                self.spread.stream_exchange_failed(&mut self.shared.at(now), peer, address);
             }
             Some(Ended::ProbeRefused { nonce }) if self.has_observers() => {
                 self.detect(now, |detector, cx| detector.stream_refused(cx, nonce));
@@ -337,10 +338,10 @@ impl Engine {
         }
     }
 
-    /// Ends all sessions. The driver notices at the next step of each stream.
-    pub(super) fn abandon_sessions(&mut self) {
-        self.sessions.clear();
-        for role in self.ground.streams.take_all() {
+    /// Ends all streams. The driver notices at the next step of each stream.
+    pub(super) fn abandon_streams(&mut self) {
+        self.stream_handlers.clear();
+        for role in self.shared.streams.take_all() {
             if let Role::Join { seed, .. } = role {
                 let reason = "this node was isolated for too long, and starts over".to_owned();
                 let result = Err(SeedError::Unreachable(reason));

@@ -13,7 +13,7 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
-use crate::ground::outbox::{GOSSIP, Outgoing, Tunnel};
+use crate::shared::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
 
@@ -30,18 +30,18 @@ impl Engine {
     /// The next datagram to send. It may also open a stream, so call [`Engine::poll_stream`] afterwards.
     pub fn poll_transmit(&mut self, now: Time) -> Option<Transmit> {
         loop {
-            let mut outgoing = self.ground.outbox.pop()?;
+            let mut outgoing = self.shared.outbox.pop()?;
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
-            self.ground.stats.datagrams_sent += 1;
-            self.ground.stats.bytes_sent += bytes.len() as u64;
-            let cx = &mut self.ground.at(now);
+            self.shared.stats.datagrams_sent += 1;
+            self.shared.stats.bytes_sent += bytes.len() as u64;
+            let cx = &mut self.shared.at(now);
             let by_tunnel = |peer: &MemberId| match outgoing.tunnel {
                 Tunnel::IfNeeded => cx.needs_stream(*peer),
                 tunnel => tunnel == Tunnel::Always,
             };
             if let Some(peer) = outgoing.peer.filter(by_tunnel) {
-                self.sessions.tunnels.send(cx, peer, bytes.clone());
+                self.stream_handlers.tunnels.send(cx, peer, bytes.clone());
             }
             return Some(Transmit { to: outgoing.to, bytes });
         }
@@ -56,8 +56,8 @@ impl Engine {
             }
             Body::Sketch(part) => {
                 let first = part.first as usize;
-                part.live = self.ground.table.live_len() as u32;
-                let symbols = self.ground.table.sketch(first + outgoing.symbols);
+                part.live = self.shared.table.live_len() as u32;
+                let symbols = self.shared.table.sketch(first + outgoing.symbols);
                 part.symbols = symbols.get(first..).unwrap_or_default().to_vec();
                 return Some(self.begin_datagram(now, outgoing, &outgoing.body).datagram);
             }
@@ -73,7 +73,7 @@ impl Engine {
         } else if outgoing.may_gossip
             && !exchanges
             && self.spread.queued() > 0
-            && outgoing.peer.is_some_and(|peer| self.ground.table.is_peer(peer))
+            && outgoing.peer.is_some_and(|peer| self.shared.table.is_peer(peer))
         {
             self.pack_gossip(now, &mut datagram, accused_recipient, outgoing.is_urgent_only);
         }
@@ -86,7 +86,7 @@ impl Engine {
         if packed == outgoing.news.len() {
             return;
         }
-        let cx = self.ground.at(now);
+        let cx = self.shared.at(now);
         match outgoing.peer.and_then(|peer| cx.address_for_records(peer, outgoing.to)) {
             Some(address) => {
                 let remaining = outgoing.news.split_off(packed);
@@ -101,15 +101,15 @@ impl Engine {
     fn begin_datagram(&mut self, now: Time, outgoing: &Outgoing, body: &Body) -> PartialDatagram {
         let mut heartbeat = self.heartbeat(now, matches!(body, Body::Ack { .. }));
         if let (Body::Ping { .. }, Some(peer)) = (body, outgoing.peer) {
-            let strain = self.detector.strain(peer, now, self.ground.config.detection_time);
+            let strain = self.detector.strain(peer, now, self.shared.config.detection_time);
             heartbeat.grade = strain.map_or(0, |strain| self.view.health.grade(strain));
         }
-        let budget = self.ground.config.datagram_budget;
+        let budget = self.shared.config.datagram_budget;
         let mut datagram =
-            DatagramBuilder::new(self.ground.config.cluster, budget, &heartbeat, body);
+            DatagramBuilder::new(self.shared.config.cluster, budget, &heartbeat, body);
         if let Body::Ack { nonce, responder: None, .. } = body
             && self.facts.fetches.carries_hash(now, *nonce)
-            && !self.ground.config.as_memberlist()
+            && !self.shared.config.as_memberlist()
         {
             datagram.add_facts_hash(self.facts_hash_for(outgoing.peer));
         }
@@ -122,10 +122,10 @@ impl Engine {
         let mut news_packed = outgoing.news.len();
         for (packed, id) in outgoing.news.iter().enumerate() {
             let update =
-                self.ground.table.answer(*id, now).filter(|_| Some(*id) != accused_recipient);
+                self.shared.table.answer(*id, now).filter(|_| Some(*id) != accused_recipient);
             let Some(update) = update else { continue };
             if datagram.push_with_proof(&update, proofs.of(&update.claim)) {
-                self.ground.stats.newer_claims_sent += 1;
+                self.shared.stats.newer_claims_sent += 1;
             } else if packed > 0 || !is_gossip {
                 news_packed = packed;
                 break;
@@ -142,17 +142,17 @@ impl Engine {
         if let Some(verified) = self.detector.verifying(recipient) {
             return Some(verified.clone());
         }
-        if recipient == self.ground.table.own_id() {
+        if recipient == self.shared.table.own_id() {
             return None;
         }
-        match self.ground.table.latest_claim(recipient)?.status() {
+        match self.shared.table.latest_claim(recipient)?.status() {
             Status::Alive => None,
-            Status::Suspect if self.ground.config.detector == Detector::Swim => None,
+            Status::Suspect if self.shared.config.detector == Detector::Swim => None,
             Status::Suspect => {
-                self.ground.table.get(recipient).map(|record| record.bare_update(now))
+                self.shared.table.get(recipient).map(|record| record.bare_update(now))
             }
-            _ if self.ground.config.as_memberlist() => None,
-            _ => self.ground.table.answer(recipient, now),
+            _ if self.shared.config.as_memberlist() => None,
+            _ => self.shared.table.answer(recipient, now),
         }
     }
 
@@ -165,7 +165,7 @@ impl Engine {
         accused_recipient: Option<MemberId>,
         is_urgent_only: bool,
     ) {
-        let cx = &self.ground.at(now);
+        let cx = &self.shared.at(now);
         self.spread.fill_datagram(cx, is_urgent_only, |id| {
             let Some(record) = cx.table.get(id) else { return PackResult::Obsolete };
             if Some(id) == accused_recipient {
@@ -198,7 +198,7 @@ impl Engine {
     ) -> Option<DatagramBuilder> {
         let whole = Body::Gossip { table: Some(TablePart { complete: true, ..part }) };
         let mut datagram = self.begin_datagram(now, outgoing, &whole).datagram;
-        let cx = &mut self.ground.at(now);
+        let cx = &mut self.shared.at(now);
         if self.spread.pack_table(cx, &mut datagram) {
             return Some(datagram);
         }
@@ -207,21 +207,21 @@ impl Engine {
         }
         let partial = Body::Gossip { table: Some(TablePart { complete: false, ..part }) };
         let mut datagram = self.begin_datagram(now, outgoing, &partial).datagram;
-        self.spread.pack_table_part(&mut self.ground.at(now), &mut datagram);
+        self.spread.pack_table_part(&mut self.shared.at(now), &mut datagram);
         Some(datagram)
     }
 
     /// The heartbeat for the next frame. Vitals, epoch and clock are optional, to save bytes.
     pub(super) fn heartbeat(&mut self, now: Time, with_vitals: bool) -> Heartbeat {
         self.seq = self.seq.wrapping_add(1);
-        let summary = self.ground.table.summary();
+        let summary = self.shared.table.summary();
         let vitals = with_vitals.then(|| Vitals {
             load: self.load,
-            uptime: now.since(self.ground.started),
+            uptime: now.since(self.shared.started),
             warning: self.own_warning(now),
         });
         Heartbeat {
-            sender: self.ground.own,
+            sender: self.shared.own,
             seq: self.seq,
             view: summary.view_id as u32,
             sync: summary.sync,

@@ -19,12 +19,12 @@ impl Engine {
         datagrams: &[Bytes],
     ) {
         for bytes in datagrams {
-            match DatagramMessage::decode(self.ground.config.cluster, bytes, Some(&self.attributes))
+            match DatagramMessage::decode(self.shared.config.cluster, bytes, Some(&self.attributes))
             {
                 Ok(datagram) if datagram.heartbeat.sender.id == peer => {
                     self.receive_datagram(now, source, datagram);
                 }
-                Ok(_) => self.ground.stats.malformed_rejected += 1,
+                Ok(_) => self.shared.stats.malformed_rejected += 1,
                 Err(error) => self.count_refused(&error),
             }
         }
@@ -39,25 +39,25 @@ impl Engine {
         peer: MemberId,
         datagrams: &[Bytes],
     ) -> Vec<Bytes> {
-        let mut others = std::mem::take(&mut self.ground.outbox);
+        let mut others = std::mem::take(&mut self.shared.outbox);
         self.receive_tunneled(now, Source::Caller(address), peer, datagrams);
         let (mut answers, mut room) = (Vec::new(), TUNNEL_BYTES);
-        while let Some(mut outgoing) = self.ground.outbox.pop() {
+        while let Some(mut outgoing) = self.shared.outbox.pop() {
             // A ping must test the peer's recorded address.
             if outgoing.peer != Some(peer) || matches!(outgoing.body, Body::Ping { .. }) {
-                others.push(outgoing, &mut self.ground.stats);
+                others.push(outgoing, &mut self.shared.stats);
             } else if let Some(datagram) = self.pack(now, &mut outgoing) {
                 match room.checked_sub(datagram.len()) {
                     Some(left) => {
                         room = left;
                         answers.push(datagram.finish());
                     }
-                    None => self.ground.stats.tunnel_dropped += 1,
+                    None => self.shared.stats.tunnel_dropped += 1,
                 }
             }
         }
-        self.ground.outbox = others;
-        self.ground.stats.datagrams_tunneled += answers.len() as u64;
+        self.shared.outbox = others;
+        self.shared.stats.datagrams_tunneled += answers.len() as u64;
         answers
     }
 }

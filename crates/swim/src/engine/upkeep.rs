@@ -12,8 +12,8 @@ use headcount_state::{MemberId, OwnChange, Time};
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
 use crate::event::Event;
-use crate::ground::context::own_record;
 use crate::lifecycle::LifeCycle;
+use crate::shared::context::own_record;
 use crate::spread::dissemination::Priority;
 use crate::timers::Timer;
 use crate::view::agreement::AGREEMENT_PERIODS;
@@ -30,43 +30,43 @@ impl Engine {
     /// table may show members as alive that the others have long forgotten as dead. It drops them
     /// before it sends anything.
     pub(super) fn wake(&mut self, now: Time) {
-        if let Some(stall) = self.detector.stall(now, &self.ground.timers) {
+        if let Some(stall) = self.detector.stall(now, &self.shared.timers) {
             self.postpone_isolation(now);
             if self.has_observers() {
                 self.detect(now, |detector, cx| detector.quarantine(cx, stall));
             }
         }
-        let silence = now.since(self.ground.last_heard);
-        if silence > self.ground.config.period * ISOLATED_PERIODS {
+        let silence = now.since(self.shared.last_heard);
+        if silence > self.shared.config.period * ISOLATED_PERIODS {
             self.expect_successor(now);
         }
-        if silence >= self.ground.config.limits.grave_ttl && !self.ground.peers.is_empty() {
+        if silence >= self.shared.config.limits.grave_ttl && !self.shared.peers.is_empty() {
             self.forget_stale_members(now);
         }
     }
 
     /// This node has stalled, is isolated, or misses half of the members. Another process may have replaced it.
     fn expect_successor(&mut self, now: Time) {
-        self.ground.table.expect_successor(now + self.ground.config.period * YIELD_PERIODS);
+        self.shared.table.expect_successor(now + self.shared.config.period * YIELD_PERIODS);
     }
 
     /// Starts over as the only member, and joins again as a newcomer. The addresses of the others are still contacted.
     fn forget_stale_members(&mut self, now: Time) {
-        let was_displaced = own_record(&self.ground.table).is_none();
+        let was_displaced = own_record(&self.shared.table).is_none();
         self.met_others = false;
-        self.ground.last_heard = now;
-        self.ground.outbox.clear();
-        self.abandon_sessions();
+        self.shared.last_heard = now;
+        self.shared.outbox.clear();
+        self.abandon_streams();
         self.spread.clear();
-        self.ground.pings.clear();
+        self.shared.pings.clear();
         self.detect(now, FailureDetector::stop_judging);
-        for id in self.ground.table.drop_stale_records(now) {
+        for id in self.shared.table.drop_stale_records(now) {
             LifeCycle::forget(self, id);
             self.member_forgotten(now, id);
         }
         match was_displaced {
             true => self.own_changed(now, OwnChange::Returned),
-            false => self.broadcast(now, self.ground.table.own_id(), Priority::Urgent),
+            false => self.broadcast(now, self.shared.table.own_id(), Priority::Urgent),
         }
         self.update_timers(now);
     }
@@ -80,30 +80,30 @@ impl Engine {
     /// Once per period: checks whether this node is isolated, and reports what has changed in its
     /// view.
     pub(super) fn check_standing(&mut self, now: Time) {
-        let patience = self.ground.config.period * ISOLATED_PERIODS;
-        let period = self.ground.config.period;
-        self.ground.at(now).repeat_after(Timer::Look, period);
+        let patience = self.shared.config.period * ISOLATED_PERIODS;
+        let period = self.shared.config.period;
+        self.shared.at(now).repeat_after(Timer::Look, period);
         // An isolation is reported as soon as it begins, not up to a period later.
-        let isolated_at = self.ground.last_heard + patience + Duration::from_micros(1);
-        if isolated_at > now && Some(isolated_at) < self.ground.timers.get(Timer::Look) {
-            self.ground.timers.set(Timer::Look, Some(isolated_at));
+        let isolated_at = self.shared.last_heard + patience + Duration::from_micros(1);
+        if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::Look) {
+            self.shared.timers.set(Timer::Look, Some(isolated_at));
         }
-        self.check_isolation(now, self.ground.last_heard + patience < now);
-        let (live, missing) = self.ground.independent_members();
+        self.check_isolation(now, self.shared.last_heard + patience < now);
+        let (live, missing) = self.shared.independent_members();
         if missing >= live {
             self.expect_successor(now);
         }
         self.follow_doubts(now);
-        self.facts.members.expire(now, self.ground.config.missing_ttl);
+        self.facts.members.expire(now, self.shared.config.missing_ttl);
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);
         }
         // Older heartbeats are of no use: claims older than `check_age` are verified in any case.
         let lately =
-            (self.ground.config.period * AGREEMENT_PERIODS).max(self.ground.config.check_age);
-        self.ground.heartbeats.forget_before(now - lately);
-        self.view.strangers.expire(now, self.ground.config.exchange_interval);
+            (self.shared.config.period * AGREEMENT_PERIODS).max(self.shared.config.check_age);
+        self.shared.heartbeats.forget_before(now - lately);
+        self.view.strangers.expire(now, self.shared.config.exchange_interval);
         self.report_agreement(now);
         self.report_health(now);
         self.report_datagrams(now);
@@ -121,12 +121,12 @@ impl Engine {
 
     /// Forgets expired records.
     pub(super) fn expire(&mut self, now: Time) {
-        for id in self.ground.table.expiring(now) {
+        for id in self.shared.table.expiring(now) {
             if let Some(member) = self.member(id) {
-                self.ground.lost.keep(member.without_record());
+                self.shared.lost.keep(member.without_record());
             }
         }
-        let expired = self.ground.table.expire(now);
+        let expired = self.shared.table.expire(now);
         for id in expired.forgotten {
             LifeCycle::forget(self, id);
             self.member_forgotten(now, id);

@@ -16,7 +16,7 @@ impl Engine {
 
     /// Closes the streams of all wills for a minute, because file descriptors are short.
     pub fn suspend_wills(&mut self, now: Time) {
-        self.wills.suspend(&self.ground.at(now));
+        self.wills.suspend(&self.shared.at(now));
     }
 
     /// The next thing that the driver must do about a will.
@@ -28,9 +28,9 @@ impl Engine {
     /// when it dies would turn the orderly end into a reset. `None`: close the stream.
     pub fn will_received(&mut self, now: Time, will: Will) -> Option<WillId> {
         self.wake(now);
-        let id = self.wills.take(&self.ground.at(now), will);
+        let id = self.wills.take(&self.shared.at(now), will);
         if id.is_some() {
-            self.ground.stats.wills_taken += 1;
+            self.shared.stats.wills_taken += 1;
             self.detect(now, |detector, cx| detector.will_taken(cx, will.member()));
         }
         self.update_timers(now);
@@ -40,7 +40,7 @@ impl Engine {
     /// The stream of a will did not open, or has ended. `in_order`: without an error, and without a byte after the will.
     pub fn will_stream_ended(&mut self, now: Time, id: WillId, in_order: bool) {
         self.wake(now);
-        if let Some(execution) = self.wills.stream_ended(&self.ground.at(now), id, in_order) {
+        if let Some(execution) = self.wills.stream_ended(&self.shared.at(now), id, in_order) {
             self.detect(now, |detector, cx| detector.will_ended(cx, execution.will.member()));
         }
         self.update_timers(now);
@@ -51,10 +51,10 @@ impl Engine {
         self.wake(now);
         if let Some(Execution { will, life, address, .. }) = self.wills.executor.finish(id)
             && let Some(update) =
-                self.detector.ports_closed(&self.ground.at(now), will.member(), life, address)
+                self.detector.ports_closed(&self.shared.at(now), will.member(), life, address)
             && self.apply_proof(now, &update, will)
         {
-            self.ground.stats.failures_declared += 1;
+            self.shared.stats.failures_declared += 1;
         }
         self.update_timers(now);
     }
@@ -65,11 +65,11 @@ impl Engine {
             self.events.push_back(Event::WillUsed);
             self.follow_wills(now);
         }
-        let is_proven = self.wills.proofs.check(&self.ground.table, &update.claim, &will)
-            && !self.detector.doubts_proof(&self.ground.at(now), update);
+        let is_proven = self.wills.proofs.check(&self.shared.table, &update.claim, &will)
+            && !self.detector.doubts_proof(&self.shared.at(now), update);
         if is_proven {
             self.wills.proofs.add(now, will, update.claim.life());
-            self.ground.stats.failures_proven += 1;
+            self.shared.stats.failures_proven += 1;
             self.apply_with(now, update, Trust::Accept);
         }
         is_proven
@@ -77,12 +77,12 @@ impl Engine {
 
     /// Once per period, and when the standing of this node changes.
     pub(super) fn follow_wills(&mut self, now: Time) {
-        if self.wills.needs_new_instance(&self.ground.at(now))
-            && let Some(change) = self.ground.table.take_new_instance(now)
+        if self.wills.needs_new_instance(&self.shared.at(now))
+            && let Some(change) = self.shared.table.take_new_instance(now)
         {
             self.own_changed(now, change);
         }
-        self.wills.follow_members(&self.ground.at(now));
+        self.wills.follow_members(&self.shared.at(now));
         self.detector.wills_kept(now, self.wills.executor.members());
     }
 }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use headcount_state::{MemberId, Time};
 use headcount_wire::Purpose;
 
-use crate::ground::context::Context;
-use crate::ground::streams::Role;
+use crate::shared::context::Context;
+use crate::shared::streams::Role;
 
 /// One in this many acks carries the hash of the facts.
 const ACKS_PER_HASH: u32 = 4;

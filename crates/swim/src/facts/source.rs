@@ -49,7 +49,7 @@ mod tests {
     use headcount_wire::Vitals;
 
     use super::*;
-    use crate::ground::fixture::heartbeat;
+    use crate::shared::fixture::heartbeat;
 
     fn running_for(seconds: u64) -> Heartbeat {
         let vitals = Vitals { load: None, uptime: Duration::from_secs(seconds), warning: 0 };

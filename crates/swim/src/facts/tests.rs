@@ -17,7 +17,7 @@ use super::members::CLAIMS_MAX;
 use super::setting_facts::{BAN_FACTS_MAX, SettingFacts};
 use super::settings::Clocks;
 use super::*;
-use crate::ground::fixture::{START, attributes, ground, heartbeat, id, life, name};
+use crate::shared::fixture::{START, attributes, heartbeat, id, life, name, shared_state};
 
 const FOREVER: u64 = u64::MAX;
 
@@ -123,7 +123,7 @@ fn largest_ban(number: usize) -> Ban {
 }
 
 fn sent_with_largest_hello(message: &FactsMessage) -> FactsMessage {
-    let (cluster, bans) = (ground(1).config.cluster, (0..64).map(largest_ban).collect());
+    let (cluster, bans) = (shared_state(1).config.cluster, (0..64).map(largest_ban).collect());
     let hello = Hello {
         purpose: Purpose::Join,
         protocol: PROTOCOL,
@@ -140,7 +140,7 @@ fn sent_with_largest_hello(message: &FactsMessage) -> FactsMessage {
 
 #[test]
 fn a_fetch_transfers_all_facts_in_pages_and_then_only_the_buckets_that_differ() {
-    let [mut from, mut to] = [(); 2].map(|()| ClusterFacts::new(&ground(1).config));
+    let [mut from, mut to] = [(); 2].map(|()| ClusterFacts::new(&shared_state(1).config));
     let bans = (0..BAN_FACTS_MAX).map(|number| fact(FOREVER, largest_ban(number))).collect();
     let older = older::settings(1, (0..64).map(largest_ban).collect(), None);
     from.settings.restore(at(0), 0, &Facts { bans, ..older }, &Facts::default());

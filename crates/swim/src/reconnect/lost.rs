@@ -15,7 +15,7 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 
 use super::turns::{CANDIDATES_MAX, PING_ROUNDS, STREAM_ROUNDS, Turns, pings};
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// For this long, a loss is recent.
 pub(super) const RECENT_TIME: Duration = Duration::from_secs(10 * 60);

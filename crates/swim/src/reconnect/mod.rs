@@ -18,10 +18,10 @@ use headcount_state::{MemberId, Time};
 use headcount_wire::{Body, Purpose, Target};
 use rand::RngExt;
 
-use crate::ground::context::{Context, own_record};
-use crate::ground::hosts::has_only_own_sessions;
-use crate::ground::outbox::Outgoing;
-use crate::ground::streams::Role;
+use crate::shared::context::{Context, own_record};
+use crate::shared::hosts::has_only_own_sessions;
+use crate::shared::outbox::Outgoing;
+use crate::shared::streams::Role;
 use crate::timers::Timer;
 use lost::{Groups, LostTurns, RECENT_TIME};
 use turns::{PING_ROUNDS, STREAM_ROUNDS, Turns, pings};
@@ -268,16 +268,16 @@ fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAdd
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::{START, attributes, ground, id};
+    use crate::shared::fixture::{START, attributes, id, shared_state};
 
     #[test]
     fn a_seed_is_pinged_unless_it_is_a_member_and_joined_only_without_peers() {
         let seed = attributes(2, 1).address;
         let round = |members| {
-            let (mut ground, mut reconnect) = (ground(members), Reconnect::default());
+            let (mut shared, mut reconnect) = (shared_state(members), Reconnect::default());
             reconnect.set_seeds(vec![seed], attributes(0, 1).address);
             reconnect.seed_answered(seed, id(2));
-            (reconnect.round(&mut ground.at(START)), ground.outbox.take().len())
+            (reconnect.round(&mut shared.at(START)), shared.outbox.take().len())
         };
         assert_eq!([1, 2, 3].map(round), [(Some(seed), 1), (None, 1), (None, 0)]);
     }
@@ -285,15 +285,15 @@ mod tests {
     #[test]
     fn every_seed_that_is_no_member_keeps_its_turn_at_streams() {
         let balancers: Vec<SocketAddr> = (1..3).map(|it| ([10, 9, 9, it], 7_946).into()).collect();
-        let (mut ground, mut reconnect) = (ground(3), Reconnect::default());
+        let (mut shared, mut reconnect) = (shared_state(3), Reconnect::default());
         reconnect.set_seeds(balancers.clone(), attributes(0, 1).address);
         reconnect.seed_answered(balancers[0], id(2));
-        reconnect.round(&mut ground.at(START));
-        ground.streams.take_all().for_each(drop);
+        reconnect.round(&mut shared.at(START));
+        shared.streams.take_all().for_each(drop);
         for _ in 0..STREAM_ROUNDS {
-            reconnect.round(&mut ground.at(START + Duration::from_secs(3_600)));
+            reconnect.round(&mut shared.at(START + Duration::from_secs(3_600)));
         }
-        let opened = std::iter::from_fn(|| ground.streams.next_to_open()).map(|open| open.to);
+        let opened = std::iter::from_fn(|| shared.streams.next_to_open()).map(|open| open.to);
         assert_eq!(opened.collect::<BTreeSet<_>>(), balancers.into_iter().collect());
     }
 }

@@ -2,7 +2,7 @@
 
 use rand::RngExt;
 
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// Each candidate is pinged once in this many rounds, or more often if there are few.
 pub(super) const PING_ROUNDS: usize = 15;

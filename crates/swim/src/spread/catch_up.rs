@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 use crate::spread::Spread;
 use crate::timers::Timer;
 

@@ -20,8 +20,8 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart};
 use rand::RngExt;
 
 use crate::config::Exchange;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
 use crate::spread::Spread;
 use crate::spread::catch_up::catch_up_interval;
 use crate::timers::Timer;

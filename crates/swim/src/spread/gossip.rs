@@ -14,8 +14,8 @@
 use headcount_state::{MemberId, Status, Time};
 use headcount_wire::Body;
 
-use crate::ground::context::Context;
-use crate::ground::outbox::{GOSSIP, Outgoing};
+use crate::shared::context::Context;
+use crate::shared::outbox::{GOSSIP, Outgoing};
 use crate::spread::dissemination::{PackResult, Priority};
 use crate::spread::{FAILED_EXTRA_COPIES, Spread};
 use crate::timers::Timer;

@@ -9,8 +9,8 @@ use headcount_state::MemberId;
 use headcount_wire::Body;
 use rand::RngExt;
 
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
 use crate::spread::Spread;
 use crate::timers::Timer;
 

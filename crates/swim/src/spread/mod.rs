@@ -23,13 +23,13 @@ mod size_check;
 use headcount_state::Time;
 
 use crate::config::Config;
-use crate::ground::transfer_budget::TransferBudget;
 use crate::lifecycle::life_cycle_of;
+use crate::shared::transfer_budget::TransferBudget;
 use catch_up::CatchUp;
 use dissemination::Dissemination;
 use gossip::Bursts;
 use limiter::ExchangeLimiter;
-use reconciliation::session::Reconciliation;
+use reconciliation::state::Reconciliation;
 use size_check::SizeCheck;
 
 /// Claims of failures go to this many more peers than [`Config::copies`] says. Failures often come
@@ -97,29 +97,29 @@ mod tests {
     use headcount_wire::Body;
 
     use super::*;
-    use crate::ground::fixture::{START, attributes, ground, heartbeat, id};
+    use crate::shared::fixture::{START, attributes, heartbeat, id, shared_state};
     use dissemination::{PackResult, Priority};
 
     #[test]
     fn failures_and_other_news_have_separate_budgets_and_suspicions_have_none() {
         use Priority::{Attributes, Failed, Join, Suspect, Urgent};
-        let mut ground = ground(20);
-        let mut spread = Spread::new(&ground.config, START);
+        let mut shared = shared_state(20);
+        let mut spread = Spread::new(&shared.config, START);
         let sent = [Suspect, Join, Attributes, Urgent, Failed, Failed].map(|priority| {
-            spread.broadcast(&mut ground.at(START), id(1), priority);
-            spread.fill_datagram(&ground.at(START), false, |_| PackResult::Packed);
-            ground.outbox.take().len()
+            spread.broadcast(&mut shared.at(START), id(1), priority);
+            spread.fill_datagram(&shared.at(START), false, |_| PackResult::Packed);
+            shared.outbox.take().len()
         });
         assert_eq!(sent, [0, 4, 4, 0, 6, 0]);
     }
 
     #[test]
     fn a_muted_node_gossips_only_about_itself() {
-        let mut ground = ground(3);
-        let mut spread = Spread::new(&ground.config, START);
+        let mut shared = shared_state(3);
+        let mut spread = Spread::new(&shared.config, START);
         spread.set_muted(true);
         let queued = [1, 0].map(|place| {
-            spread.broadcast(&mut ground.at(START), id(place), Priority::Join);
+            spread.broadcast(&mut shared.at(START), id(place), Priority::Join);
             spread.queued()
         });
         assert_eq!(queued, [0, 1]);
@@ -128,13 +128,13 @@ mod tests {
     #[test]
     fn a_table_that_keeps_differing_is_sent_if_it_is_small_and_else_its_sketch() {
         let sent = |members, after_ms| {
-            let mut ground = ground(members);
-            let mut spread = Spread::new(&ground.config, START);
+            let mut shared = shared_state(members);
+            let mut spread = Spread::new(&shared.config, START);
             for now in [START, START + Duration::from_millis(after_ms)] {
-                let (cx, from) = (&mut ground.at(now), attributes(1, 1).address);
+                let (cx, from) = (&mut shared.at(now), attributes(1, 1).address);
                 spread.missing_at_sender(cx, from, &heartbeat(1), &Body::Compare, |_| false);
             }
-            ground.outbox.pop().map(|outgoing| outgoing.body)
+            shared.outbox.pop().map(|outgoing| outgoing.body)
         };
         assert_eq!(sent(5, 1_499), None);
         assert!(matches!(sent(5, 1_500), Some(Body::Gossip { table: Some(_) })));

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 use crate::spread::Spread;
 
 const INTERVAL: Duration = Duration::from_secs(30 * 60);

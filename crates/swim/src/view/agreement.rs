@@ -6,7 +6,7 @@
 use headcount_health::Agreement;
 use headcount_state::Time;
 
-use crate::ground::Ground;
+use crate::shared::SharedState;
 
 /// Agreement counts peers heard within this many periods.
 pub(crate) const AGREEMENT_PERIODS: u32 = 10;
@@ -32,10 +32,10 @@ impl ViewAgreement {
         }
     }
 
-    pub(crate) fn count(&self, ground: &Ground, now: Time) -> Agreement {
-        let window = (ground.config.period * AGREEMENT_PERIODS).min(now.since(ground.started));
-        let (agree, heard) = ground.heartbeats.agreeing(now - window, self.id as u32, self.changed);
-        Agreement { agree, heard, live: ground.table.live_len(), failed: ground.lost.len(), window }
+    pub(crate) fn count(&self, shared: &SharedState, now: Time) -> Agreement {
+        let window = (shared.config.period * AGREEMENT_PERIODS).min(now.since(shared.started));
+        let (agree, heard) = shared.heartbeats.agreeing(now - window, self.id as u32, self.changed);
+        Agreement { agree, heard, live: shared.table.live_len(), failed: shared.lost.len(), window }
     }
 
     /// Whether agreement was reached or lost since the last call. A new node differs from the others at

@@ -13,8 +13,8 @@ use headcount_wire::Body;
 use rand::RngExt;
 
 use crate::event::census::Census;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
 use crate::timers::Timer;
 
 /// At least this many members are pinged per period. That is about 170 KB with IP and UDP headers.
@@ -151,12 +151,12 @@ fn count(cx: &Context<'_>, running: &RunningCensus) -> Census {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::{START, ground, id};
+    use crate::shared::fixture::{START, id, shared_state};
 
     #[test]
     fn a_census_asks_silent_members_twice_and_names_those_that_do_not_agree() {
-        let (mut ground, mut taker) = (ground(4), CensusTaker::default());
-        let cx = &mut ground.at(START);
+        let (mut shared, mut taker) = (shared_state(4), CensusTaker::default());
+        let cx = &mut shared.at(START);
         taker.begin(cx);
         assert_eq!(taker.next_batch(cx), None);
         let Body::Ping { nonce, .. } = cx.outbox.take()[0].body else { panic!("no ping") };

@@ -17,8 +17,8 @@ use headcount_health::{
 use headcount_state::{MemberId, Time};
 
 use crate::config::OBSERVERS;
-use crate::ground::Ground;
-use crate::ground::context::Context;
+use crate::shared::SharedState;
+use crate::shared::context::Context;
 
 /// The health level rises after it has been better for this many detection times.
 const RISES_AFTER: u32 = 2;
@@ -63,19 +63,19 @@ impl HealthState {
     /// `silent` ones are unreachable without a verdict, and `replaced` ones have a successor.
     pub(crate) fn cluster(
         &self,
-        ground: &Ground,
+        shared: &SharedState,
         suspects: usize,
         together: usize,
         silent: usize,
         replaced: usize,
     ) -> ClusterHealth {
-        let live = ground.table.live_len();
-        let silent = if ground.isolated { live.saturating_sub(1) } else { silent };
+        let live = shared.table.live_len();
+        let silent = if shared.isolated { live.saturating_sub(1) } else { silent };
         let present = live.saturating_sub(silent);
-        let (missing, cut_off) = (ground.lost.len() + silent, together + silent);
+        let (missing, cut_off) = (shared.lost.len() + silent, together + silent);
         let cause = match missing {
             0 => None,
-            _ if ground.isolated => Some(MissingCause::Isolated),
+            _ if shared.isolated => Some(MissingCause::Isolated),
             _ if cut_off > 0 && cut_off * 2 + replaced >= missing => Some(MissingCause::CutOff),
             _ => Some(MissingCause::Failed),
         };
@@ -107,13 +107,13 @@ impl HealthState {
     /// Once per period. Returns the former level if the level changes.
     pub(crate) fn follow(
         &mut self,
-        ground: &Ground,
+        shared: &SharedState,
         now: Time,
         current: HealthLevel,
         usual_strain: f32,
     ) -> Option<HealthLevel> {
         self.usual_strain = usual_strain;
-        let hold = ground.config.detection_time * RISES_AFTER;
+        let hold = shared.config.detection_time * RISES_AFTER;
         self.level.follow(now, current, hold)
     }
 

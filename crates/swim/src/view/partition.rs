@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Reason, Time};
 
-use crate::ground::Ground;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::shared::SharedState;
 
 /// With fewer losses than this, or than a tenth of all members, each is a failure of its own.
 const TOGETHER_MIN: usize = 2;
@@ -71,28 +71,28 @@ impl Losses {
 
     /// Once per period. Returns the number of members lost, once per burst, if it suggests a
     /// partition. A burst is over when no member was lost for a period.
-    pub(crate) fn review(&mut self, ground: &Ground, now: Time) -> Option<usize> {
-        let live = ground.table.live_len();
+    pub(crate) fn review(&mut self, shared: &SharedState, now: Time) -> Option<usize> {
+        let live = shared.table.live_len();
         let is_many = |count: &usize| *count >= TOGETHER_MIN.max((live + count) / 10);
-        let missing = ground.lost.len();
+        let missing = shared.lost.len();
         if self.reviewed.replace(missing) != Some(missing) {
-            self.drop_explained(ground);
+            self.drop_explained(shared);
             let largest = self.latest.members.len().max(self.earlier.members.len());
             self.together = Some(largest).filter(is_many).unwrap_or(0);
         }
-        let burst = self.burst.take_if(|burst| burst.last + ground.config.period <= now)?;
-        let is_new = |id: &&MemberId| ground.lost.lost_at(**id) >= Some(burst.first);
+        let burst = self.burst.take_if(|burst| burst.last + shared.config.period <= now)?;
+        let is_new = |id: &&MemberId| shared.lost.lost_at(**id) >= Some(burst.first);
         let new = |group: &Group| group.members.iter().filter(is_new).count();
         let lost = new(&self.latest).max(new(&self.earlier));
         (is_many(&lost) && lost * 2 >= burst.count).then_some(lost)
     }
 
     /// Drops the members that are no longer missing, and those at whose address another member lives.
-    fn drop_explained(&mut self, ground: &Ground) {
+    fn drop_explained(&mut self, shared: &SharedState) {
         if self.latest.members.is_empty() && self.earlier.members.is_empty() {
             return;
         }
-        let Ground { table, lost, .. } = ground;
+        let SharedState { table, lost, .. } = shared;
         let address = |id: &MemberId| {
             let recorded = table.get(*id).map(|record| record.attributes.address);
             recorded.or_else(|| Some(lost.kept(*id)?.address()))

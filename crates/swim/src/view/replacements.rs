@@ -13,9 +13,9 @@ use std::time::Duration;
 use headcount_state::{AttributesVersion, Evidence, MemberId, Record, Status, Time};
 
 use crate::config::Config;
-use crate::ground::Ground;
 use crate::lifecycle::{LifeCycle, Size};
 use crate::member::{Member, Observed, RESTART_GRACE};
+use crate::shared::SharedState;
 use crate::view::partition::address_key;
 use crate::view::strangers::Strangers;
 
@@ -101,8 +101,8 @@ impl Replacements {
     }
 
     /// Follows the changes since the last call. Takes constant time if there are none.
-    pub(crate) fn update(&mut self, ground: &Ground, strangers: &Strangers, now: Time) {
-        let Ground { table, lost, config, .. } = ground;
+    pub(crate) fn update(&mut self, shared: &SharedState, strangers: &Strangers, now: Time) {
+        let SharedState { table, lost, config, .. } = shared;
         // This node's own record changes without a merge.
         let own_attributes = Some(table.own_attributes().version);
         if std::mem::replace(&mut self.own_attributes, own_attributes) != own_attributes
@@ -121,7 +121,7 @@ impl Replacements {
         let has_changed = self.missing.replace(lost.len()) != Some(lost.len());
         let has_obsolete_keys = self.vacated.len() > lost.len() * 2;
         let work = if self.search_due.is_some_and(|due| due <= now) || has_obsolete_keys {
-            self.search(ground, strangers, now)
+            self.search(shared, strangers, now)
         } else if has_changed {
             let before = self.count();
             self.successor_of.retain(|id, _| lost.lost_at(*id).is_some());
@@ -135,8 +135,8 @@ impl Replacements {
     }
 
     /// Finds all replacements. Returns the number of members that it has visited.
-    fn search(&mut self, ground: &Ground, strangers: &Strangers, now: Time) -> usize {
-        let Ground { table, lost, config, .. } = ground;
+    fn search(&mut self, shared: &SharedState, strangers: &Strangers, now: Time) -> usize {
+        let SharedState { table, lost, config, .. } = shared;
         let address = |id: MemberId| {
             let kept = lost.kept(id).map(Member::address);
             kept.or_else(|| Some(table.get(id)?.attributes.address))
@@ -163,7 +163,7 @@ impl Replacements {
                 let member = lost.kept(id).cloned().or_else(recorded)?;
                 occupants.iter().find(|it| self.replaces(config, it, &member)).map(Record::id)
             });
-            let successor = successor.or_else(|| self.restarting_successor(ground, id, now));
+            let successor = successor.or_else(|| self.restarting_successor(shared, id, now));
             found.extend(successor.map(|successor| (id, successor)));
         }
         self.successors = found.values().copied().collect();
@@ -176,12 +176,12 @@ impl Replacements {
     /// by all earlier names.
     fn restarting_successor(
         &mut self,
-        ground: &Ground,
+        shared: &SharedState,
         id: MemberId,
         now: Time,
     ) -> Option<MemberId> {
         let successor = self.successor_of(id)?;
-        let until = Some(ground.lost.lost_at(successor)? + RESTART_GRACE).filter(|at| *at > now)?;
+        let until = Some(shared.lost.lost_at(successor)? + RESTART_GRACE).filter(|at| *at > now)?;
         self.search_due = Some(self.search_due.map_or(until, |due| due.min(until)));
         Some(successor)
     }
@@ -240,14 +240,14 @@ mod tests {
     use headcount_state::{Trust, Update};
 
     use super::*;
-    use crate::ground::fixture::{self, START, attributes, claim, id};
+    use crate::shared::fixture::{self, START, attributes, claim, id};
 
     const MEMBERS: usize = 200;
     const LATER: Time = Time::from_millis(START.as_millis() + 100_000);
 
     /// Applies a claim about the member `place` at the address of the member `at`. Returns whether a search has run.
     fn apply(
-        (ground, replacements): &mut (Ground, Replacements),
+        (shared, replacements): &mut (SharedState, Replacements),
         now: Time,
         (place, at): (usize, usize),
         status: Status,
@@ -259,20 +259,20 @@ mod tests {
             accuser: Some(id(0)),
             ..Update::claim(claim(place, status))
         };
-        ground.table.merge(now, &update, Trust::Accept);
+        shared.table.merge(now, &update, Trust::Accept);
         if status == Status::Failed {
-            ground.lost.inherit(Member::reported(&update, now).expect("it has attributes"));
+            shared.lost.inherit(Member::reported(&update, now).expect("it has attributes"));
         }
-        let record = ground.table.get(id(place)).expect("it was merged");
-        replacements.record_changed(&ground.config, record);
+        let record = shared.table.get(id(place)).expect("it was merged");
+        replacements.record_changed(&shared.config, record);
         let is_due = replacements.search_due.is_some();
-        replacements.update(ground, &Strangers::default(), now);
+        replacements.update(shared, &Strangers::default(), now);
         is_due && replacements.search_due.is_none()
     }
 
     /// A cluster in which the members 1 to 50 have failed, without a search.
-    fn after_failures() -> (Ground, Replacements) {
-        let mut state = (fixture::ground(MEMBERS), Replacements::default());
+    fn after_failures() -> (SharedState, Replacements) {
+        let mut state = (fixture::shared_state(MEMBERS), Replacements::default());
         state.1.update(&state.0, &Strangers::default(), START);
         for place in 1..=50 {
             assert!(!apply(&mut state, LATER, (place, place), Status::Failed));

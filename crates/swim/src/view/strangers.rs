@@ -10,8 +10,8 @@ use std::time::Duration;
 use headcount_state::{MemberId, Record, Status, Time};
 use headcount_wire::Target;
 
-use crate::ground::context::Context;
 use crate::lifecycle::{LifeCycle, MemberChange, make_room};
+use crate::shared::context::Context;
 
 /// At most this many are remembered.
 const STRANGERS_MAX: usize = 64;

@@ -17,8 +17,8 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use rand::seq::{IteratorRandom, SliceRandom};
 
-use crate::ground::context::Context;
-use crate::ground::hosts::other_hosts;
+use crate::shared::context::Context;
+use crate::shared::hosts::other_hosts;
 
 /// The latest peers that count.
 const PEERS: usize = 8;

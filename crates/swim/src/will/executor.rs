@@ -15,8 +15,8 @@ use headcount_wire::Will;
 
 use super::{Steps, WillId, WillStep};
 use crate::config::OBSERVERS;
-use crate::ground::context::Context;
 use crate::lifecycle::LifeCycle;
+use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
 
 /// At most this many wills. More members than its subjects ask a node only while views differ.

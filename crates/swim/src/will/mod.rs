@@ -18,8 +18,8 @@ use std::time::Duration;
 use headcount_state::Time;
 use headcount_wire::Will;
 
-use crate::ground::context::Context;
 use crate::lifecycle::life_cycle_of;
+use crate::shared::context::Context;
 pub(crate) use executor::Execution;
 use executor::Executor;
 use proofs::Proofs;

@@ -11,7 +11,7 @@ use headcount_wire::Will;
 
 use super::{Steps, WillId, WillStep};
 use crate::config::OBSERVERS;
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// The number of members that have the will.
 const EXECUTORS: usize = 3;

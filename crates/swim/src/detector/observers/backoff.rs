@@ -14,9 +14,9 @@ use headcount_state::{MemberId, Reason, Status, Time, Update};
 
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
 use crate::lifecycle::LifeCycle;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 use crate::timers::{Timer, Timers};
 
 /// How long a lossy link must be good again. Each recent outage adds as much, because such a link may come and go.

@@ -14,8 +14,8 @@ use headcount_state::{Life, MemberId, Reason, Status, Time, Update};
 use super::investigation::evidence;
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 
 impl FailureDetector {
     /// Once per period: this node keeps the wills of these members.

@@ -18,7 +18,7 @@ use headcount_state::{Serving, Time, Update};
 
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// The outages of this node.
 #[derive(Clone, Debug, Default)]

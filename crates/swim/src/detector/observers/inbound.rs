@@ -12,8 +12,8 @@ use headcount_wire::{Body, Target};
 use rand::RngExt;
 
 use crate::detector::{Conclusion, FailureDetector};
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
 
 /// A node that no member pings asks this many of them for a ping.
 const ASKED_AT_ONCE: usize = 4;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use headcount_state::{Evidence, Life, MemberId, Reason, Time, Witnesses};
 use headcount_wire::Finding;
 
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// How far an investigation is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

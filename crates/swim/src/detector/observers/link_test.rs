@@ -25,10 +25,10 @@ use super::investigation::evidence;
 use super::query::{QuerySender, answer};
 use super::timing::{OWN_LOSS_MAX, REACH};
 use crate::detector::FailureDetector;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
-use crate::ground::pings::Purpose;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
+use crate::shared::pings::Purpose;
 use crate::timers::{Timer, Timers};
 
 /// The most link tests that one node runs at once.

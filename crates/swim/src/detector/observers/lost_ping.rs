@@ -22,8 +22,8 @@ use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::detector::link::Answer;
 use crate::detector::record::Inquiry;
-use crate::ground::context::Context;
-use crate::ground::pings::{Ping, Purpose, Via};
+use crate::shared::context::Context;
+use crate::shared::pings::{Ping, Purpose, Via};
 
 /// Pings to a member whose port has just closed. One ack shows a firewall. If a tenth of all datagrams get
 /// lost, these and the ping of the first round all fail once in 4,000 times.

@@ -17,10 +17,10 @@ use headcount_wire::{Body, Finding, Target};
 use super::timing::REACH;
 use crate::detector::FailureDetector;
 use crate::detector::record::LastQuery;
-use crate::ground::context::Context;
-use crate::ground::outbox::{Outgoing, Tunnel};
-use crate::ground::pings::Purpose;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::shared::context::Context;
+use crate::shared::outbox::{Outgoing, Tunnel};
+use crate::shared::pings::Purpose;
 use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 

@@ -11,9 +11,9 @@ use rand::RngExt;
 use super::investigation::{Investigation, Round, Stage};
 use super::timing::REACH;
 use crate::detector::FailureDetector;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
+use crate::shared::pings::Purpose;
 
 /// Observers that are asked first. Usually one of them vouches, and the others are spared.
 const ASKED_FIRST: usize = 3;

@@ -15,8 +15,8 @@ use headcount_state::{MemberId, Standing, Time};
 use super::timing::RECHECKS_PER_PERIOD;
 use crate::detector::FailureDetector;
 use crate::detector::record::Silence;
-use crate::ground::context::Context;
-use crate::ground::pings::Purpose;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
 
 /// Periods in which a silent member must have been due for another ping before it is unreachable.
 const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;

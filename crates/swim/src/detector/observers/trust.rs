@@ -19,7 +19,7 @@ use super::timing::REACH;
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::detector::verification::Length;
-use crate::ground::context::Context;
+use crate::shared::context::Context;
 
 /// What this node knows that bears on a fresh verdict.
 #[derive(Clone, Copy, Debug)]

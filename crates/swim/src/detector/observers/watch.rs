@@ -19,9 +19,9 @@ use super::clock::PeriodClock;
 use crate::config::{Config, OBSERVERS};
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
-use crate::ground::context::Context;
-use crate::ground::pings::{Ping, Purpose};
-use crate::ground::streams::PROBES_MAX;
+use crate::shared::context::Context;
+use crate::shared::pings::{Ping, Purpose};
+use crate::shared::streams::PROBES_MAX;
 use crate::timers::Timer;
 
 /// Streams that are opened to new subjects in one period, to learn whether their ports accept them.

@@ -5,11 +5,11 @@ use headcount_wire::{Heartbeat, Vitals};
 
 use super::*;
 use crate::facts::doubt::ESTABLISHED_AFTER;
-use crate::ground::fixture;
+use crate::shared::fixture;
 
 /// A table whose peers, from member 1 on, support these protocol versions.
 fn table(versions: &[u32]) -> Table {
-    let mut table = ground(1).table;
+    let mut table = shared_state(1).table;
     for (place, version) in (1..).zip(versions) {
         let mut attributes = attributes(place, 1);
         attributes.protocol.max = *version;

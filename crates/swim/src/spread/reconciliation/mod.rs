@@ -17,7 +17,7 @@
 //! be wrong about which record is newer. Then the initiator answers with the newer one, as it
 //! answers any outdated claim.
 
-pub(crate) mod session;
+pub(crate) mod state;
 
 use std::net::SocketAddr;
 
@@ -26,10 +26,10 @@ use headcount_state::{MemberId, OlderAt};
 use headcount_wire::{Body, Heartbeat, SketchPart, Target, sketch_room, update_bytes, wants_room};
 use rand::RngExt;
 
-use crate::ground::context::{Context, own_record};
-use crate::ground::outbox::Outgoing;
+use crate::shared::context::{Context, own_record};
+use crate::shared::outbox::Outgoing;
 use crate::spread::Spread;
-use crate::spread::reconciliation::session::{SYMBOLS_PER_DIFFERENCE, Session, TableHashes};
+use crate::spread::reconciliation::state::{IncomingSketch, SYMBOLS_PER_DIFFERENCE, TableHashes};
 
 /// A reconciliation takes at most this many periods. After that, a part of it is probably lost.
 const TIMEOUT_PERIODS: u32 = 1;
@@ -48,19 +48,19 @@ const USE_STREAM: Body = Body::More { first: 0, count: 0 };
 pub(crate) struct Decoding {
     peer: MemberId,
     address: SocketAddr,
-    session: Session,
+    incoming: IncomingSketch,
     part: SketchPart,
     differences_min: usize,
 }
 
 impl Decoding {
     pub(crate) fn symbols_needed(&self) -> usize {
-        self.session.expected_symbols
+        self.incoming.expected_symbols
     }
 
     pub(crate) fn subtract(&mut self, own: &[Symbol]) {
         let theirs = std::mem::take(&mut self.part.symbols);
-        self.session.add_symbols(self.part.first as usize, theirs, own);
+        self.incoming.add_symbols(self.part.first as usize, theirs, own);
     }
 }
 
@@ -110,27 +110,27 @@ impl Spread {
         }
         let hashes = TableHashes { theirs: heartbeat.sync, ours: cx.table.summary().sync };
         let first = part.first as usize;
-        let mut running = self.reconciliation.take_session(cx.now, peer);
+        let mut running = self.reconciliation.take_incoming(cx.now, peer);
         if hashes.theirs == hashes.ours || self.sketch_budget.is_spent(cx.now) {
             let nothing = Body::Wants { keys: Vec::new() };
             cx.send(Outgoing::new(address, Some(peer), nothing));
             return None;
         }
         // This part is not needed any more: those before it were enough.
-        if let Some(session) = running.take_if(|it| first > 0 && it.has_decoded(hashes.theirs)) {
-            self.reconciliation.keep_session(peer, session);
+        if let Some(incoming) = running.take_if(|it| first > 0 && it.has_decoded(hashes.theirs)) {
+            self.reconciliation.keep_incoming(peer, incoming);
             return None;
         }
         self.begin_decoding(cx, (peer, address), hashes, running, part)
     }
 
-    /// Finds the session to which a part belongs. Asks for a stream if the tables differ too much.
+    /// Finds the sketch to which a part belongs. Asks for a stream if the tables differ too much.
     fn begin_decoding(
         &mut self,
         cx: &mut Context<'_>,
         (peer, address): (MemberId, SocketAddr),
         hashes: TableHashes,
-        running: Option<Session>,
+        running: Option<IncomingSketch>,
         part: SketchPart,
     ) -> Option<Decoding> {
         let first = part.first as usize;
@@ -147,39 +147,40 @@ impl Spread {
         }
         let expires = cx.now + cx.config.period * TIMEOUT_PERIODS;
         let end = first.saturating_add(part.symbols.len()).min(SKETCH_SYMBOLS_MAX);
-        let mut session = match running {
-            Some(session) if session.continues_with(hashes, first) => session,
-            _ if first == 0 => Session::new(hashes, expires),
+        let mut incoming = match running {
+            Some(incoming) if incoming.continues_with(hashes, first) => incoming,
+            _ if first == 0 => IncomingSketch::new(hashes, expires),
             outdated => {
                 // One of the tables has changed, so the symbols are needed from the start.
-                let Some(session) = Session::restarted(outdated, hashes, end, expires) else {
+                let Some(incoming) = IncomingSketch::restarted(outdated, hashes, end, expires)
+                else {
                     cx.send(use_stream);
                     return None;
                 };
-                self.reconciliation.keep_session(peer, session);
+                self.reconciliation.keep_incoming(peer, incoming);
                 cx.send(ask_for(peer, address, 0, end));
                 return None;
             }
         };
-        session.expected_symbols = session.expected_symbols.max(end);
-        Some(Decoding { peer, address, session, part, differences_min })
+        incoming.expected_symbols = incoming.expected_symbols.max(end);
+        Some(Decoding { peer, address, incoming, part, differences_min })
     }
 
     /// Answers a sketch with the differences, or asks for more symbols or a stream.
     pub(crate) fn answer_sketch(&mut self, cx: &mut Context<'_>, decoding: Decoding) {
-        let Decoding { peer, address, mut session, differences_min, .. } = decoding;
-        let received = session.decoder.len();
-        if session.decoder.is_complete() {
-            let differences = session.decoder.found().to_vec();
-            self.reconciliation.keep_session(peer, session);
+        let Decoding { peer, address, mut incoming, differences_min, .. } = decoding;
+        let received = incoming.decoder.len();
+        if incoming.decoder.is_complete() {
+            let differences = incoming.decoder.found().to_vec();
+            self.reconciliation.keep_incoming(peer, incoming);
             self.exchange_differences(cx, peer, &differences);
-        } else if received < session.expected_symbols {
-            self.reconciliation.keep_session(peer, session);
-        } else if let Some(next) = session.decoder.next_len() {
+        } else if received < incoming.expected_symbols {
+            self.reconciliation.keep_incoming(peer, incoming);
+        } else if let Some(next) = incoming.decoder.next_len() {
             let wanted = next.max(differences_min * SYMBOLS_PER_DIFFERENCE);
-            session.expected_symbols = wanted.min(SKETCH_SYMBOLS_MAX);
-            cx.send(ask_for(peer, address, received, session.expected_symbols - received));
-            self.reconciliation.keep_session(peer, session);
+            incoming.expected_symbols = wanted.min(SKETCH_SYMBOLS_MAX);
+            cx.send(ask_for(peer, address, received, incoming.expected_symbols - received));
+            self.reconciliation.keep_incoming(peer, incoming);
         } else {
             cx.send(Outgoing::new(address, Some(peer), USE_STREAM));
         }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use headcount_state::{Attributes, MemberId, Summary, Table};
 
-use crate::ground::lost::LostMembers;
 use crate::member::agent_of;
+use crate::shared::lost::LostMembers;
 
 /// Whether a member is the session of a known agent.
 pub(crate) fn is_session(table: &Table, member: &Attributes) -> bool {

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use headcount_state::{MemberId, Time};
 use headcount_wire::TUNNEL_BYTES;
 
-use crate::ground::context::Context;
-use crate::ground::streams::Role;
+use crate::shared::context::Context;
+use crate::shared::streams::Role;
 
 /// At most this many open tunnels. With the probes, they stay below the number of streams that a driver opens.
 const TUNNELS_MAX: usize = 48;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use headcount_wire::{Body, Target};
 
 use crate::config::Config;
-use crate::ground::context::Context;
-use crate::ground::outbox::Outgoing;
-use crate::ground::pings::{Ack, Purpose, RelayFor};
+use crate::shared::context::Context;
+use crate::shared::outbox::Outgoing;
+use crate::shared::pings::{Ack, Purpose, RelayFor};
 
 impl Context<'_> {
     /// Pings `target` for another member. Both must be members, and the ping goes where the table has

@@ -13,15 +13,15 @@ use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::{Config, Detector, OBSERVERS};
-use crate::ground::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
-use crate::ground::pings::{PendingPings, Ping, Purpose};
-use crate::ground::routes::Routes;
-use crate::ground::streams::{Role, Streams};
-use crate::ground::transfer_budget::TransferBudget;
+use crate::shared::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
+use crate::shared::pings::{PendingPings, Ping, Purpose};
+use crate::shared::routes::Routes;
+use crate::shared::streams::{Role, Streams};
+use crate::shared::transfer_budget::TransferBudget;
 use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 
-/// The [`Ground`](super::Ground) as a part may use it, at one moment.
+/// The [`SharedState`](super::SharedState) as a part may use it, at one moment.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
     pub(crate) config: &'a Config,

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-use crate::ground::context::Context;
 use crate::lifecycle::make_room;
+use crate::shared::context::Context;
 
 /// At most this many peers are remembered, including failed ones. The one that was used longest ago makes room.
 const ROUTES_MAX: usize = 128;
@@ -157,13 +157,13 @@ impl Context<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ground::fixture::{START, attributes, ground, id};
+    use crate::shared::fixture::{START, attributes, id, shared_state};
 
     #[test]
     fn records_go_to_another_address_than_the_source_only_if_it_is_verified() {
-        let mut ground = ground(3);
+        let mut shared = shared_state(3);
         let (recorded, elsewhere) = (attributes(1, 1).address, attributes(1, 2).address);
-        let cx = &mut ground.at(START);
+        let cx = &mut shared.at(START);
         assert_eq!(cx.address_for_records(id(1), recorded), Some(recorded));
         assert_eq!(cx.address_for_records(id(1), elsewhere), None);
         cx.routes.verify(START, id(1), elsewhere);

@@ -1,5 +1,5 @@
 //! Streams: joins, exchanges of whole tables (push-pull) and direct probes. Each stream has a
-//! session.
+//! handler.
 //!
 //! ```text
 //!   join, exchange   caller   hello          table                          [newer claims] close
@@ -21,7 +21,7 @@
 //! Tables are sent in id order, so that an interrupted transfer can resume: a hello names the last
 //! member that its sender already has ([`resume`]).
 //!
-//! A session keeps a cursor into the table, not a copy of it, and writes each chunk when the driver
+//! A handler keeps a cursor into the table, not a copy of it, and writes each chunk when the driver
 //! is ready to send it. So its memory does not grow with the table.
 
 pub(crate) mod end;
@@ -42,33 +42,33 @@ use headcount_wire::{
 };
 
 use crate::event::SeedError;
-use crate::ground::context::{Context, own_record};
-use crate::ground::pings::{Ack, Via};
-use crate::ground::streams::Role;
-use crate::session::resume::ResumePoints;
-use crate::session::server::{redirect, refusal, refusal_of};
-use crate::session::state::{Sent, Session};
-use crate::session::tunnel::Tunnels;
+use crate::shared::context::{Context, own_record};
+use crate::shared::pings::{Ack, Via};
+use crate::shared::streams::Role;
+use crate::stream_protocol::resume::ResumePoints;
+use crate::stream_protocol::server::{redirect, refusal, refusal_of};
+use crate::stream_protocol::state::{Sent, StreamHandler};
+use crate::stream_protocol::tunnel::Tunnels;
 use crate::transport::StreamId;
 
 /// Size of a chunk, in bytes. It is well below the largest frame, so that a slow peer makes
 /// progress.
 const CHUNK_BYTES: usize = 32 * 1024;
 
-/// The sessions of the streams that have begun.
+/// The handlers of the streams that have begun.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sessions {
-    open: BTreeMap<StreamId, Session>,
+pub(crate) struct StreamHandlers {
+    open: BTreeMap<StreamId, StreamHandler>,
     resume_points: ResumePoints,
     pub(crate) tunnels: Tunnels,
 }
 
-/// What a session does next. The engine adds the heartbeat to each frame.
+/// What a handler does next. The engine adds the heartbeat to each frame.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// Send this hello, with the parameters and the bans of the cluster.
     Hello(Hello),
-    /// Send [`Sessions::next_chunk`].
+    /// Send [`StreamHandlers::next_chunk`].
     Chunk,
     Frame(Frame),
     /// Send a ping or an ack with these datagrams.
@@ -85,94 +85,94 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) enum Received {
     Nothing,
-    /// A caller may come in: apply its record, then call [`Sessions::admit`].
+    /// A caller may come in: apply its record, then call [`StreamHandlers::admit`].
     Caller(Hello),
     /// The server let this node in: learn its parameters and its record.
     Welcome {
         hello: Hello,
         newcomer: bool,
     },
-    /// The server refused: apply the records that it sent, and end the session.
+    /// The server refused: apply the records that it sent, and end the stream.
     Refusal(Refuse),
-    /// Apply these, and call [`Sessions::outdated`] for each that is older than the table's.
+    /// Apply these, and call [`StreamHandlers::outdated`] for each that is older than the table's.
     Updates(Vec<Update>),
-    /// A ping reached this process, or was meant for another one. The session answers it: pass the answers to the
-    /// frame's datagrams to [`Sessions::add_answers`].
+    /// A ping reached this process, or was meant for another one. The handler answers it: pass the answers to the
+    /// frame's datagrams to [`StreamHandlers::add_answers`].
     Ping {
         not_me: bool,
     },
-    /// The server of a tunnel answered: end the session, and handle the frame's datagrams.
+    /// The server of a tunnel answered: end the stream, and handle the frame's datagrams.
     TunnelAck,
-    /// A fetch from this member id on was answered: end the session, and merge the frame's facts.
+    /// A fetch from this member id on was answered: end the stream, and merge the frame's facts.
     Page(u64),
-    /// The ping of this session was answered: end the session.
+    /// The ping of this stream was answered: end the stream.
     Ack(Ack),
-    /// End the session.
+    /// End the stream.
     End(Option<SeedError>),
 }
 
-/// The session of a stream. It begins with its first use.
-fn session_of<'a>(
-    open: &'a mut BTreeMap<StreamId, Session>,
+/// The handler of a stream. It begins with its first use.
+fn handler_of<'a>(
+    open: &'a mut BTreeMap<StreamId, StreamHandler>,
     cx: &Context<'_>,
     id: StreamId,
-) -> Option<&'a mut Session> {
+) -> Option<&'a mut StreamHandler> {
     let (role, address) = cx.streams.get(id)?;
-    Some(open.entry(id).or_insert_with(|| Session::new(role, address)))
+    Some(open.entry(id).or_insert_with(|| StreamHandler::new(role, address)))
 }
 
-impl Sessions {
+impl StreamHandlers {
     pub(crate) fn next_step(&mut self, cx: &mut Context<'_>, id: StreamId) -> Step {
-        let Some(session) = session_of(&mut self.open, cx, id) else { return Step::Close };
-        if let Some(frame) = session.last_frame.take() {
-            if let Some(facts) = session.facts.take() {
+        let Some(handler) = handler_of(&mut self.open, cx, id) else { return Step::Close };
+        if let Some(frame) = handler.last_frame.take() {
+            if let Some(facts) = handler.facts.take() {
                 return Step::Page(frame, facts);
             }
-            return match std::mem::take(&mut session.answers) {
+            return match std::mem::take(&mut handler.answers) {
                 answers if answers.is_empty() => Step::Frame(frame),
                 answers => Step::Tunnel(frame, answers),
             };
         }
-        if session.closing {
+        if handler.closing {
             return Step::Close;
         }
-        let (hello_sent, serves) = (session.hello_sent, session.role == Role::Serve);
-        session.hello_sent = !serves || session.hello_received;
-        let purpose = match session.role {
+        let (hello_sent, serves) = (handler.hello_sent, handler.role == Role::Serve);
+        handler.hello_sent = !serves || handler.hello_received;
+        let purpose = match handler.role {
             Role::Probe { nonce, target } if !hello_sent => {
                 cx.pings.sent_on_stream(nonce, cx.now);
                 return Step::Frame(Frame::Ping { nonce, target: target.process });
             }
             Role::Tunnel { peer } if !hello_sent => {
-                let datagrams = self.tunnels.take(cx, peer, session.address);
+                let datagrams = self.tunnels.take(cx, peer, handler.address);
                 return Step::Tunnel(carrier_ping(cx, peer), datagrams);
             }
             Role::Fetch { peer, cursor } if !hello_sent => {
                 return Step::Fetch(carrier_ping(cx, peer), cursor);
             }
             Role::Probe { .. } | Role::Tunnel { .. } | Role::Fetch { .. } => return Step::Receive,
-            Role::Serve if !session.hello_received => return Step::Receive,
+            Role::Serve if !handler.hello_received => return Step::Receive,
             Role::Join { .. } => Purpose::Join,
             Role::Exchange { purpose, .. } => purpose,
             Role::Serve => Purpose::Exchange,
         };
         if !hello_sent {
             let points = &self.resume_points;
-            session.received_up_to = match session.role {
+            handler.received_up_to = match handler.role {
                 Role::Exchange { peer, .. } => points.of_peer(cx.now, peer),
-                Role::Join { .. } => points.at_address(cx.now, session.address),
-                _ => session.peer.and_then(|peer| points.of_peer(cx.now, peer)),
+                Role::Join { .. } => points.at_address(cx.now, handler.address),
+                _ => handler.peer.and_then(|peer| points.of_peer(cx.now, peer)),
             };
-            return Step::Hello(hello(cx, purpose, session.received_up_to));
+            return Step::Hello(hello(cx, purpose, handler.received_up_to));
         }
-        match (session.sent, session.received_all) {
+        match (handler.sent, handler.received_all) {
             // The caller sends its table first, but only after the server has accepted it.
-            _ if !session.hello_received => Step::Receive,
+            _ if !handler.hello_received => Step::Receive,
             (_, false) if serves => Step::Receive,
-            (Sent::UpTo(_), _) => continue_table(cx, session),
+            (Sent::UpTo(_), _) => continue_table(cx, handler),
             (Sent::All, false) => Step::Receive,
             (Sent::All, true) if serves => Step::Receive,
-            (Sent::All, true) if session.outdated_at_peer.is_empty() => Step::Close,
+            (Sent::All, true) if handler.outdated_at_peer.is_empty() => Step::Close,
             (Sent::All, true) => Step::Chunk,
         }
     }
@@ -185,9 +185,9 @@ impl Sessions {
         id: StreamId,
         heartbeat: &Heartbeat,
     ) -> Option<Bytes> {
-        let session = self.open.get_mut(&id)?;
+        let handler = self.open.get_mut(&id)?;
         let mut chunk = ChunkBuilder::new(cx.config.cluster, CHUNK_BYTES, heartbeat);
-        if let Sent::UpTo(cursor) = &mut session.sent {
+        if let Sent::UpTo(cursor) = &mut handler.sent {
             for record in cx.table.records_after(*cursor) {
                 if !chunk.push(&record.update(cx.now)) {
                     return Some(chunk.finish(false));
@@ -195,8 +195,8 @@ impl Sessions {
                 *cursor = Some(record.id());
             }
         }
-        if let Sent::UpTo(cursor) = &mut session.missing_sent {
-            for id in cx.lost.after(*cursor).filter(|id| Some(*id) != session.peer) {
+        if let Sent::UpTo(cursor) = &mut handler.missing_sent {
+            for id in cx.lost.after(*cursor).filter(|id| Some(*id) != handler.peer) {
                 let kept = cx.lost.kept(id).map(|member| member.update(cx.now));
                 let update = kept.or_else(|| Some(cx.table.get(id)?.update(cx.now)));
                 if update.is_some_and(|update| !chunk.push(&update)) {
@@ -204,16 +204,16 @@ impl Sessions {
                 }
                 *cursor = Some(id);
             }
-            session.missing_sent = Sent::All;
+            handler.missing_sent = Sent::All;
         }
-        while let Some(id) = session.outdated_at_peer.first().copied() {
+        while let Some(id) = handler.outdated_at_peer.first().copied() {
             if cx.table.answer(id, cx.now).is_some_and(|update| !chunk.push(&update)) {
                 return Some(chunk.finish(false));
             }
-            session.outdated_at_peer.remove(&id);
+            handler.outdated_at_peer.remove(&id);
             cx.stats.newer_claims_sent += 1;
         }
-        session.sent = Sent::All;
+        handler.sent = Sent::All;
         Some(chunk.finish(true))
     }
 
@@ -224,26 +224,26 @@ impl Sessions {
         sender: Target,
         frame: Frame,
     ) -> Received {
-        let Some(session) = session_of(&mut self.open, cx, id) else { return Received::Nothing };
-        let had_hello = session.hello_received;
-        session.hello_received |= matches!(frame, Frame::Hello(_));
-        session.peer = Some(sender.id);
-        match (session.role, frame) {
+        let Some(handler) = handler_of(&mut self.open, cx, id) else { return Received::Nothing };
+        let had_hello = handler.hello_received;
+        handler.hello_received |= matches!(frame, Frame::Hello(_));
+        handler.peer = Some(sender.id);
+        match (handler.role, frame) {
             // Both ends are this node. The server end answers, so that the caller end notices it, too.
             (Role::Serve, _) if sender == cx.own => {
                 let detail = "the caller is this node itself".to_owned();
-                session.finish_with(refusal(RefuseCode::Other, detail));
+                handler.finish_with(refusal(RefuseCode::Other, detail));
                 Received::Nothing
             }
             _ if sender == cx.own => Received::End(Some(SeedError::Myself)),
             (Role::Serve, Frame::Hello(hello)) if !had_hello => {
                 let Some(refusal) = refusal_of(cx, &hello) else { return Received::Caller(hello) };
-                session.finish_with(refusal);
+                handler.finish_with(refusal);
                 Received::Nothing
             }
             (Role::Serve, Frame::Ping { nonce, target }) => {
                 let not_me = !cx.is_member_process(target);
-                session.finish_with(Frame::Ack { nonce, not_me });
+                handler.finish_with(Frame::Ack { nonce, not_me });
                 Received::Ping { not_me }
             }
             (Role::Probe { nonce, .. }, Frame::Ack { nonce: echo, not_me }) if echo == nonce => {
@@ -255,21 +255,21 @@ impl Sessions {
                 Received::End(None)
             }
             (role, Frame::Hello(hello)) if !had_hello => {
-                session.sent = Sent::UpTo(hello.after);
+                handler.sent = Sent::UpTo(hello.after);
                 Received::Welcome { hello, newcomer: matches!(role, Role::Join { .. }) }
             }
             (Role::Join { .. } | Role::Exchange { .. }, Frame::Refuse(refuse)) => {
                 Received::Refusal(refuse)
             }
             (_, Frame::Chunk { updates, last }) if had_hello => {
-                session.chunk_arrived(updates.last().map(|update| update.claim.id), last);
+                handler.chunk_arrived(updates.last().map(|update| update.claim.id), last);
                 Received::Updates(updates)
             }
             _ => Received::End(Some(SeedError::Foreign("unexpected frame".to_owned()))),
         }
     }
 
-    /// A frame could not be decoded. Returns the error with which the session ends. A caller of another
+    /// A frame could not be decoded. Returns the error with which the stream ends. A caller of another
     /// cluster first learns which one it has reached.
     pub(crate) fn invalid_frame(
         &mut self,
@@ -278,11 +278,11 @@ impl Sessions {
         frame: &[u8],
         error: &DecodeError,
     ) -> Option<SeedError> {
-        let session = session_of(&mut self.open, cx, id)?;
-        if session.role == Role::Serve && matches!(error, DecodeError::ForeignCluster(_)) {
+        let handler = handler_of(&mut self.open, cx, id)?;
+        if handler.role == Role::Serve && matches!(error, DecodeError::ForeignCluster(_)) {
             let name = &cx.config.cluster_name;
             let detail = format!("this is a node of the cluster {name:?}; use the same --cluster");
-            session.finish_with(refusal(RefuseCode::Other, detail));
+            handler.finish_with(refusal(RefuseCode::Other, detail));
             return None;
         }
         Some(SeedError::Foreign(foreign_refusal(frame).unwrap_or_else(|| error.to_string())))
@@ -290,27 +290,27 @@ impl Sessions {
 
     /// Whether the peer's whole table has arrived.
     pub(crate) fn has_received_all(&self, id: StreamId) -> bool {
-        self.open.get(&id).is_some_and(|session| session.received_all)
+        self.open.get(&id).is_some_and(|handler| handler.received_all)
     }
 
     /// The peer has an older claim about `member`. It gets the newer one before the stream ends.
     pub(crate) fn outdated(&mut self, id: StreamId, member: MemberId) {
-        if let Some(session) = self.open.get_mut(&id) {
-            session.outdated_at_peer.insert(member);
+        if let Some(handler) = self.open.get_mut(&id) {
+            handler.outdated_at_peer.insert(member);
         }
     }
 
-    /// Adds datagrams to the ack with which a session answers a ping.
+    /// Adds datagrams to the ack with which a handler answers a ping.
     pub(crate) fn add_answers(&mut self, id: StreamId, answers: Vec<Bytes>) {
-        if let Some(session) = self.open.get_mut(&id) {
-            session.answers = answers;
+        if let Some(handler) = self.open.get_mut(&id) {
+            handler.answers = answers;
         }
     }
 
-    /// Adds facts to the ack with which a session answers a ping.
+    /// Adds facts to the ack with which a handler answers a ping.
     pub(crate) fn add_page(&mut self, id: StreamId, page: FactsMessage) {
-        if let Some(session) = self.open.get_mut(&id) {
-            session.facts = Some(Box::new(page));
+        if let Some(handler) = self.open.get_mut(&id) {
+            handler.facts = Some(Box::new(page));
         }
     }
 
@@ -335,14 +335,14 @@ fn hello(cx: &Context<'_>, purpose: Purpose, after: Option<MemberId>) -> Hello {
 
 /// Sends a chunk of the table. If the table has more than doubled since its transfer was admitted, as in a
 /// cluster that starts, the transfer budget must first cover the new records.
-fn continue_table(cx: &mut Context<'_>, session: &mut Session) -> Step {
-    let Some(admitted) = session.admitted_len.take() else { return Step::Chunk };
+fn continue_table(cx: &mut Context<'_>, handler: &mut StreamHandler) -> Step {
+    let Some(admitted) = handler.admitted_len.take() else { return Step::Chunk };
     let added = cx.table.len().saturating_sub(admitted);
     if added <= admitted || cx.table_budget.take_table(cx.now, added) {
         Step::Chunk
-    } else if session.role == Role::Serve {
-        session.closing = true;
-        Step::Frame(redirect(cx, session.peer))
+    } else if handler.role == Role::Serve {
+        handler.closing = true;
+        Step::Frame(redirect(cx, handler.peer))
     } else {
         Step::Close
     }

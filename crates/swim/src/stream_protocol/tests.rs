@@ -1,21 +1,21 @@
-//! Two sessions that talk to each other, without an engine.
+//! Two stream handlers that talk to each other, without an engine.
 
 use std::net::SocketAddr;
 
 use headcount_wire::{Frame, FrameMessage, RefuseCode};
 
 use crate::event::SeedError;
-use crate::ground::Ground;
-use crate::ground::fixture::{START, attributes, ground, ground_of, heartbeat};
-use crate::ground::streams::Role;
-use crate::session::end::Ended;
-use crate::session::{Received, Sessions, Step};
+use crate::shared::SharedState;
+use crate::shared::fixture::{START, attributes, heartbeat, shared_state, shared_state_of};
+use crate::shared::streams::Role;
+use crate::stream_protocol::end::Ended;
+use crate::stream_protocol::{Received, Step, StreamHandlers};
 use crate::transport::StreamId;
 
 /// One end of a stream.
 struct End {
-    ground: Ground,
-    sessions: Sessions,
+    shared: SharedState,
+    handlers: StreamHandlers,
     stream: StreamId,
     /// The number of records in each chunk that arrived.
     chunks: Vec<usize>,
@@ -31,15 +31,21 @@ fn join() -> Role {
 }
 
 impl End {
-    fn new(mut ground: Ground, role: Role) -> End {
-        let stream = ground.streams.insert(role, seed()).expect("room");
-        End { ground, sessions: Sessions::default(), stream, chunks: Vec::new(), refused: None }
+    fn new(mut shared: SharedState, role: Role) -> End {
+        let stream = shared.streams.insert(role, seed()).expect("room");
+        End {
+            shared,
+            handlers: StreamHandlers::default(),
+            stream,
+            chunks: Vec::new(),
+            refused: None,
+        }
     }
 
     /// Passes one frame to the other end. False if there is none.
     fn send(&mut self, to: &mut End) -> bool {
-        let cx = &mut self.ground.at(START);
-        let frame = match self.sessions.next_step(cx, self.stream) {
+        let cx = &mut self.shared.at(START);
+        let frame = match self.handlers.next_step(cx, self.stream) {
             Step::Receive | Step::Close => return false,
             Step::Hello(hello) => Frame::Hello(hello),
             Step::Frame(frame)
@@ -48,13 +54,13 @@ impl End {
             | Step::Page(frame, _) => frame,
             Step::Chunk => {
                 let chunk =
-                    self.sessions.next_chunk(cx, self.stream, &heartbeat(0)).expect("a chunk");
+                    self.handlers.next_chunk(cx, self.stream, &heartbeat(0)).expect("a chunk");
                 FrameMessage::decode(cx.config.cluster, &chunk[4..], None).expect("a frame").frame
             }
         };
-        match to.sessions.receive(&to.ground.at(START), to.stream, cx.own, frame) {
+        match to.handlers.receive(&to.shared.at(START), to.stream, cx.own, frame) {
             Received::Caller(hello) => {
-                to.sessions.admit(&mut to.ground.at(START), to.stream, &hello)
+                to.handlers.admit(&mut to.shared.at(START), to.stream, &hello)
             }
             Received::Updates(updates) => to.chunks.push(updates.len()),
             Received::Refusal(refuse) => to.refused = Some(refuse.code),
@@ -64,20 +70,20 @@ impl End {
     }
 
     fn end(&mut self, error: Option<SeedError>) -> Option<Ended> {
-        self.sessions.end(&mut self.ground.at(START), self.stream, error)
+        self.handlers.end(&mut self.shared.at(START), self.stream, error)
     }
 }
 
 #[test]
 fn a_join_that_breaks_off_resumes_behind_the_last_record() {
-    let mut caller = End::new(ground_of(5_000, []), join());
-    let mut server = End::new(ground(2_000), Role::Serve);
+    let mut caller = End::new(shared_state_of(5_000, []), join());
+    let mut server = End::new(shared_state(2_000), Role::Serve);
     while caller.chunks.is_empty() && (caller.send(&mut server) || server.send(&mut caller)) {}
     let error = SeedError::Unreachable("reset".to_owned());
     assert_eq!(caller.end(Some(error.clone())), Some(Ended::JoinFailed { seed: seed(), error }));
 
-    caller.stream = caller.ground.streams.insert(join(), seed()).expect("room");
-    let mut server = End::new(ground(2_000), Role::Serve);
+    caller.stream = caller.shared.streams.insert(join(), seed()).expect("room");
+    let mut server = End::new(shared_state(2_000), Role::Serve);
     while caller.send(&mut server) || server.send(&mut caller) {}
     assert_eq!(caller.chunks.iter().sum::<usize>(), 2_000, "each record once");
     assert_eq!(caller.end(None), Some(Ended::Joined { seed: seed() }));
@@ -85,12 +91,12 @@ fn a_join_that_breaks_off_resumes_behind_the_last_record() {
 
 #[test]
 fn a_server_refuses_while_it_leaves_or_its_budget_is_spent() {
-    let (mut leaving, mut busy) = (ground(3), ground(3));
+    let (mut leaving, mut busy) = (shared_state(3), shared_state(3));
     leaving.leaving = true;
     busy.table_budget.take_table(START, 1_000_000);
-    for (ground, code) in [(leaving, RefuseCode::Leaving), (busy, RefuseCode::Busy)] {
-        let mut caller = End::new(ground_of(9, []), join());
-        let mut server = End::new(ground, Role::Serve);
+    for (shared, code) in [(leaving, RefuseCode::Leaving), (busy, RefuseCode::Busy)] {
+        let mut caller = End::new(shared_state_of(9, []), join());
+        let mut server = End::new(shared, Role::Serve);
         while caller.send(&mut server) || server.send(&mut caller) {}
         assert_eq!((caller.refused, caller.chunks.len()), (Some(code), 0));
     }
@@ -98,9 +104,9 @@ fn a_server_refuses_while_it_leaves_or_its_budget_is_spent() {
 
 #[test]
 fn a_newcomer_continues_with_the_member_to_which_it_was_redirected() {
-    let mut caller = End::new(ground_of(9, [2]), join());
+    let mut caller = End::new(shared_state_of(9, [2]), join());
     let busy = SeedError::Rejected { code: RefuseCode::Busy, detail: String::new() };
     assert_eq!(caller.end(Some(busy)), None);
-    let next = caller.ground.streams.next_to_open().expect("another stream");
+    let next = caller.shared.streams.next_to_open().expect("another stream");
     assert_eq!(next.to, attributes(2, 1).address);
 }

@@ -16,7 +16,7 @@ pub(crate) const OUTBOX_MAX: usize = 8_192;
 /// Gossip without a table.
 pub(crate) const GOSSIP: Body = Body::Gossip { table: None };
 
-/// Whether a datagram also goes over a stream. See `session/tunnel.rs`.
+/// Whether a datagram also goes over a stream. See `stream_protocol/tunnel.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tunnel {
     /// If the route to its recipient needs one.

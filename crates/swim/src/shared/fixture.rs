@@ -1,4 +1,4 @@
-//! A ground for the tests of parts: that of member 0 in a cluster whose members are all alive.
+//! The shared state for the tests of parts: that of member 0 in a cluster whose members are all alive.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use headcount_state::{
 use headcount_wire::{ClusterId, Heartbeat, PROTOCOL, Target};
 
 use crate::config::Config;
-use crate::ground::Ground;
+use crate::shared::SharedState;
 
 /// When the tests begin: every member has been alive for a while.
 pub(crate) const START: Time = Time::from_millis(100_000);
@@ -60,20 +60,20 @@ pub(crate) fn heartbeat(place: usize) -> Heartbeat {
     }
 }
 
-pub(crate) fn ground(members: usize) -> Ground {
-    ground_of(0, 0..members)
+pub(crate) fn shared_state(members: usize) -> SharedState {
+    shared_state_of(0, 0..members)
 }
 
-/// The ground of any member, which knows these members.
-pub(crate) fn ground_of(own: usize, known: impl IntoIterator<Item = usize>) -> Ground {
+/// The shared state of any member, which knows these members.
+pub(crate) fn shared_state_of(own: usize, known: impl IntoIterator<Item = usize>) -> SharedState {
     let config = Arc::new(Config::new(ClusterId::of("test")));
     let table = Table::new(attributes(own, 1), config.limits, START);
-    let mut ground = Ground::new(config, table, 1, START);
+    let mut shared = SharedState::new(config, table, 1, START);
     for place in known.into_iter().filter(|place| *place != own) {
         let attributes = Some(Arc::new(attributes(place, 1)));
         let update = Update { attributes, ..Update::claim(claim(place, Status::Alive)) };
-        ground.table.merge(START, &update, Trust::Accept);
-        ground.peers.insert(id(place), &mut ground.rng);
+        shared.table.merge(START, &update, Trust::Accept);
+        shared.peers.insert(id(place), &mut shared.rng);
     }
-    ground
+    shared
 }

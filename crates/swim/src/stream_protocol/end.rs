@@ -1,4 +1,4 @@
-//! The end of a session: what it achieved, and where a newcomer that was refused tries next.
+//! The end of a stream: what it achieved, and where a newcomer that was refused tries next.
 
 use std::net::SocketAddr;
 
@@ -6,10 +6,10 @@ use headcount_state::MemberId;
 use headcount_wire::RefuseCode;
 
 use crate::event::SeedError;
-use crate::ground::context::Context;
-use crate::ground::streams::Role;
-use crate::session::Sessions;
-use crate::session::state::Session;
+use crate::shared::context::Context;
+use crate::shared::streams::Role;
+use crate::stream_protocol::StreamHandlers;
+use crate::stream_protocol::state::StreamHandler;
 use crate::transport::StreamId;
 
 /// A newcomer follows at most this many redirects. By then it knows enough members to get the rest
@@ -20,7 +20,7 @@ const REDIRECTS_MAX: u8 = 3;
 /// in its first part than gossip repeats.
 const RESUME_PERIODS: u32 = 60;
 
-/// What the end of a session means to the other parts.
+/// What the end of a stream means to the other parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     Joined {
@@ -45,8 +45,8 @@ pub(crate) enum Ended {
     },
 }
 
-impl Sessions {
-    /// Ends a session. `error` is `None` if it did its job.
+impl StreamHandlers {
+    /// Ends a stream. `error` is `None` if it did its job.
     pub(crate) fn end(
         &mut self,
         cx: &mut Context<'_>,
@@ -54,10 +54,10 @@ impl Sessions {
         error: Option<SeedError>,
     ) -> Option<Ended> {
         let (role, address) = cx.streams.remove(id)?;
-        let session = self.open.remove(&id).unwrap_or_else(|| Session::new(role, address));
-        match (session.peer, session.received_up_to) {
-            (Some(peer), _) if session.received_all => self.resume_points.forget(peer),
-            (Some(peer), Some(up_to)) if session.progressed => {
+        let handler = self.open.remove(&id).unwrap_or_else(|| StreamHandler::new(role, address));
+        match (handler.peer, handler.received_up_to) {
+            (Some(peer), _) if handler.received_all => self.resume_points.forget(peer),
+            (Some(peer), Some(up_to)) if handler.progressed => {
                 let until = cx.now + cx.config.period * RESUME_PERIODS;
                 self.resume_points.add(peer, address, up_to, until);
             }
@@ -66,7 +66,7 @@ impl Sessions {
         match (role, error) {
             (Role::Join { seed, .. }, None) => Some(Ended::Joined { seed }),
             (Role::Join { seed, redirects, .. }, Some(error)) => {
-                join_broke_off(cx, &session, seed, redirects, error)
+                join_broke_off(cx, &handler, seed, redirects, error)
             }
             // An attempt to reconnect has no member to fall back to: it runs under this node's own id.
             (Role::Exchange { peer, .. }, error) if peer == cx.own.id => {
@@ -74,19 +74,19 @@ impl Sessions {
                     error,
                     Some(SeedError::Refused | SeedError::Foreign(_) | SeedError::NoCommonKey(_))
                 );
-                let member = session.peer;
+                let member = handler.peer;
                 (is_gone || member.is_some()).then_some(Ended::Contacted { address, member })
             }
             // If the peer was busy, a later exchange with it or another makes up for this one.
             (Role::Exchange { peer, .. }, Some(error)) => {
-                let failed = !session.received_all && !is_refusal(&error, RefuseCode::Busy);
+                let failed = !handler.received_all && !is_refusal(&error, RefuseCode::Busy);
                 failed.then_some(Ended::ExchangeFailed { peer, address })
             }
             (Role::Probe { nonce, .. }, Some(SeedError::Refused)) => {
                 Some(Ended::ProbeRefused { nonce })
             }
             (Role::Tunnel { peer }, error) => {
-                let answered = error.is_none() && session.peer == Some(peer);
+                let answered = error.is_none() && handler.peer == Some(peer);
                 if answered {
                     cx.routes.verify(cx.now, peer, address);
                 }
@@ -101,7 +101,7 @@ impl Sessions {
 /// `None` if the join continues on another stream.
 fn join_broke_off(
     cx: &mut Context<'_>,
-    session: &Session,
+    handler: &StreamHandler,
     seed: SocketAddr,
     redirects: u8,
     error: SeedError,
@@ -112,19 +112,19 @@ fn join_broke_off(
         // The server named other members, which this node knows by now. Without a suitable one, the
         // join is complete.
         let other = cx.peers.exchange_partner(cx.rng).and_then(|id| cx.table.peer_address(id));
-        let other = other.filter(|to| may_retry && *to != session.address);
+        let other = other.filter(|to| may_retry && *to != handler.address);
         let redirected = other.is_some_and(|to| cx.streams.connect(again(true), to));
         return (!redirected).then_some(Ended::Joined { seed });
     }
     let name_in_use = is_refusal(&error, RefuseCode::NameInUse);
     if name_in_use && may_retry {
         // Next time this node stands aside, or says that it knows of the other process.
-        cx.streams.connect(again(false), session.address);
+        cx.streams.connect(again(false), handler.address);
         return None;
     }
     // A redirected newcomer has reached its seed, even if the other member failed it.
     let reached_seed = redirects > 0 && !cx.peers.is_empty() && !name_in_use;
-    Some(match session.received_all || reached_seed {
+    Some(match handler.received_all || reached_seed {
         true => Ended::Joined { seed },
         false => Ended::JoinFailed { seed, error },
     })

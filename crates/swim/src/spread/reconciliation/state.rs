@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sketches    as initiator: peers that got a sketch, and may ask for more symbols
-//!   sessions    as responder: the sketches of peers that are being decoded
+//!   incoming    as responder: the sketches of peers that are being decoded
 //! ```
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use headcount_state::{MemberId, Time};
 use crate::lifecycle::{LifeCycle, Size};
 
 /// At most this many sketches are decoded at once. The oldest makes room.
-pub(crate) const SKETCH_SESSIONS_MAX: usize = 16;
+pub(crate) const INCOMING_SKETCHES_MAX: usize = 16;
 
 /// At most this many parts of a sketch wait for an earlier part.
 const EARLY_PARTS_MAX: usize = 64;
@@ -45,7 +45,7 @@ pub(crate) struct Reconciliation {
     /// The number of differences that the last reconciliation found.
     expected_differences: Option<usize>,
     /// The sketches of peers that are being decoded.
-    sessions: BTreeMap<MemberId, Session>,
+    incoming: BTreeMap<MemberId, IncomingSketch>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ struct SentSketch {
     symbols_sent: usize,
 }
 
-/// The `sync` hashes of both tables. The symbols of a session must belong to the same two tables.
+/// The `sync` hashes of both tables. The symbols of a sketch must belong to the same two tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableHashes {
     pub(crate) theirs: u64,
@@ -67,7 +67,7 @@ pub(crate) struct TableHashes {
 
 /// The sketch of a peer that is being decoded.
 #[derive(Clone, Debug)]
-pub(crate) struct Session {
+pub(crate) struct IncomingSketch {
     hashes: TableHashes,
     pub(crate) decoder: Decoder,
     /// Parts that wait for an earlier one, by their first symbol.
@@ -78,9 +78,9 @@ pub(crate) struct Session {
     expires: Time,
 }
 
-impl Session {
-    pub(crate) fn new(hashes: TableHashes, expires: Time) -> Session {
-        Session {
+impl IncomingSketch {
+    pub(crate) fn new(hashes: TableHashes, expires: Time) -> IncomingSketch {
+        IncomingSketch {
             hashes,
             decoder: Decoder::new(),
             early_parts: BTreeMap::new(),
@@ -90,19 +90,20 @@ impl Session {
         }
     }
 
-    /// A session that starts anew after a table has changed. `None` if that has happened too often.
+    /// A sketch that starts anew after a table has changed. `None` if that has happened too often.
     pub(crate) fn restarted(
-        outdated: Option<Session>,
+        outdated: Option<IncomingSketch>,
         hashes: TableHashes,
         expected_symbols: usize,
         expires: Time,
-    ) -> Option<Session> {
+    ) -> Option<IncomingSketch> {
         let restarts = outdated.map_or(0, |outdated| outdated.restarts) + 1;
-        let session = Session { restarts, expected_symbols, ..Session::new(hashes, expires) };
-        (restarts <= RESTARTS_MAX).then_some(session)
+        let incoming =
+            IncomingSketch { restarts, expected_symbols, ..IncomingSketch::new(hashes, expires) };
+        (restarts <= RESTARTS_MAX).then_some(incoming)
     }
 
-    /// Whether a part that starts at symbol `first` belongs to this session. Symbol 0 starts a new
+    /// Whether a part that starts at symbol `first` belongs to this sketch. Symbol 0 starts a new
     /// one.
     pub(crate) fn continues_with(&self, hashes: TableHashes, first: usize) -> bool {
         self.hashes == hashes && (first > 0 || self.decoder.is_empty())
@@ -139,7 +140,7 @@ impl Session {
 impl Reconciliation {
     pub(crate) fn clear(&mut self) {
         self.sketches.clear();
-        self.sessions.clear();
+        self.incoming.clear();
     }
 
     /// How many symbols to send first, if a datagram has room for `room`.
@@ -171,7 +172,7 @@ impl Reconciliation {
 
     /// Whether a reconciliation with `peer` is running, whichever side started it.
     pub(crate) fn is_running(&self, now: Time, peer: MemberId) -> bool {
-        let responding = self.sessions.get(&peer).is_some_and(|session| session.expires > now);
+        let responding = self.incoming.get(&peer).is_some_and(|incoming| incoming.expires > now);
         responding || self.has_sketch(now, peer)
     }
 
@@ -208,26 +209,26 @@ impl Reconciliation {
         lost
     }
 
-    /// Removes and returns the session with `peer`, unless it has expired.
-    pub(crate) fn take_session(&mut self, now: Time, peer: MemberId) -> Option<Session> {
-        self.sessions.retain(|_, session| session.expires > now);
-        self.sessions.remove(&peer)
+    /// Removes and returns the incoming sketch of `peer`, unless it has expired.
+    pub(crate) fn take_incoming(&mut self, now: Time, peer: MemberId) -> Option<IncomingSketch> {
+        self.incoming.retain(|_, incoming| incoming.expires > now);
+        self.incoming.remove(&peer)
     }
 
-    /// Keeps a session for the next part of the sketch.
-    pub(crate) fn keep_session(&mut self, peer: MemberId, session: Session) {
-        if self.sessions.len() >= SKETCH_SESSIONS_MAX {
-            let oldest = self.sessions.iter().min_by_key(|(_, session)| session.expires);
+    /// Keeps an incoming sketch until its next part arrives.
+    pub(crate) fn keep_incoming(&mut self, peer: MemberId, incoming: IncomingSketch) {
+        if self.incoming.len() >= INCOMING_SKETCHES_MAX {
+            let oldest = self.incoming.iter().min_by_key(|(_, incoming)| incoming.expires);
             let oldest = oldest.map(|(peer, _)| *peer);
-            oldest.and_then(|peer| self.sessions.remove(&peer));
+            oldest.and_then(|peer| self.incoming.remove(&peer));
         }
-        self.sessions.insert(peer, session);
+        self.incoming.insert(peer, incoming);
     }
 }
 
 impl LifeCycle for Reconciliation {
     fn measure(&self, size: &mut Size) {
-        size.bounded("sketches", self.sessions.len(), SKETCH_SESSIONS_MAX);
+        size.bounded("sketches", self.incoming.len(), INCOMING_SKETCHES_MAX);
     }
 }
 
@@ -244,28 +245,28 @@ mod tests {
     #[test]
     fn parts_may_arrive_out_of_order_and_overlap() {
         let own = vec![Symbol::default(); 400];
-        let mut session = Session::new(HASHES, Time::MAX);
-        session.add_symbols(216, symbols(216, 108), &own);
-        session.add_symbols(324, symbols(324, 76), &own);
-        assert_eq!(session.decoder.len(), 0);
-        session.add_symbols(0, symbols(0, 108), &own);
-        assert_eq!(session.decoder.len(), 108);
-        session.add_symbols(100, symbols(100, 200), &own);
-        assert_eq!(session.decoder.len(), 400);
-        session.add_symbols(0, symbols(0, 108), &own);
-        assert_eq!(session.decoder.len(), 400, "repeated symbols change nothing");
+        let mut incoming = IncomingSketch::new(HASHES, Time::MAX);
+        incoming.add_symbols(216, symbols(216, 108), &own);
+        incoming.add_symbols(324, symbols(324, 76), &own);
+        assert_eq!(incoming.decoder.len(), 0);
+        incoming.add_symbols(0, symbols(0, 108), &own);
+        assert_eq!(incoming.decoder.len(), 108);
+        incoming.add_symbols(100, symbols(100, 200), &own);
+        assert_eq!(incoming.decoder.len(), 400);
+        incoming.add_symbols(0, symbols(0, 108), &own);
+        assert_eq!(incoming.decoder.len(), 400, "repeated symbols change nothing");
     }
 
     #[test]
     fn early_parts_are_bounded_and_must_not_exceed_the_expected_symbols() {
         let own = vec![Symbol::default(); 4_000];
-        let mut session = Session::new(HASHES, Time::MAX);
+        let mut incoming = IncomingSketch::new(HASHES, Time::MAX);
         for first in 1..1_000 {
-            session.add_symbols(first, symbols(first, 1), &own);
+            incoming.add_symbols(first, symbols(first, 1), &own);
         }
-        session.add_symbols(2, symbols(2, 4_000), &own);
-        session.add_symbols(usize::MAX, symbols(0, 2), &own);
-        assert_eq!(session.early_parts.len(), EARLY_PARTS_MAX);
+        incoming.add_symbols(2, symbols(2, 4_000), &own);
+        incoming.add_symbols(usize::MAX, symbols(0, 2), &own);
+        assert_eq!(incoming.early_parts.len(), EARLY_PARTS_MAX);
     }
 
     #[test]
@@ -282,8 +283,8 @@ mod tests {
     }
 
     #[test]
-    fn a_session_restarts_at_most_twice() {
-        let restart = |outdated| Session::restarted(outdated, HASHES, 9, Time::MAX);
+    fn a_sketch_restarts_at_most_twice() {
+        let restart = |outdated| IncomingSketch::restarted(outdated, HASHES, 9, Time::MAX);
         let first = restart(None);
         let second = restart(first);
         assert!(second.is_some());

@@ -1,4 +1,4 @@
-//! The state of one session.
+//! The state of one stream handler.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,11 +7,11 @@ use bytes::Bytes;
 use headcount_state::MemberId;
 use headcount_wire::{FactsMessage, Frame};
 
-use crate::ground::streams::Role;
+use crate::shared::streams::Role;
 
 /// The state of one stream.
 #[derive(Clone, Debug)]
-pub(super) struct Session {
+pub(super) struct StreamHandler {
     pub(super) role: Role,
     pub(super) address: SocketAddr,
     pub(super) hello_sent: bool,
@@ -51,9 +51,9 @@ pub(super) enum Sent {
     All,
 }
 
-impl Session {
-    pub(super) fn new(role: Role, address: SocketAddr) -> Session {
-        Session {
+impl StreamHandler {
+    pub(super) fn new(role: Role, address: SocketAddr) -> StreamHandler {
+        StreamHandler {
             role,
             address,
             hello_sent: false,

@@ -1,5 +1,4 @@
-//! The ground: the state that all parts share. The engine owns it, and lends it to one part at a time as a
-//! [`Context`].
+//! The state that all parts share. The engine owns it, and lends it to one part at a time as a [`Context`].
 
 pub(crate) mod context;
 #[cfg(test)]
@@ -23,21 +22,21 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::Config;
-use crate::ground::context::Context;
-use crate::ground::hosts::SessionCount;
-use crate::ground::lost::LostMembers;
-use crate::ground::outbox::Outbox;
-use crate::ground::pings::PendingPings;
-use crate::ground::routes::Routes;
-use crate::ground::streams::Streams;
-use crate::ground::transfer_budget::TransferBudget;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
+use crate::shared::context::Context;
+use crate::shared::hosts::SessionCount;
+use crate::shared::lost::LostMembers;
+use crate::shared::outbox::Outbox;
+use crate::shared::pings::PendingPings;
+use crate::shared::routes::Routes;
+use crate::shared::streams::Streams;
+use crate::shared::transfer_budget::TransferBudget;
 use crate::stats::Stats;
 use crate::timers::Timers;
 
 /// The state that all parts share.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct SharedState {
     // Parts read these. Only the engine writes them.
     pub(crate) config: Arc<Config>,
     pub(crate) table: Table,
@@ -68,13 +67,13 @@ pub(crate) struct Ground {
     pub(crate) stats: Stats,
 }
 
-life_cycle_of!(Ground: table, peers, heartbeats, pings, outbox, streams, lost);
+life_cycle_of!(SharedState: table, peers, heartbeats, pings, outbox, streams, lost);
 
-impl Ground {
-    pub(crate) fn new(config: Arc<Config>, table: Table, seed: u64, now: Time) -> Ground {
+impl SharedState {
+    pub(crate) fn new(config: Arc<Config>, table: Table, seed: u64, now: Time) -> SharedState {
         let mut session_count = SessionCount::default();
         session_count.note(table.own_id(), table.own_attributes());
-        Ground {
+        SharedState {
             session_count,
             heartbeats: PeerHeartbeats::new(),
             lost: LostMembers::default(),

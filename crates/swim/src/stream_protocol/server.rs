@@ -3,9 +3,9 @@
 use headcount_state::{Attributes, MemberId};
 use headcount_wire::{FACTS_VERSION, Frame, Hello, Purpose, Refuse, RefuseCode};
 
-use crate::ground::context::{Context, own_record};
-use crate::session::Sessions;
-use crate::session::state::Sent;
+use crate::shared::context::{Context, own_record};
+use crate::stream_protocol::StreamHandlers;
+use crate::stream_protocol::state::Sent;
 use crate::transport::StreamId;
 
 /// A redirect names this many random members, besides this node itself.
@@ -16,25 +16,25 @@ const GRAVES_SENT: usize = 256;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-impl Sessions {
+impl StreamHandlers {
     /// Prepares the table for a caller, or redirects the caller if the transfer budget is spent.
     pub(crate) fn admit(&mut self, cx: &mut Context<'_>, id: StreamId, hello: &Hello) {
-        let Some(session) = self.open.get_mut(&id) else { return };
-        session.sent = Sent::UpTo(hello.after);
+        let Some(handler) = self.open.get_mut(&id) else { return };
+        handler.sent = Sent::UpTo(hello.after);
         let mut records = cx.table.len();
         if hello.purpose == Purpose::Join {
             if hello.protocol.max < FACTS_VERSION {
-                session.missing_sent = Sent::UpTo(None);
+                handler.missing_sent = Sent::UpTo(None);
                 records += cx.lost.len();
             }
             // Otherwise a cluster whose nodes restart one by one forgets which members died lately, and
             // takes a claim that was cut off meanwhile for a new member.
-            session.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
+            handler.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
         }
         if cx.table_budget.take_table(cx.now, records) {
-            session.admitted_len = Some(cx.table.len());
+            handler.admitted_len = Some(cx.table.len());
         } else {
-            session.finish_with(redirect(cx, hello.own.as_ref().map(|own| own.claim.id)));
+            handler.finish_with(redirect(cx, hello.own.as_ref().map(|own| own.claim.id)));
         }
     }
 }

@@ -217,7 +217,7 @@ impl<N: Network> Inner<N> {
     async fn begin(&self) -> Result<(), Failure> {
         let mut members = BTreeMap::from([(self.id, self.name.clone())]);
         for name in self.voters.names.iter().filter(|name| **name != self.name) {
-            if let Some((id, true)) = self.greet(name).await {
+            if let Some((id, true)) = self.identify(name).await {
                 members.insert(id, name.clone());
             }
         }
@@ -228,7 +228,7 @@ impl<N: Network> Inner<N> {
     }
 
     /// The id of a voter, and whether its log is empty.
-    async fn greet(&self, name: &str) -> Option<(u64, bool)> {
+    async fn identify(&self, name: &str) -> Option<(u64, bool)> {
         let hello = Request::Hello { voters: self.voters.names.clone() };
         match self.peers.call(name, &hello, self.running().heartbeat * 2).await {
             Ok(Reply::Hello { id, is_new, .. }) => Some((id, is_new)),
@@ -254,7 +254,8 @@ impl<N: Network> Inner<N> {
             if !self.peers.silent().contains_key(name) {
                 continue;
             }
-            if let Some((new_id, _)) = self.greet(name).await.filter(|(new_id, _)| new_id != id) {
+            if let Some((new_id, _)) = self.identify(name).await.filter(|(new_id, _)| new_id != id)
+            {
                 // Not a `Problem`: the voters mend it by themselves.
                 tracing::event!(
                     tracing::Level::WARN,

@@ -217,7 +217,7 @@ impl Table {
     fn apply_dead(&mut self, now: Time, update: &Update, trust: Trust) -> Outcome {
         let claim = update.claim;
         let Some(record) = self.get(claim.id) else {
-            return self.bury_unknown(now, update);
+            return self.cache_unknown_tombstone(now, update);
         };
         let refutable = matches!(claim.status(), Status::Failed | Status::Closed);
         if record.is_live() && refutable && trust == Trust::VerifyFirst {

@@ -257,7 +257,7 @@ impl Table {
     pub fn remember_ended(&mut self, now: Time, id: MemberId, life: Life) {
         if id != self.own.id {
             let version = Version::new(life, 0, Status::Closed);
-            self.bury(now, Claim { id, version, over: None }, true);
+            self.cache_tombstone(now, Claim { id, version, over: None }, true);
         }
     }
 
@@ -325,8 +325,8 @@ impl Table {
     /// The larger of `recorded`, the record of `id`, and its entry in the graveyard.
     pub(crate) fn latest_of(&self, id: MemberId, recorded: Option<Record<'_>>) -> Option<Claim> {
         let recorded = recorded.map(|record| record.claim);
-        let buried = self.grave(id).copied();
-        recorded.into_iter().chain(buried).max_by_key(|claim| claim.version)
+        let cached = self.grave(id).copied();
+        recorded.into_iter().chain(cached).max_by_key(|claim| claim.version)
     }
 
     /// The latest claim about a member, for a peer that has an outdated one.
@@ -400,7 +400,7 @@ impl Table {
     /// Moves a dead member from its record to the graveyard.
     fn forget(&mut self, now: Time, id: MemberId) -> bool {
         let Some((claim, _)) = self.drop_record(id) else { return false };
-        self.bury(now, claim, holds!(self.rules, forgetting_closes));
+        self.cache_tombstone(now, claim, holds!(self.rules, forgetting_closes));
         true
     }
 
@@ -431,7 +431,7 @@ impl Table {
 
     /// Adds a dead claim to the graveyard. With `close` its whole generation counts as over.
     /// Without, the member can still refute the claim.
-    pub(crate) fn bury(&mut self, now: Time, claim: Claim, close: bool) {
+    pub(crate) fn cache_tombstone(&mut self, now: Time, claim: Claim, close: bool) {
         let claim = if close { claim.with_status(Status::Closed) } else { claim };
         if self.grave(claim.id).is_none_or(|grave| grave.version < claim.version) {
             self.graveyard.insert(claim.id, claim, now + self.limits.grave_ttl);

@@ -274,7 +274,7 @@ impl VoterLeases {
 
     /// A claim says that a member died before this node knew it. With an expected size, a failed
     /// one counts as a voter: it may be alive on the other side of a partition.
-    pub(crate) fn stranger_buried(&mut self, cx: &mut Context<'_>, update: &Update) {
+    pub(crate) fn unknown_member_died(&mut self, cx: &mut Context<'_>, update: &Update) {
         let Claim { id, .. } = update.claim;
         match update.claim.status() {
             Status::Left | Status::Evicted => self.forget_member(cx.config, id),

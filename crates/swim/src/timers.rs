@@ -15,9 +15,9 @@ pub(crate) enum Timer {
     /// A protocol period ends, and the next one begins.
     Period,
     /// Once per period: checks for isolation, and reports what changed in the view.
-    Look,
-    /// This node has heard nobody for a while, and pings for a sign of life.
-    Sign,
+    ViewCheck,
+    /// This node has heard nobody for a while, and pings members to regain contact.
+    ContactProbe,
     /// A query of another member is answered.
     Query,
     /// An investigation or a verification takes its next step.
@@ -47,13 +47,13 @@ pub(crate) enum Timer {
 }
 
 impl Timer {
-    const PERIODIC: [Timer; 3] = [Timer::Look, Timer::Exchange, Timer::Reconnect];
+    const PERIODIC: [Timer; 3] = [Timer::ViewCheck, Timer::Exchange, Timer::Reconnect];
 
     const ALL: [Timer; 17] = [
         Timer::Ping,
         Timer::Period,
-        Timer::Look,
-        Timer::Sign,
+        Timer::ViewCheck,
+        Timer::ContactProbe,
         Timer::Query,
         Timer::Inquiry,
         Timer::LinkTest,
@@ -175,9 +175,9 @@ mod tests {
     #[test]
     fn a_periodic_timer_may_fire_early_but_only_once() {
         let mut timers = Timers::default();
-        timers.set_around(Timer::Look, at_ms(100), Duration::from_millis(10));
+        timers.set_around(Timer::ViewCheck, at_ms(100), Duration::from_millis(10));
         assert_eq!((timers.pop_open(at_ms(89)), timers.next()), (None, Some(at_ms(110))));
-        assert_eq!(timers.pop_open(at_ms(90)), Some(Timer::Look));
+        assert_eq!(timers.pop_open(at_ms(90)), Some(Timer::ViewCheck));
         assert_eq!((timers.pop_open(at_ms(200)), timers.next()), (None, None));
     }
 

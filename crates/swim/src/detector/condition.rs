@@ -29,13 +29,13 @@ const FAILURES_MAX: usize = 64;
 /// How far this node can trust what it sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
-    Sound,
+    Normal,
     /// Many members are silent. They may be dead, or this node may be on one side of a partition.
     Partitioned,
     /// This process stood still. It may have missed answers.
     Stalled,
-    /// It hears no member.
-    Isolated,
+    /// It has heard no member for [`Timing::suppression`], and accuses nobody. It is reported as isolated only later.
+    Suppressed,
 }
 
 /// What the condition follows from.
@@ -54,13 +54,13 @@ impl Condition {
         let Symptoms { live, suspects, failed_lately, silence, has_stalled } = symptoms;
         // In a cluster of two, the silence of the other member is all the evidence there can be.
         if live > 2 && silence > timing.suppression() {
-            Condition::Isolated
+            Condition::Suppressed
         } else if has_stalled {
             Condition::Stalled
         } else if (suspects + failed_lately) * PARTITION_SHARE > live + failed_lately {
             Condition::Partitioned
         } else {
-            Condition::Sound
+            Condition::Normal
         }
     }
 }
@@ -158,7 +158,7 @@ impl FailureDetector {
     pub(super) fn may_accuse(&self, cx: &Context<'_>) -> bool {
         cx.table.is_member()
             && cx.now >= self.own.resumes
-            && self.condition(cx) != Condition::Isolated
+            && self.condition(cx) != Condition::Suppressed
     }
 
     /// Whether this node has several cases open, and no member answers its pings. It may be unable to send, and would
@@ -210,13 +210,13 @@ mod tests {
     fn the_condition_follows_from_the_symptoms() {
         let calm = Symptoms { live: 20, ..Symptoms::default() };
         for (symptoms, condition) in [
-            (calm, Condition::Sound),
-            (Symptoms { suspects: 4, ..calm }, Condition::Sound),
+            (calm, Condition::Normal),
+            (Symptoms { suspects: 4, ..calm }, Condition::Normal),
             (Symptoms { suspects: 5, ..calm }, Condition::Partitioned),
             (Symptoms { suspects: 2, failed_lately: 3, ..calm }, Condition::Partitioned),
             (Symptoms { has_stalled: true, suspects: 9, ..calm }, Condition::Stalled),
-            (Symptoms { silence: 2 * SEC, has_stalled: true, ..calm }, Condition::Isolated),
-            (Symptoms { silence: 9 * SEC, live: 2, ..calm }, Condition::Sound),
+            (Symptoms { silence: 2 * SEC, has_stalled: true, ..calm }, Condition::Suppressed),
+            (Symptoms { silence: 9 * SEC, live: 2, ..calm }, Condition::Normal),
         ] {
             assert_eq!(Condition::of(symptoms, &TIMING), condition, "{symptoms:?}");
         }

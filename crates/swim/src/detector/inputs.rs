@@ -32,7 +32,7 @@ impl FailureDetector {
         if record.is_some_and(|record| record.link.heard(cx.now)) {
             // The new firewall may cover the other ports too.
             self.records.iter_mut().for_each(|(_, record)| record.link.port.doubt());
-            self.watch.greeted = None;
+            self.watch.streams_checked = None;
         }
     }
 
@@ -59,7 +59,7 @@ impl FailureDetector {
     }
 
     /// The sender of this hello joins through this node, or this node through it. It may crash before
-    /// it is greeted.
+    /// its stream port is checked.
     pub(crate) fn joined_with(&mut self, cx: &Context<'_>, hello: &Hello) {
         let Some(peer) = hello.own.as_ref().map(|own| own.claim) else { return };
         if cx.has_observers() && cx.table.live_life(peer.id) == Some(peer.life()) {

@@ -15,10 +15,10 @@ use crate::config::{Config, OBSERVERS};
 const FAILED_DATAGRAMS: u8 = 2;
 
 /// Periods before an unanswered stream is tried again. Doubles with each attempt.
-const GREET_PERIODS: u32 = 8;
+const STREAM_CHECK_PERIODS: u32 = 8;
 
 /// The wait between attempts doubles at most this many times, so that a node without UDP reconnects within minutes.
-const GREET_DOUBLINGS_MAX: u8 = 4;
+const STREAM_CHECK_DOUBLINGS_MAX: u8 = 4;
 
 /// The number of arrivals from which phi is computed.
 const ARRIVALS: u16 = 100;
@@ -51,9 +51,9 @@ pub(crate) struct LinkRecord {
     /// Unanswered datagrams in a row, whatever streams say.
     lost: u8,
     /// When a stream may be tried again, if none was answered yet.
-    greet_at: Time,
+    stream_check_at: Time,
     /// How often a stream was tried.
-    greetings: u8,
+    stream_checks: u8,
 }
 
 impl LinkRecord {
@@ -75,8 +75,8 @@ impl LinkRecord {
             port: Port::default(),
             failed: 0,
             lost: 0,
-            greet_at: Time::ZERO,
-            greetings: 0,
+            stream_check_at: Time::ZERO,
+            stream_checks: 0,
         }
     }
 
@@ -91,7 +91,7 @@ impl LinkRecord {
         self.failed = 0;
         if answer.by_stream {
             self.port.answered();
-            (self.greet_at, self.greetings) = (Time::ZERO, 0);
+            (self.stream_check_at, self.stream_checks) = (Time::ZERO, 0);
             return;
         }
         self.lost = 0;
@@ -123,12 +123,12 @@ impl LinkRecord {
 
     /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles the
     /// wait.
-    pub(super) fn may_greet(&mut self, now: Time, period: Duration) -> bool {
-        if now < self.greet_at {
+    pub(super) fn may_check_stream(&mut self, now: Time, period: Duration) -> bool {
+        if now < self.stream_check_at {
             return false;
         }
-        self.greet_at = now + period * (GREET_PERIODS << self.greetings);
-        self.greetings = (self.greetings + 1).min(GREET_DOUBLINGS_MAX);
+        self.stream_check_at = now + period * (STREAM_CHECK_PERIODS << self.stream_checks);
+        self.stream_checks = (self.stream_checks + 1).min(STREAM_CHECK_DOUBLINGS_MAX);
         true
     }
 
@@ -138,8 +138,8 @@ impl LinkRecord {
     }
 
     /// The same if the port refuses streams: hardly more than the round trip.
-    pub(crate) fn hasty_timeout(&self, timing: &Timing) -> Duration {
-        self.timeout_from(timing.hasty_floor(), timing)
+    pub(crate) fn short_timeout(&self, timing: &Timing) -> Duration {
+        self.timeout_from(timing.short_floor(), timing)
     }
 
     /// The upper limit of both. A ping through a tunnel gets this long, because its connection must open first.

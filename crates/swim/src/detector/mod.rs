@@ -258,7 +258,7 @@ impl FailureDetector {
         let MemberChange { id, kind, claim, accuser, .. } = *change;
         let refuted = kind == ChangeKind::Refuted && self.suspicions.is_accused_here(id);
         // If many members are silent, the network is at fault and no single link.
-        let tests_link = refuted && cx.has_observers() && self.condition(cx) == Condition::Sound;
+        let tests_link = refuted && cx.has_observers() && self.condition(cx) == Condition::Normal;
         self.follow_suspicion(cx, claim, accuser);
         if tests_link {
             // The member is alive, but was silent for half of the detection time.

@@ -134,9 +134,13 @@ impl FailureDetector {
     /// Others vouch for a member that does not answer this node: measures its link.
     pub(super) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
         let silent = self.records.link(id).is_silent();
-        let sound = self.own.loss_to_others(id) < OWN_LOSS_MAX;
+        let other_links_work = self.own.loss_to_others(id) < OWN_LOSS_MAX;
         let lately = cx.now - self.timing.link_test_cooldown();
-        if silent && sound && self.may_accuse(cx) && self.records.get(id).measured <= Some(lately) {
+        if silent
+            && other_links_work
+            && self.may_accuse(cx)
+            && self.records.get(id).measured <= Some(lately)
+        {
             self.measure_own_link(cx, id);
         }
     }

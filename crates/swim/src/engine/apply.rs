@@ -183,7 +183,7 @@ impl Engine {
                 self.own_changed(now, change);
             }
             Outcome::Refused(_) => self.shared.stats.claims_refused += 1,
-            Outcome::Buried => self.leases.stranger_buried(&mut self.shared.at(now), update),
+            Outcome::Buried => self.leases.unknown_member_died(&mut self.shared.at(now), update),
             Outcome::Outdated | Outcome::NeedsAttributes => {}
         }
         if merged.attributes_outdated {

@@ -171,7 +171,7 @@ impl Engine {
     fn begin(&mut self, now: Time) {
         let intervals = [
             (Timer::Period, self.shared.config.period),
-            (Timer::Look, self.shared.config.period),
+            (Timer::ViewCheck, self.shared.config.period),
             (Timer::Exchange, self.shared.config.exchange_interval),
             (Timer::Reconnect, self.shared.config.reconnect_interval),
         ];
@@ -217,8 +217,8 @@ impl Engine {
                 self.detect(now, FailureDetector::end_period);
                 self.detect(now, FailureDetector::begin_period);
             }
-            Timer::Look => self.check_standing(now),
-            Timer::Sign => self.detect(now, FailureDetector::ping_for_sign_of_life),
+            Timer::ViewCheck => self.check_view(now),
+            Timer::ContactProbe => self.detect(now, FailureDetector::send_contact_probes),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
             Timer::Inquiry => while self.detect(now, FailureDetector::next_inquiry_due) {},
             Timer::LinkTest => {
@@ -285,7 +285,7 @@ impl Engine {
         self.view.agreement.set_view(self.shared.table.summary().view_id, now);
         self.shared.set_own_timers();
         self.detector.set_timers(&mut self.shared.timers);
-        self.detector.set_sign_timer(&mut self.shared.at(now));
+        self.detector.set_contact_probe_timer(&mut self.shared.at(now));
         self.spread.set_timers(&mut self.shared.timers);
         self.view.set_timers(&mut self.shared.timers);
         self.wills.set_timers(&mut self.shared.timers);

@@ -79,14 +79,14 @@ impl Engine {
 
     /// Once per period: checks whether this node is isolated, and reports what has changed in its
     /// view.
-    pub(super) fn check_standing(&mut self, now: Time) {
+    pub(super) fn check_view(&mut self, now: Time) {
         let patience = self.shared.config.period * ISOLATED_PERIODS;
         let period = self.shared.config.period;
-        self.shared.at(now).repeat_after(Timer::Look, period);
+        self.shared.at(now).repeat_after(Timer::ViewCheck, period);
         // An isolation is reported as soon as it begins, not up to a period later.
         let isolated_at = self.shared.last_heard + patience + Duration::from_micros(1);
-        if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::Look) {
-            self.shared.timers.set(Timer::Look, Some(isolated_at));
+        if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::ViewCheck) {
+            self.shared.timers.set(Timer::ViewCheck, Some(isolated_at));
         }
         self.check_isolation(now, self.shared.last_heard + patience < now);
         let (live, missing) = self.shared.independent_members();

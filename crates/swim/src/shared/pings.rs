@@ -37,11 +37,11 @@ pub(crate) enum Purpose {
     /// Evidence for the query of another member.
     Query,
     /// This node has heard nobody for a while.
-    Sign,
+    ContactProbe,
     /// The member has long been silent, or others report that. Silence opens no investigation.
     Recheck,
     /// Over a stream, to learn whether the member accepts streams.
-    Greet,
+    StreamCheck,
     /// One ping of a link test.
     LinkTest,
     /// This node is in rejoin back-off and measures its own links.
@@ -63,10 +63,20 @@ pub(crate) enum Purpose {
 impl Purpose {
     /// Whether it belongs to the detector `observers`, which excuses its pings when it stops judging.
     pub(crate) fn is_observation(self) -> bool {
-        use Purpose::{Again, Backoff, Evidence, Greet, LinkTest, Query, Recheck, Sign, Watch};
+        use Purpose::{
+            Again, Backoff, ContactProbe, Evidence, LinkTest, Query, Recheck, StreamCheck, Watch,
+        };
         matches!(
             self,
-            Watch | Again(_) | Evidence | Query | Sign | Recheck | Greet | LinkTest | Backoff
+            Watch
+                | Again(_)
+                | Evidence
+                | Query
+                | ContactProbe
+                | Recheck
+                | StreamCheck
+                | LinkTest
+                | Backoff
         )
     }
 }

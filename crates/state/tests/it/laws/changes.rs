@@ -92,7 +92,7 @@ fn an_outdated_dead_claim_is_answered_only_if_the_member_is_dead() {
 }
 
 #[test]
-fn an_outdated_claim_about_a_buried_member_is_answered_from_the_graveyard() {
+fn an_outdated_claim_about_a_forgotten_member_is_answered_from_the_graveyard() {
     let mut table = table();
     merge(&mut table, &bare_update("a", life(2, 2), 0, Status::Left));
     let refused = merge(&mut table, &full_update("a", life(2, 2), 5, Status::Alive));
@@ -120,7 +120,7 @@ fn a_dead_claim_about_an_unknown_member_goes_into_the_graveyard() {
 }
 
 #[test]
-fn a_buried_failure_can_be_refuted() {
+fn a_failure_in_the_graveyard_can_be_refuted() {
     let mut table = table();
     merge(&mut table, &bare_update("a", life(2, 2), 1, Status::Failed));
     let alive = |incarnation| full_update("a", life(2, 2), incarnation, Status::Alive);

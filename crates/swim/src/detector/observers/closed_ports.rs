@@ -29,8 +29,8 @@ impl FailureDetector {
     pub(crate) fn will_taken(&mut self, cx: &mut Context<'_>, id: MemberId) {
         self.wills_kept(cx.now, std::iter::once(id));
         let link = &mut self.records.entry(id).link;
-        if !link.port.is_open() && link.may_greet(cx.now, self.timing.period) {
-            self.ping_by_stream(cx, id, Purpose::Greet);
+        if !link.port.is_open() && link.may_check_stream(cx.now, self.timing.period) {
+            self.ping_by_stream(cx, id, Purpose::StreamCheck);
         }
     }
 
@@ -55,7 +55,7 @@ impl FailureDetector {
             return None;
         }
         self.records.entry(id).will_until = Time::ZERO;
-        if !cx.table.is_member() || self.condition(cx) != Condition::Sound {
+        if !cx.table.is_member() || self.condition(cx) != Condition::Normal {
             return None;
         }
         let link = &mut self.records.entry(id).link;

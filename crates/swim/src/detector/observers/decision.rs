@@ -47,7 +47,7 @@ pub(super) enum Decision {
     Wait(Time),
     /// Ask a few members again at this time.
     AskAgain(Time),
-    /// Ask all members a period later, when this node may be sound again.
+    /// Ask all members a period later, when this node may trust its view again.
     Postpone,
     /// Nobody answered: repeat the questions a period later.
     Insist,
@@ -115,7 +115,7 @@ mod tests {
         };
         let last = Findings { is_last_round: true, is_suspected: true, ..silent };
         let unconfirmed = Findings { is_confirmed: false, ..last };
-        let isolated = Findings { may_accuse: false, ..unconfirmed };
+        let suppressed = Findings { may_accuse: false, ..unconfirmed };
         let closed = Refusal { pinged_until: at(1), is_silent: true, ..Refusal::default() };
         let witnessed = Refusal { is_witnessed: true, ..closed };
         let disputed = Refusal { is_disputed: true, ..witnessed };
@@ -138,9 +138,9 @@ mod tests {
             (with(disputed, silent), 1, AskAgain(at(3))),
             (with(disputed, last), 6, Fail(Reason::Refused)),
             (with(alone, unconfirmed), 1, AskAgain(at(2))),
-            (with(Refusal { latest: at(5), ..alone }, isolated), 5, Fail(Reason::Refused)),
-            (with(Refusal { latest: at(2), ..alone }, isolated), 5, AskAgain(at(6))),
-            (with(alone, isolated), 5, Postpone),
+            (with(Refusal { latest: at(5), ..alone }, suppressed), 5, Fail(Reason::Refused)),
+            (with(Refusal { latest: at(2), ..alone }, suppressed), 5, AskAgain(at(6))),
+            (with(alone, suppressed), 5, Postpone),
         ] {
             assert_eq!(decide(&findings, at(now), &timing), decision, "{findings:?} at {now} s");
         }

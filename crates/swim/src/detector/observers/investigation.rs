@@ -17,7 +17,7 @@ pub(super) enum Stage {
     /// The other observers are asked.
     Rest,
     /// No observer answered. The members heard last are asked instead.
-    Deputies,
+    Fallback,
     /// Too early to tell the cluster.
     Private,
     /// The cluster knows. All observers are asked once more before the deadline.
@@ -103,7 +103,7 @@ impl Investigation {
             Finding::Abstain => self.is_refusal_disputed |= opinion.refused,
         }
         match self.stage {
-            Stage::First | Stage::Rest | Stage::Deputies => round.asked.is_empty(),
+            Stage::First | Stage::Rest | Stage::Fallback => round.asked.is_empty(),
             Stage::Last => round.vouched > 0,
             Stage::Port | Stage::Private | Stage::Suspected | Stage::Replaced => false,
         }

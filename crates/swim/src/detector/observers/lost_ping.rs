@@ -1,7 +1,7 @@
 //! What follows a lost ping, from the first silence to the verdict. The functions stand in that order.
 //!
 //! ```text
-//!   silent ── port tried ──> 3 observers asked ──> the rest ──> (deputies) ──> one vouches ──> dropped
+//!   silent ── port tried ──> 3 observers asked ──> the rest ──> (fallback) ──> one vouches ──> dropped
 //!                                   ^                                   │
 //!                                   └── ask again ── decision.rs <──────┘
 //!                                                      └──> suspect ──> all are asked once more ──> failed
@@ -43,7 +43,9 @@ impl FailureDetector {
         self.records.unanswered(ping.id);
         match ping.purpose {
             Purpose::Watch | Purpose::Again(_) => self.subject_silent(cx, ping),
-            Purpose::Sign | Purpose::Recheck => self.try_port(cx, ping.id, Purpose::Evidence),
+            Purpose::ContactProbe | Purpose::Recheck => {
+                self.try_port(cx, ping.id, Purpose::Evidence)
+            }
             // A link that carries streams is not bad. After a stream's ack, the other pings use a tunnel.
             Purpose::LinkTest if self.link_tests.begins_badly(ping.id) => {
                 self.try_port(cx, ping.id, Purpose::Evidence);
@@ -96,7 +98,8 @@ impl FailureDetector {
             return;
         }
         if !was_closed || !record.has_inquiry() {
-            (0..PINGS_AFTER_REFUSAL).for_each(|_| self.ping_hastily(cx, id, Purpose::Evidence));
+            (0..PINGS_AFTER_REFUSAL)
+                .for_each(|_| self.ping_with_short_timeout(cx, id, Purpose::Evidence));
         }
         self.investigate(cx, id, life, sent);
         // Other processes may be gone too, which their ports tell soon.
@@ -158,7 +161,7 @@ impl FailureDetector {
         let next = match open.stage {
             // A vouch counts even if it arrived after its round was judged.
             _ if open.round.vouched > 0 => {
-                self.acquit(cx, subject, open);
+                self.handle_indirect_ack(cx, subject, open);
                 return None;
             }
             Stage::Port | Stage::Private => Stage::First,
@@ -169,14 +172,19 @@ impl FailureDetector {
             }
             Stage::First => Stage::Rest,
             // All observers may have died with the subject.
-            Stage::Rest if open.round.confirmed.is_empty() => Stage::Deputies,
-            Stage::Rest | Stage::Deputies | Stage::Last => return self.judge(cx, subject, open),
+            Stage::Rest if open.round.confirmed.is_empty() => Stage::Fallback,
+            Stage::Rest | Stage::Fallback | Stage::Last => return self.judge(cx, subject, open),
         };
         Some(self.ask(cx, subject, open, next))
     }
 
     /// Step 6. If another member vouches, the subject lives. What remains is to find the bad link.
-    fn acquit(&mut self, cx: &mut Context<'_>, subject: MemberId, open: &Investigation) {
+    fn handle_indirect_ack(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: MemberId,
+        open: &Investigation,
+    ) {
         if open.round.confirmed.len() >= CONFIRMED_FOR_LINK_TEST {
             self.start_link_test(cx, subject, open.life);
         } else if self.records.get(subject).bad_link_since.is_none() {
@@ -222,7 +230,7 @@ impl FailureDetector {
             }
             Decision::Fail(reason) => {
                 // Older releases accept a verdict with witnesses at once, which is wrong if it crosses a partition.
-                let may_cross = reason == Reason::Silent && self.condition(cx) != Condition::Sound;
+                let may_cross = reason == Reason::Silent && self.condition(cx) != Condition::Normal;
                 let witnesses = if may_cross { &[] } else { &open.round.confirmed[..] };
                 let evidence = evidence(cx, reason, open.last_ack, witnesses);
                 self.accuse(cx, subject, open.life, Status::Failed, Some(evidence));
@@ -246,7 +254,7 @@ impl FailureDetector {
             refusal: link.port.refusals().map(|(since, latest)| Refusal {
                 since,
                 latest,
-                pinged_until: since + self.hasty_time(subject),
+                pinged_until: since + self.short_answer_time(subject),
                 is_silent: link.is_silent(),
                 is_witnessed: open.round.refused > 0,
                 is_disputed: open.is_refusal_disputed,

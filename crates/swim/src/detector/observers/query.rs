@@ -191,7 +191,7 @@ impl FailureDetector {
         }
         let (due, second_ping_until) = match refused {
             true => {
-                let wait = self.hasty_time(id);
+                let wait = self.short_answer_time(id);
                 (cx.now + wait, Some(cx.now + wait * 2 + self.timing.refusal()))
             }
             false if since < self.timing.private() => (cx.now + self.answer_time(cx, id), None),
@@ -200,7 +200,7 @@ impl FailureDetector {
         let query = OpenQuery { life, senders: vec![sender], second_ping_until };
         self.queries.open(id, query, due, cx.stats);
         if refused {
-            self.ping_hastily(cx, id, Purpose::Query);
+            self.ping_with_short_timeout(cx, id, Purpose::Query);
             self.try_port(cx, id, Purpose::Query);
         } else {
             self.ping_subject(cx, id, Purpose::Query);
@@ -219,7 +219,7 @@ impl FailureDetector {
     pub(crate) fn queries_due(&mut self, cx: &mut Context<'_>) {
         while let Some((id, mut query)) = self.queries.open.pop_due(cx.now) {
             if let Some(due) = query.second_ping_until.take() {
-                self.ping_hastily(cx, id, Purpose::Query);
+                self.ping_with_short_timeout(cx, id, Purpose::Query);
                 self.queries.open(id, query, due, cx.stats);
                 continue;
             }

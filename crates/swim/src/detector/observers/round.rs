@@ -18,8 +18,8 @@ use crate::shared::pings::Purpose;
 /// Observers that are asked first. Usually one of them vouches, and the others are spared.
 const ASKED_FIRST: usize = 3;
 
-/// Members heard last that are asked if no observer answers.
-const DEPUTIES: usize = 3;
+/// The number of fallback peers: the members heard last, which are asked if no observer answers.
+const FALLBACK_PEERS: usize = 3;
 
 impl FailureDetector {
     /// Asks the members of this stage, and pings the subject meanwhile. Returns when to judge.
@@ -32,7 +32,7 @@ impl FailureDetector {
     ) -> Time {
         let chosen = self.members_to_ask(cx, subject, open, stage);
         let refuses = self.records.link(subject).refuses();
-        if stage != Stage::Rest && stage != Stage::Deputies {
+        if stage != Stage::Rest && stage != Stage::Fallback {
             if !std::mem::take(&mut open.round.is_extended) {
                 open.round = Round { nonce: cx.rng.random(), ..Round::default() };
             }
@@ -59,13 +59,13 @@ impl FailureDetector {
         }
         cx.stats.queries_sent += chosen.len() as u64;
         let timing = self.timing;
-        let (answer, hasty) = (self.answer_time(cx, subject), self.hasty_time(subject));
+        let (answer, short) = (self.answer_time(cx, subject), self.short_answer_time(subject));
         let wait = if chosen.is_empty() {
             // Only the port can still say anything.
             timing.refusal()
         } else if refuses {
             // Each observer tries the port, and pings twice.
-            answer + hasty * 2 + timing.refusal() + timing.margin()
+            answer + short * 2 + timing.refusal() + timing.margin()
         } else {
             self.round_time(cx, subject)
         };
@@ -90,19 +90,20 @@ impl FailureDetector {
         let mut observers = cx.ring().observers(subject, REACH, doubted);
         // The members heard last, observers left out. They may not hear this node, so the one that answered last is
         // asked too.
-        let deputies = |observers: &[MemberId]| {
-            let latest = cx.heartbeats.latest(DEPUTIES + observers.len() + 2);
+        let fallback_peers = |observers: &[MemberId]| {
+            let latest = cx.heartbeats.latest(FALLBACK_PEERS + observers.len() + 2);
             let lately = cx.now - self.timing.silence();
             let fresh = latest.into_iter().filter(|id| {
                 let at = cx.heartbeats.get(*id).map(|heartbeat| heartbeat.at);
                 *id != subject && !observers.contains(id) && at.is_some_and(|at| at >= lately)
             });
-            let mut deputies: Vec<MemberId> =
-                fresh.filter(|id| !doubted(*id)).take(DEPUTIES).collect();
+            let mut fallback_peers: Vec<MemberId> =
+                fresh.filter(|id| !doubted(*id)).take(FALLBACK_PEERS).collect();
             let answered = self.records.answered_last(|id| id != subject && !doubted(id));
-            deputies
-                .extend(answered.filter(|id| !observers.contains(id) && !deputies.contains(id)));
-            deputies
+            fallback_peers.extend(
+                answered.filter(|id| !observers.contains(id) && !fallback_peers.contains(id)),
+            );
+            fallback_peers
         };
         let chosen: Vec<MemberId> = match stage {
             // The other observers have been asked in this round too, so no later stage would repeat their question.
@@ -122,11 +123,11 @@ impl FailureDetector {
                 observers.retain(|id| !open.round.has_asked(*id));
                 observers
             }
-            Stage::Deputies => deputies(&observers),
-            // Deputies too: all observers may be on the far side of a partition.
+            Stage::Fallback => fallback_peers(&observers),
+            // The fallback peers too: all observers may be on the far side of a partition.
             _ => {
-                let deputies = deputies(&observers);
-                observers.into_iter().chain(deputies).collect()
+                let fallback_peers = fallback_peers(&observers);
+                observers.into_iter().chain(fallback_peers).collect()
             }
         };
         let address = |id| Some((id, cx.table.peer_address(id)?));

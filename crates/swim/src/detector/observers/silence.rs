@@ -68,7 +68,7 @@ impl FailureDetector {
     /// Once per period.
     pub(super) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
         self.watch.rechecks = 0;
-        // An isolated node shows all members as unreachable already, and `watch.rs` looks for a sign of life.
+        // An isolated node shows all members as unreachable already, and `watch.rs` sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
         if self.reach.is_alone() || !pings {
             return;

@@ -45,7 +45,7 @@ impl Timing {
 
     /// The shortest ping timeout if the port refuses streams: 50 ms of 5 s. The refusal is most of the
     /// evidence, and the ping only has to find a process that lives nevertheless.
-    pub(crate) fn hasty_floor(&self) -> Duration {
+    pub(crate) fn short_floor(&self) -> Duration {
         self.detection_time / 100
     }
 
@@ -55,7 +55,7 @@ impl Timing {
         self.period * 3 / 5
     }
 
-    /// Silence after which a node pings for a sign of life: a little more than the period in which it is
+    /// Silence after which a node sends contact probes: a little more than the period in which it is
     /// pinged itself.
     pub(crate) fn silence(&self) -> Duration {
         self.period * 11 / 10

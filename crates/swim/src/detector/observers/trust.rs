@@ -54,12 +54,12 @@ fn weigh(grounds: &Grounds) -> Option<Length> {
         && !is_disputed
         && grounds.has_credible_accuser
         && grounds.is_fast
-        && matches!(condition, Condition::Sound | Condition::Partitioned);
+        && matches!(condition, Condition::Normal | Condition::Partitioned);
     let is_supported = match reason {
         Some(Reason::Silent) => is_undisputed && is_witnessed && grounds.was_suspected_in_time,
         Some(Reason::Link) if grounds.has_bad_link => true,
         // No suspicion precedes these verdicts.
-        Some(Reason::Link | Reason::Refused) => is_witnessed && condition == Condition::Sound,
+        Some(Reason::Link | Reason::Refused) => is_witnessed && condition == Condition::Normal,
         None => false,
     };
     // When a partition heals, one of its many verdicts may match a ping that this node lost by chance.
@@ -169,8 +169,8 @@ mod tests {
             (Grounds { is_silent_here: true, is_disputed: true, ..hearsay }, Some(Full)),
             (link, Some(Full)),
             (Grounds { has_bad_link: true, ..link }, None),
-            (Grounds { condition: Condition::Sound, ..link }, None),
-            (Grounds { reason: None, condition: Condition::Sound, ..zone }, Some(Full)),
+            (Grounds { condition: Condition::Normal, ..link }, None),
+            (Grounds { reason: None, condition: Condition::Normal, ..zone }, Some(Full)),
         ] {
             assert_eq!(weigh(&grounds), length, "{grounds:?}");
         }

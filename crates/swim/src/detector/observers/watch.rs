@@ -25,9 +25,10 @@ use crate::shared::streams::PROBES_MAX;
 use crate::timers::Timer;
 
 /// Streams that are opened to new subjects in one period, to learn whether their ports accept them.
-const GREETINGS: usize = 2;
+const STREAM_CHECKS_PER_PERIOD: usize = 2;
 
-/// Members that a wide search pings in one period. So a few survivors of 100 find each other before they are isolated.
+/// Members that a wide search pings in one period. So a few survivors of 100 find each other before they are
+/// suppressed.
 const WIDE_SEARCH: usize = 64;
 
 /// Which members this node observes, and when.
@@ -42,11 +43,11 @@ pub(crate) struct Watch {
     /// Until then this node searches the ring.
     pub(crate) alarm_until: Time,
     /// The hash of the table with which all subjects answered over a stream.
-    pub(crate) greeted: Option<u64>,
+    pub(crate) streams_checked: Option<u64>,
     /// Pings that the acks of unreachable members have caused in this period.
     pub(super) rechecks: usize,
-    /// The earliest time for the next pings for a sign of life.
-    next_sign: Time,
+    /// The earliest time for the next contact probes.
+    next_contact_probe: Time,
 }
 
 impl Watch {
@@ -57,9 +58,9 @@ impl Watch {
             subjects_of_view: None,
             next_period: None,
             alarm_until: Time::ZERO,
-            greeted: None,
+            streams_checked: None,
             rechecks: 0,
-            next_sign: now,
+            next_contact_probe: now,
         }
     }
 
@@ -96,7 +97,7 @@ impl FailureDetector {
             if let Some(subject) = subject_of_period(&self.watch.subjects, period) {
                 self.ping_subject(cx, subject, Purpose::Watch);
             }
-            self.greet_subjects(cx);
+            self.check_streams(cx);
             self.search(cx);
             self.check_inbound(cx);
         }
@@ -111,16 +112,21 @@ impl FailureDetector {
     pub(crate) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
         let timeout = match purpose {
             // These measure this node's own links, whatever the port says.
-            Purpose::Backoff | Purpose::Sign => self.answer_time(cx, id),
-            _ if self.records.link(id).refuses() => self.hasty_time(id),
+            Purpose::Backoff | Purpose::ContactProbe => self.answer_time(cx, id),
+            _ if self.records.link(id).refuses() => self.short_answer_time(id),
             _ => self.answer_time(cx, id),
         };
         self.ping_within(cx, id, purpose, timeout);
     }
 
     /// Pings a member whose port refuses streams, by this node or by another.
-    pub(crate) fn ping_hastily(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
-        let timeout = self.hasty_time(id);
+    pub(crate) fn ping_with_short_timeout(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: MemberId,
+        purpose: Purpose,
+    ) {
+        let timeout = self.short_answer_time(id);
         self.ping_within(cx, id, purpose, timeout);
     }
 
@@ -154,7 +160,7 @@ impl FailureDetector {
     /// have invented it to direct them at somebody.
     pub(super) fn try_port(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
         let link = &mut self.records.entry(id).link;
-        if link.acked.is_some() || link.may_greet(cx.now, self.timing.period) {
+        if link.acked.is_some() || link.may_check_stream(cx.now, self.timing.period) {
             self.ping_by_stream(cx, id, purpose);
         }
     }
@@ -175,18 +181,18 @@ impl FailureDetector {
     }
 
     /// How long an ack may take if the member's port refuses streams.
-    pub(crate) fn hasty_time(&self, id: MemberId) -> Duration {
-        self.records.link(id).hasty_timeout(&self.timing)
+    pub(crate) fn short_answer_time(&self, id: MemberId) -> Duration {
+        self.records.link(id).short_timeout(&self.timing)
     }
 
     /// Opens streams to subjects that have not answered over one yet. In a small cluster to all other
     /// members: if most processes die they become subjects at once, and then it is too late.
-    fn greet_subjects(&mut self, cx: &mut Context<'_>) {
+    fn check_streams(&mut self, cx: &mut Context<'_>) {
         let state = Some(cx.table.summary().sync);
-        if self.watch.greeted == state {
+        if self.watch.streams_checked == state {
             return;
         }
-        let (mut greeted, mut all) = (0, true);
+        let (mut opened, mut all) = (0, true);
         let small = cx.table.live_len() <= 2 * OBSERVERS + 1;
         let count = if small { 2 * OBSERVERS } else { OBSERVERS };
         for id in cx.table.live_after(cx.table.own_id()).take(count) {
@@ -195,27 +201,27 @@ impl FailureDetector {
                 continue;
             }
             all = false;
-            if link.may_greet(cx.now, self.timing.period) {
-                self.ping_by_stream(cx, id, Purpose::Greet);
-                greeted += 1;
+            if link.may_check_stream(cx.now, self.timing.period) {
+                self.ping_by_stream(cx, id, Purpose::StreamCheck);
+                opened += 1;
             }
-            if greeted == GREETINGS {
+            if opened == STREAM_CHECKS_PER_PERIOD {
                 break;
             }
         }
-        self.watch.greeted = state.filter(|_| all);
+        self.watch.streams_checked = state.filter(|_| all);
     }
 
     /// Pings the next members on the ring that are not being dealt with, because their observers may be gone too. If
     /// all subjects are silent or over three quarters unreachable, most members may be dead, cut off or invented by a
     /// stranger. Then the search is wider, and includes every member that has answered before.
     pub(super) fn search(&mut self, cx: &mut Context<'_>) {
-        let is_isolated = self.condition(cx) == Condition::Isolated;
+        let is_suppressed = self.condition(cx) == Condition::Suppressed;
         let subjects = &self.watch.subjects;
         let overdue = subjects.iter().filter(|id| self.records.get(**id).is_overdue()).count();
         let is_wide = overdue * 4 > subjects.len() * 3
             || subjects.iter().all(|id| self.records.get(*id).is_missed());
-        let is_due = match is_isolated {
+        let is_due = match is_suppressed {
             true => cx.now.since(cx.last_heard) < self.timing.detection_time * 2,
             false => is_wide,
         };
@@ -226,7 +232,7 @@ impl FailureDetector {
         let is_new = |id: &MemberId| {
             let record = self.records.get(*id);
             // Such a node opens no investigation for a missed ping. A member that it hears may yet answer.
-            let is_futile = is_isolated
+            let is_futile = is_suppressed
                 || (is_unanswered && cx.heartbeats.get(*id).is_none_or(|it| it.at < lately));
             let is_dealt_with = record.has_inquiry() || (is_futile && record.is_missed());
             !is_dealt_with && !self.suspicions.contains(*id)
@@ -254,24 +260,25 @@ impl FailureDetector {
         is_unvouched || record.is_overdue() || self.suspicions.contains(id)
     }
 
-    /// Sets the timer for [`FailureDetector::ping_for_sign_of_life`]. The answer must come before this node takes
-    /// itself for deaf. Otherwise a node that reaches few members would drop its investigations again and again.
-    pub(crate) fn set_sign_timer(&self, cx: &mut Context<'_>) {
+    /// Sets the timer for [`FailureDetector::send_contact_probes`]. The answer must come before this node is
+    /// suppressed. Otherwise a node that reaches few members would drop its investigations again and again.
+    pub(crate) fn set_contact_probe_timer(&self, cx: &mut Context<'_>) {
         let watches = cx.has_observers() && cx.table.is_member();
-        let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_sign);
-        cx.timers.set(Timer::Sign, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
+        let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_contact_probe);
+        cx.timers
+            .set(Timer::ContactProbe, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
     }
 
     /// This node has heard nobody for a while: pings the member that it was in contact with last, and another one.
-    pub(crate) fn ping_for_sign_of_life(&mut self, cx: &mut Context<'_>) {
-        self.watch.next_sign = cx.now + self.timing.period;
+    pub(crate) fn send_contact_probes(&mut self, cx: &mut Context<'_>) {
+        self.watch.next_contact_probe = cx.now + self.timing.period;
         let may_answer = |id: MemberId| !self.records.link(id).is_silent();
         let heard = cx.heartbeats.latest(1).into_iter().find(|id| may_answer(*id));
         let last = heard.or_else(|| self.records.answered_last(may_answer));
         let last = last.or_else(|| cx.peers.next_probe(cx.rng));
         for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
             if !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::Sign);
+                self.ping_subject(cx, id, Purpose::ContactProbe);
             }
         }
     }

@@ -183,7 +183,7 @@ def death_of_a_parent(script, observer, seconds, **options):
 
 
 def test_an_orphan_does_not_hold_back_the_will_of_its_parent(script, observer):
-    # Nothing shows when a will has been given, and a busy executor does nothing. So it gets several chances.
+    # Nothing shows when a will has been given, and a busy watcher does nothing. So it gets several chances.
     deaths = (death_of_a_parent(script, observer, seconds, name=f"n{seconds}") for seconds in range(2, 12))
     assert any(member.is_proven_dead for member in deaths)
 

@@ -40,8 +40,8 @@ pub(crate) enum Timer {
     Leave,
     /// Pings voters to renew their leases, or the quorum verdict expires.
     Quorum,
-    /// An executor knocks at the ports of a process again, or gives up.
-    Knock,
+    /// A watcher probes the ports of a process again, or gives up.
+    PortProbe,
     /// Dead records, graveyard entries or roster entries expire.
     Expire,
 }
@@ -65,7 +65,7 @@ impl Timer {
         Timer::Census,
         Timer::Leave,
         Timer::Quorum,
-        Timer::Knock,
+        Timer::PortProbe,
         Timer::Expire,
     ];
 }

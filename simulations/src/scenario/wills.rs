@@ -29,7 +29,7 @@ pub struct HangUp {
     pub at: Duration,
     /// The nodes, by label.
     pub nodes: Vec<String>,
-    /// For this long it refuses their datagrams and knocks, as a proxy for both protocols does while it restarts.
+    /// For this long it refuses their datagrams and port probes, as a proxy for both protocols does while it restarts.
     /// Default 0.
     #[serde(default, with = "duration", skip_serializing_if = "is_default")]
     pub down: Duration,

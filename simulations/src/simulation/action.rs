@@ -112,7 +112,7 @@ pub(crate) struct WillEnd {
 pub(crate) enum WillInput {
     Will { from: WillEnd, to: SocketAddr, will: Will },
     Ended { end: WillEnd, in_order: bool },
-    KnockRefused(WillEnd),
+    PortProbeRefused(WillEnd),
 }
 
 /// The most bytes in a TCP segment.

@@ -1,4 +1,4 @@
-//! The streams of wills, and the knocks that follow their ends.
+//! The streams of wills, and the port probes that follow their ends.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ impl Wills {
         match step {
             WillStep::Give(id, to, will) => self.give(world, end(id), to, will),
             WillStep::Close(id) => self.close(world, end(id), false),
-            WillStep::Knock(id, to) => _ = knock(world, end(id), to),
+            WillStep::Knock(id, to) => _ = probe_ports(world, end(id), to),
             _ => {}
         }
     }
@@ -90,7 +90,7 @@ impl Wills {
                 self.0.remove(&end);
                 running.engine.will_stream_ended(now, end.id, in_order);
             }
-            (WillInput::KnockRefused(end), Some((now, running)))
+            (WillInput::PortProbeRefused(end), Some((now, running)))
                 if running.process == end.process =>
             {
                 running.engine.knock_refused(now, end.id);
@@ -101,12 +101,12 @@ impl Wills {
 
     fn give(&mut self, world: &mut World, from: WillEnd, to: SocketAddr, will: Will) {
         self.0.insert(from, None);
-        let executor = world.owner_of(to).filter(|it| !world.refuses_stream(from.node, *it));
-        let arrival = executor.and_then(|executor| {
-            let opened = handshake(world, from.node, executor)?;
-            Some((executor, opened + world.transit(from.node, executor, &[SegmentKind::Body])?))
+        let watcher = world.owner_of(to).filter(|it| !world.refuses_stream(from.node, *it));
+        let arrival = watcher.and_then(|watcher| {
+            let opened = handshake(world, from.node, watcher)?;
+            Some((watcher, opened + world.transit(from.node, watcher, &[SegmentKind::Body])?))
         });
-        let Some((executor, after)) = arrival else {
+        let Some((watcher, after)) = arrival else {
             return send(
                 world,
                 DEADLINE,
@@ -116,7 +116,7 @@ impl Wills {
         };
         let bytes = will.encode_request(world.config.cluster).len();
         world.checkers.sent(world.now, from.node, PacketKind::Frame, bytes);
-        send(world, after, executor, WillInput::Will { from, to, will });
+        send(world, after, watcher, WillInput::Will { from, to, will });
     }
 
     fn close(&mut self, world: &mut World, end: WillEnd, in_order: bool) {
@@ -138,14 +138,14 @@ fn end_stream(world: &mut World, from: usize, end: WillEnd, in_order: bool) {
 }
 
 /// A datagram and then a stream go to the host, and their refusals come back. `None` if any of them does not.
-fn knock(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
+fn probe_ports(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
     let owner = world.owner_of(to)?;
     let host = &world.nodes[owner];
     if host.silent {
         return None;
     }
     if host.running.is_some() && host.is_open(to, world.now) {
-        // The knock uses the flow of the pings.
+        // The port probe uses the flow of the pings.
         let rejected = world.network.firewalls.rejects_datagram(world.now, end.node, owner);
         if !rejected || !world.refuses_stream(end.node, owner) {
             return None;
@@ -161,7 +161,7 @@ fn knock(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
             Fate::Pass => {}
         }
     }
-    send(world, after, end.node, WillInput::KnockRefused(end));
+    send(world, after, end.node, WillInput::PortProbeRefused(end));
     Some(())
 }
 

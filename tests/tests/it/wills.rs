@@ -1,4 +1,4 @@
-//! Wills between real processes: the kernel closes the streams, and refuses the knocks.
+//! Wills between real processes: the kernel closes the streams, and refuses the port probes.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -106,18 +106,18 @@ fn a_proxy_that_restarts_fails_nobody() {
         let Some(proxy) = start_proxy() else { return };
         eventually("it listens", || std::net::TcpStream::connect("127.0.0.1:8000").is_ok());
         namespace.redirect_tcp(7_946, 8_000, "127.0.0.99");
-        // The proxy ends the stream of the will while the port of the testator refuses streams.
-        let [testator] = cluster(&[]);
-        let executor =
-            [Agent::start_with("executor", &[&testator.gossip], &["--bind", "127.0.0.1:7946"])];
-        await_wills(&executor, 1);
-        let port = testator.gossip.parse::<std::net::SocketAddr>().expect("an address").port();
+        // The proxy ends the stream of the will while the port of the watched process refuses streams.
+        let [watched] = cluster(&[]);
+        let watcher =
+            [Agent::start_with("watcher", &[&watched.gossip], &["--bind", "127.0.0.1:7946"])];
+        await_wills(&watcher, 1);
+        let port = watched.gossip.parse::<std::net::SocketAddr>().expect("an address").port();
         namespace.redirect_tcp(port, 8_001, "127.0.0.99");
         drop(proxy);
         let _proxy = start_proxy();
-        await_wills(&executor, 2);
-        assert_eq!(executor[0].counter("failures_proven"), 0);
-        assert_eq!(executor[0].get("/v1/members/n0")["status"], "alive");
+        await_wills(&watcher, 2);
+        assert_eq!(watcher[0].counter("failures_proven"), 0);
+        assert_eq!(watcher[0].get("/v1/members/n0")["status"], "alive");
     });
 }
 

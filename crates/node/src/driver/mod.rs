@@ -210,7 +210,7 @@ impl<T: Transport> Driver<T> {
     }
 
     fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
-        // An empty one is the knock of an executor.
+        // An empty one is the port probe of a watcher.
         if !datagram.is_empty()
             && let Some(datagram) = self.sealing.open(from, datagram)
         {
@@ -320,7 +320,7 @@ impl<T: Transport> Driver<T> {
         let now = self.clock.now();
         match input {
             WillInput::Ended { id, in_order } => self.engine.will_stream_ended(now, id, in_order),
-            WillInput::KnockRefused(id) => self.engine.knock_refused(now, id),
+            WillInput::PortProbeRefused(id) => self.engine.knock_refused(now, id),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The streams that carry wills, and the knocks at the ports of a process that may have died.
+//! The streams that carry wills, and the port probes of a process that may have died.
 //!
 //! The engine decides everything, and bounds the number of streams. They have no time limit.
 
@@ -24,14 +24,14 @@ const TAKE_BACK: [u8; 1] = [0];
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WillInput {
     Ended { id: WillId, in_order: bool },
-    KnockRefused(WillId),
+    PortProbeRefused(WillId),
 }
 
 /// The tasks. Dropping this ends their streams and takes no will back, so others see the node fail.
 #[derive(Debug)]
 pub(crate) struct Wills {
     cluster: ClusterId,
-    /// The timeout for opening a stream, and for a knock.
+    /// The timeout for opening a stream, and for a port probe.
     dial: Duration,
     tasks: JoinSet<Option<WillInput>>,
     /// Tells the task of each stream to close it.
@@ -64,7 +64,7 @@ impl Wills {
             WillStep::Give(id, to, will) => {
                 self.give(id, to, will.encode_request(self.cluster), keys, transport)
             }
-            WillStep::Knock(id, to) => self.knock(id, to, transport),
+            WillStep::Knock(id, to) => self.probe_ports(id, to, transport),
             // The task may have ended.
             WillStep::Close(id) => _ = self.close.remove(&id).map(|close| close.send(())),
             _ => {}
@@ -107,7 +107,7 @@ impl Wills {
         });
     }
 
-    fn knock(&mut self, id: WillId, to: SocketAddr, transport: &impl Transport) {
+    fn probe_ports(&mut self, id: WillId, to: SocketAddr, transport: &impl Transport) {
         let (datagram, stream) = (transport.refuses_datagrams(to), transport.connect(to));
         let is_refusal = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
         let refused =
@@ -116,7 +116,7 @@ impl Wills {
                 async move { datagram.await && stream.await.is_err_and(is_refusal) },
             );
         self.tasks.spawn(async move {
-            (refused.await == Ok(true)).then_some(WillInput::KnockRefused(id))
+            (refused.await == Ok(true)).then_some(WillInput::PortProbeRefused(id))
         });
     }
 

@@ -243,7 +243,7 @@ impl Engine {
             }
             Timer::Leave => self.ask_for_acks(now),
             Timer::Quorum => self.leases.ask_voters(&mut self.shared.at(now)),
-            Timer::Knock => self.wills.knocks_due(&self.shared.at(now)),
+            Timer::PortProbe => self.wills.port_probes_due(&self.shared.at(now)),
             Timer::Expire => self.expire(now),
         }
     }

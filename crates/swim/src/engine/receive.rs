@@ -298,7 +298,7 @@ impl Engine {
         facts_hash: u32,
     ) {
         let Some(ping) = self.shared.pings.answered(ack) else { return };
-        self.wills.executor.acked(ping.id, ping.sent);
+        self.wills.watcher.acked(ping.id, ping.sent);
         if !ack.not_me && ack.via != Via::Relay {
             self.leases.renew_lease(&self.shared.at(now), heartbeat, ping.sent);
             self.shared.routes.verify(now, ping.id, ping.address);

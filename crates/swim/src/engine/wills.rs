@@ -5,7 +5,7 @@ use headcount_wire::Will;
 
 use crate::engine::Engine;
 use crate::event::Event;
-use crate::will::{Execution, WillId, WillStep};
+use crate::will::{PortProbe, WillId, WillStep};
 
 impl Engine {
     /// Lets this node give its will to others, and take theirs. The engine must have been started with the instance of
@@ -40,8 +40,8 @@ impl Engine {
     /// The stream of a will did not open, or has ended. `in_order`: without an error, and without a byte after the will.
     pub fn will_stream_ended(&mut self, now: Time, id: WillId, in_order: bool) {
         self.wake(now);
-        if let Some(execution) = self.wills.stream_ended(&self.shared.at(now), id, in_order) {
-            self.detect(now, |detector, cx| detector.will_ended(cx, execution.will.member()));
+        if let Some(probe) = self.wills.stream_ended(&self.shared.at(now), id, in_order) {
+            self.detect(now, |detector, cx| detector.will_ended(cx, probe.will.member()));
         }
         self.update_timers(now);
     }
@@ -49,7 +49,7 @@ impl Engine {
     /// The address of a [`WillStep::Knock`] has refused both.
     pub fn knock_refused(&mut self, now: Time, id: WillId) {
         self.wake(now);
-        if let Some(Execution { will, life, address, .. }) = self.wills.executor.finish(id)
+        if let Some(PortProbe { will, life, address, .. }) = self.wills.watcher.finish(id)
             && let Some(update) =
                 self.detector.ports_closed(&self.shared.at(now), will.member(), life, address)
             && self.apply_proof(now, &update, will)
@@ -83,6 +83,6 @@ impl Engine {
             self.own_changed(now, change);
         }
         self.wills.follow_members(&self.shared.at(now));
-        self.detector.wills_kept(now, self.wills.executor.members());
+        self.detector.wills_kept(now, self.wills.watcher.members());
     }
 }

@@ -1,15 +1,16 @@
-//! Wills: a killed process is known to be dead as soon as its kernel has closed its sockets.
+//! Fast crash detection: a killed process is known to be dead as soon as its kernel has closed its sockets. A *will* is
+//! the secret of a process, with which its watchers prove the crash.
 //!
 //! ```text
-//!   testator.rs   gives the secret of this process to three observers, over a silent stream each
-//!   executor.rs   keeps the wills of others; when a stream ends in order, it knocks at the ports
-//!   proofs.rs     the secrets of the dead, which travel with the claims of their failure
+//!   watched.rs   gives the secret of this process to three watchers, over a silent stream each
+//!   watcher.rs   keeps the wills of others; when a stream ends in order, it probes the ports
+//!   proofs.rs    the secrets of the dead, which travel with the claims of their failure
 //! ```
 //! The verdict is the detector's: `detector/observers/closed_ports.rs`.
 
-mod executor;
 mod proofs;
-mod testator;
+mod watched;
+mod watcher;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -20,10 +21,10 @@ use headcount_wire::Will;
 
 use crate::lifecycle::life_cycle_of;
 use crate::shared::context::Context;
-pub(crate) use executor::Execution;
-use executor::Executor;
 use proofs::Proofs;
-use testator::Testator;
+use watched::WatchedProcess;
+pub(crate) use watcher::PortProbe;
+use watcher::Watcher;
 
 /// How long a node does without wills after it ran out of file descriptors.
 const SUSPENSION: Duration = Duration::from_secs(60);
@@ -42,7 +43,7 @@ pub enum WillStep {
     /// Close the stream. If this node gave the will, send one byte first, which takes it back.
     Close(WillId),
     /// Call [`Engine::knock_refused`](crate::Engine::knock_refused) if this address refuses a datagram and then a
-    /// stream.
+    /// stream. This is a port probe.
     Knock(WillId, SocketAddr),
 }
 
@@ -68,18 +69,18 @@ impl Steps {
 #[derive(Debug, Default)]
 pub(crate) struct Wills {
     /// `None`: this node neither gives nor takes wills.
-    testator: Option<Box<Testator>>,
-    pub(crate) executor: Executor,
+    watched: Option<Box<WatchedProcess>>,
+    pub(crate) watcher: Watcher,
     pub(crate) proofs: Proofs,
     steps: Steps,
     suspended_until: Time,
 }
 
-life_cycle_of!(Wills: executor, proofs);
+life_cycle_of!(Wills: watcher, proofs);
 
 impl Wills {
     pub(crate) fn enable(&mut self, will: Will) {
-        self.testator.get_or_insert_with(|| Box::new(Testator::new(will)));
+        self.watched.get_or_insert_with(|| Box::new(WatchedProcess::new(will)));
     }
 
     pub(crate) fn next_step(&mut self) -> Option<WillStep> {
@@ -89,9 +90,9 @@ impl Wills {
     /// Opens and closes streams as the member table demands.
     pub(crate) fn follow_members(&mut self, cx: &Context<'_>) {
         let is_active = self.is_active(cx);
-        let Some(testator) = &mut self.testator else { return };
-        testator.follow_members(cx, is_active, &mut self.steps);
-        self.executor.follow_members(cx, is_active, &mut self.steps);
+        let Some(watched) = &mut self.watched else { return };
+        watched.follow_members(cx, is_active, &mut self.steps);
+        self.watcher.follow_members(cx, is_active, &mut self.steps);
     }
 
     pub(crate) fn suspend(&mut self, cx: &Context<'_>) {
@@ -101,38 +102,38 @@ impl Wills {
 
     /// Takes the will of another member, or declines it.
     pub(crate) fn take(&mut self, cx: &Context<'_>, will: Will) -> Option<WillId> {
-        self.is_active(cx).then(|| self.executor.take(cx, will, &mut self.steps))?
+        self.is_active(cx).then(|| self.watcher.take(cx, will, &mut self.steps))?
     }
 
-    /// A stream has ended. Returns the execution that begins with that.
+    /// A stream has ended. Returns the port probe that begins with that.
     pub(crate) fn stream_ended(
         &mut self,
         cx: &Context<'_>,
         id: WillId,
         in_order: bool,
-    ) -> Option<Execution> {
-        self.testator.as_mut()?.stream_ended(cx, id);
-        let execution = self.executor.stream_ended(cx, id, in_order);
-        self.knocks_due(cx);
-        execution
+    ) -> Option<PortProbe> {
+        self.watched.as_mut()?.stream_ended(cx, id);
+        let probe = self.watcher.stream_ended(cx, id, in_order);
+        self.port_probes_due(cx);
+        probe
     }
 
-    pub(crate) fn knocks_due(&mut self, cx: &Context<'_>) {
-        self.executor.knocks_due(cx, &mut self.steps);
+    pub(crate) fn port_probes_due(&mut self, cx: &Context<'_>) {
+        self.watcher.port_probes_due(cx, &mut self.steps);
     }
 
     /// Another member sent this will as a proof. True if it is that of this process, for the first time.
     pub(crate) fn exposes_own(&mut self, will: &Will) -> bool {
-        self.testator.as_mut().is_some_and(|testator| testator.expose(will))
+        self.watched.as_mut().is_some_and(|watched| watched.expose(will))
     }
 
     /// Whether the secret behind the present instance of this process is known to all.
     pub(crate) fn needs_new_instance(&self, cx: &Context<'_>) -> bool {
-        self.testator.as_ref().is_some_and(|testator| testator.needs_new_instance(cx))
+        self.watched.as_ref().is_some_and(|watched| watched.needs_new_instance(cx))
     }
 
     fn is_active(&self, cx: &Context<'_>) -> bool {
-        let is_enabled = self.testator.is_some() && cx.now >= self.suspended_until;
+        let is_enabled = self.watched.is_some() && cx.now >= self.suspended_until;
         is_enabled && cx.has_observers() && cx.table.is_member()
     }
 }

@@ -12,7 +12,7 @@ async fn malformed_datagrams_are_counted_and_ignored() {
     let nodes = cluster(&["a", "b"]).await;
     let before = nodes[0].stats().protocol.malformed_rejected;
     let stranger = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    // The empty one is a knock, and not counted.
+    // The empty one is a port probe, and not counted.
     for length in [0, 1, 13, 14, 100, 1_400, 9_000] {
         let junk: Vec<u8> = (0..length).map(|i| (i * 37 + length) as u8).collect();
         stranger.send_to(&junk, nodes[0].address()).await.expect("sent");

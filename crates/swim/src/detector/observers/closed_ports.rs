@@ -34,7 +34,7 @@ impl FailureDetector {
         }
     }
 
-    /// The stream of a will has ended in order. An ack ends the knocks. A lost ping opens no investigation: a proxy
+    /// The stream of a will has ended in order. An ack ends the port probe. A lost ping opens no investigation: a proxy
     /// ends many streams at once, and on a lossy network each further investigation is a chance to be wrong.
     pub(crate) fn will_ended(&mut self, cx: &mut Context<'_>, id: MemberId) {
         self.ping_subject(cx, id, Purpose::Evidence);

@@ -1,9 +1,9 @@
-//! The wills that this node keeps for others.
+//! This node as a watcher: the wills that it keeps for other processes.
 //!
 //! ```text
 //!   kept ── taken back, reset, or the process is no longer live ──> forgotten
-//!     └─ the stream ends in order ──> knocks ── an ack, or a period passes ──> forgotten
-//!                                       └─ both ports refuse ──> the detector judges
+//!     └─ the stream ends in order ──> port probe ── an ack, or a period passes ──> forgotten
+//!                                        └─ both ports refuse ──> the detector judges
 //! ```
 
 use std::collections::BTreeMap;
@@ -22,29 +22,30 @@ use crate::timers::{Timer, Timers};
 /// At most this many wills. More members than its subjects ask a node only while views differ.
 const WILLS_MAX: usize = 2 * OBSERVERS;
 
-/// The pauses between knocks, in milliseconds. A kernel closes the sockets of a process one by one, so the first knock
-/// may find a port open. The later ones make up for loss. Linux refuses only six datagrams of one host in a burst.
-const KNOCK_PAUSES_MS: [u64; 4] = [2, 8, 32, 128];
+/// The pauses between the attempts of a port probe, in milliseconds. A kernel closes the sockets of a process one by
+/// one, so the first attempt may find a port open. The later ones make up for loss. Linux refuses only six datagrams of
+/// one host in a burst.
+const PROBE_PAUSES_MS: [u64; 4] = [2, 8, 32, 128];
 
 #[derive(Debug, Default)]
-pub(crate) struct Executor {
+pub(crate) struct Watcher {
     kept: BTreeMap<WillId, (Will, Instance)>,
-    executions: Vec<Execution>,
+    probes: Vec<PortProbe>,
 }
 
-/// A will whose stream has ended in order.
+/// Tests whether the ports of a process are closed, after the stream of its will has ended in order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Execution {
+pub(crate) struct PortProbe {
     pub(crate) will: Will,
     pub(crate) life: Life,
     pub(crate) address: SocketAddr,
     id: WillId,
     began: Time,
-    knocks: usize,
+    attempts: usize,
     due: Time,
 }
 
-impl Executor {
+impl Watcher {
     /// Takes a will if it belongs to a live process. It replaces an earlier one of the member.
     pub(super) fn take(
         &mut self,
@@ -54,7 +55,7 @@ impl Executor {
     ) -> Option<WillId> {
         let instance = will.instance().filter(|it| live_life(cx, &will, *it).is_some())?;
         self.close(steps, |kept, _| kept.member() == will.member());
-        let id = (self.kept.len() + self.executions.len() < WILLS_MAX).then(|| steps.next_id())?;
+        let id = (self.kept.len() + self.probes.len() < WILLS_MAX).then(|| steps.next_id())?;
         self.kept.insert(id, (will, instance));
         Some(id)
     }
@@ -68,29 +69,28 @@ impl Executor {
         cx: &Context<'_>,
         id: WillId,
         in_order: bool,
-    ) -> Option<Execution> {
+    ) -> Option<PortProbe> {
         let (will, instance) = self.kept.remove(&id).filter(|_| in_order)?;
         let (life, address) =
             (live_life(cx, &will, instance)?, cx.table.peer_address(will.member())?);
-        let execution =
-            Execution { will, life, address, id, began: cx.now, knocks: 0, due: cx.now };
-        self.executions.push(execution);
-        Some(execution)
+        let probe = PortProbe { will, life, address, id, began: cx.now, attempts: 0, due: cx.now };
+        self.probes.push(probe);
+        Some(probe)
     }
 
-    pub(super) fn knocks_due(&mut self, cx: &Context<'_>, steps: &mut Steps) {
-        self.executions.retain(|it| it.due > cx.now || it.knocks <= KNOCK_PAUSES_MS.len());
-        for execution in self.executions.iter_mut().filter(|it| it.due <= cx.now) {
-            let pause = KNOCK_PAUSES_MS.get(execution.knocks).copied();
-            execution.due = cx.now + pause.map_or(cx.config.period, Duration::from_millis);
-            execution.knocks += 1;
-            steps.push(WillStep::Knock(execution.id, execution.address));
+    pub(super) fn port_probes_due(&mut self, cx: &Context<'_>, steps: &mut Steps) {
+        self.probes.retain(|it| it.due > cx.now || it.attempts <= PROBE_PAUSES_MS.len());
+        for probe in self.probes.iter_mut().filter(|it| it.due <= cx.now) {
+            let pause = PROBE_PAUSES_MS.get(probe.attempts).copied();
+            probe.due = cx.now + pause.map_or(cx.config.period, Duration::from_millis);
+            probe.attempts += 1;
+            steps.push(WillStep::Knock(probe.id, probe.address));
         }
     }
 
     /// The member, or its successor, has answered a ping that was sent at this time.
     pub(crate) fn acked(&mut self, member: MemberId, sent: Time) {
-        self.executions.retain(|it| it.will.member() != member || sent < it.began);
+        self.probes.retain(|it| it.will.member() != member || sent < it.began);
     }
 
     /// The members whose wills this node keeps.
@@ -98,9 +98,9 @@ impl Executor {
         self.kept.values().map(|(will, _)| will.member())
     }
 
-    /// Ends an execution, and returns it.
-    pub(crate) fn finish(&mut self, id: WillId) -> Option<Execution> {
-        self.executions.extract_if(.., |it| it.id == id).next()
+    /// Ends a port probe, and returns it.
+    pub(crate) fn finish(&mut self, id: WillId) -> Option<PortProbe> {
+        self.probes.extract_if(.., |it| it.id == id).next()
     }
 
     fn close(&mut self, steps: &mut Steps, is_void: impl Fn(&Will, Instance) -> bool) {
@@ -114,13 +114,13 @@ impl Executor {
     }
 }
 
-impl LifeCycle for Executor {
+impl LifeCycle for Watcher {
     fn forget(&mut self, id: MemberId) {
-        self.executions.retain(|it| it.will.member() != id);
+        self.probes.retain(|it| it.will.member() != id);
     }
 
     fn set_timers(&self, timers: &mut Timers) {
-        timers.set(Timer::Knock, self.executions.iter().map(|it| it.due).min());
+        timers.set(Timer::PortProbe, self.probes.iter().map(|it| it.due).min());
     }
 }
 

@@ -1,6 +1,6 @@
-//! The will of this process, and the members that have it.
+//! This node as a watched process: its will, and the watchers that have it.
 //!
-//! Executors are chosen among the observers. So a member keeps about three wills at any cluster size, and knows
+//! Watchers are chosen among the observers. So a member keeps about three wills at any cluster size, and knows
 //! whether the ports of their processes used to answer.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::config::OBSERVERS;
 use crate::shared::context::Context;
 
 /// The number of members that have the will.
-const EXECUTORS: usize = 3;
+const WATCHERS: usize = 3;
 
 /// A stream that ends sooner did not open, or the member declined the will.
 const TAKEN_AFTER: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ const TAKEN_AFTER: Duration = Duration::from_secs(10);
 const RETRY_PERIODS: [u32; 6] = [0, 1, 8, 64, 512, 4_096];
 
 #[derive(Debug)]
-pub(super) struct Testator {
+pub(super) struct WatchedProcess {
     will: Will,
     /// The instance that the will is about.
     instance: Option<Instance>,
@@ -43,9 +43,14 @@ struct Asked {
     again_at: Time,
 }
 
-impl Testator {
-    pub(super) fn new(will: Will) -> Testator {
-        Testator { will, instance: will.instance(), is_exposed: false, asked: BTreeMap::new() }
+impl WatchedProcess {
+    pub(super) fn new(will: Will) -> WatchedProcess {
+        WatchedProcess {
+            will,
+            instance: will.instance(),
+            is_exposed: false,
+            asked: BTreeMap::new(),
+        }
     }
 
     /// Takes the will back from members that have ceased to be observers, and gives it to others.
@@ -74,7 +79,7 @@ impl Testator {
         observers.sort_by_key(|(_, address)| address.ip() == host);
         let mut given = self.asked.values().filter(|asked| asked.stream.is_some()).count();
         for (process, address) in observers {
-            if given == EXECUTORS {
+            if given == WATCHERS {
                 break;
             }
             let asked = self.asked.entry(process).or_default();

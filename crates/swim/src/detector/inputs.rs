@@ -97,7 +97,7 @@ impl FailureDetector {
         self.local_health.worsen();
     }
 
-    /// The table has taken [`Conclusion::BackOff`](super::Conclusion::BackOff).
+    /// The table has taken [`Conclusion::BackOff`].
     pub(crate) fn begin_backoff(&mut self, cx: &mut Context<'_>, reason: Reason, wait: Duration) {
         self.stop_judging(cx);
         self.backoff = Some(Backoff::new(cx.now, reason, wait));

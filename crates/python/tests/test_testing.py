@@ -63,3 +63,16 @@ def test_lookups_convert_only_the_members_that_they_return(monkeypatch):
         owner = node.assignment().owner("key")
         assert converted == ["n0", owner.name]
         assert pickle.loads(pickle.dumps(members)).others() == before[1:]
+
+
+def test_a_ring_is_hashed_again_only_if_other_members_own_keys():
+    with BlockingCluster(2) as cluster:
+        node = cluster["n0"]
+        node.change_tags(role="cache")
+        first = node.ring(role="cache")
+        node.change_tags(load="7")
+        second = node.ring(role="cache")
+        assert second._native is first._native
+        assert ("load" in first.owner("key").tags, second.owner("key").tags["load"]) == (False, "7")
+        node.change_tags(role="web")
+        assert len(node.ring(role="cache")) == 0

@@ -103,7 +103,7 @@ class BaseNode:
         self._started: _native.Node | None = None
         self._writes_delivered = False
         self._members: LazyMembers | None = None
-        self._ring: tuple[Members, dict[str, str], Ring] | None = None
+        self._ring: tuple[LazyMembers, dict[str, str], Ring] | None = None
         self._assignment: tuple[Members, dict[str, str], Assignment] | None = None
 
     @property
@@ -149,9 +149,10 @@ class BaseNode:
 
     def ring(self, /, **tags: str) -> Ring:
         """Return the present `Ring` of the serving members with these tags. Cheap while members and tags stay."""
-        members, known = self.members, self._ring
+        members, known = self._convert(self._node.members()), self._ring
         if known is None or known[0] is not members or known[1] != tags:
-            known = self._ring = members, tags, Ring(members, **tags)
+            ring = known[2]._follow(known[0], members) if known and known[1] == tags else Ring(members, **tags)
+            known = self._ring = members, tags, ring
         return known[2]
 
     def assignment(self, /, **tags: str) -> Assignment:
@@ -224,9 +225,9 @@ class BaseNode:
             raise NotRunningError("this node has not been started; enter it as a context manager, or call start()")
         return self._started
 
-    def _convert(self, snapshot: _native.Members) -> Members:
+    def _convert(self, snapshot: _native.Members) -> LazyMembers:
         known = self._members
-        if known is None or not known.native.is_same(snapshot):
+        if known is None or not known._snapshot.is_same(snapshot):
             known = self._members = LazyMembers(snapshot, known)
         return known
 

@@ -169,10 +169,10 @@ def member_of(row: "_native._Row") -> Member:
 class LazyMembers(Members):
     """A node's snapshot. It converts a member when that is first read, so a lookup does not depend on their number."""
 
-    __slots__ = ("_found", "_last_listed", "native")
+    __slots__ = ("_found", "_last_listed", "_snapshot")
 
     def __init__(self, native: _native.Members, earlier: "LazyMembers | None" = None) -> None:
-        self.native = native
+        self._snapshot = native
         self._found: dict[str, Member] = {}
         # The snapshots of one node share this list. It holds the last one that was read as a whole, if there is one.
         self._last_listed: list[tuple[_native.Members, dict[str, Member]]] = []
@@ -184,25 +184,26 @@ class LazyMembers(Members):
         if slot == "_by_name":
             self._by_name = self._convert_all()
         elif slot == "_own":
-            self._own = self.native.own_name()
+            self._own = self._snapshot.own_name()
         return object.__getattribute__(self, slot)
 
     def _convert_all(self) -> dict[str, Member]:
         if self._last_listed:
             native, known = self._last_listed[0]
-            changed = set(self.native.changed_since(native))
-            by_name = {name: self[name] if name in changed else known[name] for name in self.native.names()}
+            changed = set(self._snapshot.changed_since(native))
+            by_name = {name: self[name] if name in changed else known[name] for name in self._snapshot.names()}
         else:
-            by_name = {member.name: member for member in map(member_of, self.native.rows())}
+            by_name = {member.name: member for member in map(member_of, self._snapshot.rows())}
         self._found = by_name
-        self._last_listed[:] = [(self.native, by_name)]
+        self._last_listed[:] = [(self._snapshot, by_name)]
         return by_name
 
     def get(self, name: str) -> Member | None:
-        member = self._found.get(name)
+        if member := self._found.get(name):
+            return member
         # Other objects, and strings with surrogates, cannot be names and cannot be passed to Rust.
         with suppress(TypeError, UnicodeError):
-            if member is None and (row := self.native.row(name)):
+            if row := self._snapshot.row(name):
                 member = self._found.setdefault(name, member_of(row))
         return member
 
@@ -217,7 +218,7 @@ class LazyMembers(Members):
         return isinstance(member, str) and self.get(member) is not None
 
     def __len__(self) -> int:
-        return len(self.native)
+        return len(self._snapshot)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Members, (list(self), self._own)

@@ -1,5 +1,6 @@
 """Which member owns a key."""
 
+import copy
 from collections.abc import Callable, Iterable
 from functools import cached_property
 from typing import Generic, NamedTuple, TypeVar
@@ -10,6 +11,9 @@ from ._members import LazyMembers, Member, check_tags
 from .errors import NoOwnerError, StaleFenceError
 
 K = TypeVar("K", bound=str | bytes)
+
+# With more changed members than this, a new ring is cheaper than comparing each.
+_COMPARED_MAX = 64
 
 
 class Move(NamedTuple, Generic[K]):
@@ -33,7 +37,7 @@ class Ring:
         self._tags = tags
         self._member_at: Callable[[int], Member]
         if isinstance(members, LazyMembers):
-            native = self._native = _native.Ring.of(members.native, tags)
+            native = self._native = _native.Ring.of(members._snapshot, tags)
             self._len, self._member_at = native.name_count(), lambda at: members[native.name(at)]
         else:
             serving = [it for it in members if it.is_serving and tags.items() <= it.tags.items()]
@@ -78,6 +82,20 @@ class Ring:
 
     def __repr__(self) -> str:
         return f"<Ring of {[member.name for member in self.members]}>"
+
+    def _follow(self, old: LazyMembers, new: LazyMembers) -> "Ring":
+        """Return the ring of a later snapshot. It shares the hashing if the same members own keys."""
+
+        def owns_keys(it: Member | None) -> bool:
+            return it is not None and it.is_serving and self._tags.items() <= it.tags.items()
+
+        changed = new._snapshot.changed_since(old._snapshot)
+        if len(changed) > _COMPARED_MAX or any(owns_keys(old.get(it)) != owns_keys(new.get(it)) for it in changed):
+            return Ring(new, **self._tags)
+        ring, native = copy.copy(self), self._native
+        vars(ring).pop("members", None)
+        ring._member_at = lambda at: new[native.name(at)]
+        return ring
 
     def _pick(self, key: str | bytes) -> Member | None:
         at = self._native.pick(to_bytes(key))

@@ -29,8 +29,6 @@ mod limits;
 mod map_watch;
 mod message;
 mod news;
-#[cfg(feature = "planted-bugs")]
-mod planted;
 mod rules;
 mod shared;
 mod snapshot;
@@ -46,7 +44,7 @@ pub use limits::Limits;
 pub use map_watch::{EntryChange, MapWatch};
 pub use message::{Message, Output, Update};
 #[cfg(feature = "planted-bugs")]
-pub use planted::Rules;
+pub use rules::Rules;
 pub use shared::{MapName, SharedEntry};
 pub use snapshot::Keys;
 pub use store::{Batch, HandOver, KeyRevision, Lag, Received, Store};

@@ -1,6 +1,6 @@
 //! Planted bugs: a test switches one rule off, and shows that a checker notices.
 
-use crate::rules::DELETIONS_KEPT;
+use super::DELETIONS_KEPT;
 
 /// The rules that keep all members' copies equal. All hold by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,9 @@
 //! condition is the constant `true`.
 
 #[cfg(feature = "planted-bugs")]
-pub(crate) use crate::planted::Rules;
+mod planted;
+#[cfg(feature = "planted-bugs")]
+pub use planted::Rules;
 
 #[cfg(not(feature = "planted-bugs"))]
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +29,7 @@ macro_rules! holds {
 pub(crate) use holds;
 
 /// The owner remembers this many deletions, and more if it has many keys.
-pub(crate) const DELETIONS_KEPT: usize = 1_024;
+const DELETIONS_KEPT: usize = 1_024;
 
 #[cfg(not(feature = "planted-bugs"))]
 impl Rules {

@@ -121,7 +121,7 @@ impl Subscription {
         }
     }
 
-    /// A generation begins as the start time of the process in Unix milliseconds, and grows only in steps of one.
+    /// A generation begins as the start time of the process in Unix milliseconds, and each refutation adds only one.
     fn has_started_later(&self, member: &Member) -> bool {
         (self.started_ms..unix_ms() + CLOCK_SKEW_MS).contains(&member.life().generation)
     }

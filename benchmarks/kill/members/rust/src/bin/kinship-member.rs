@@ -1,6 +1,6 @@
 //! A member with kinship's defaults for a LAN, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
 //!
-//! Arguments: [--tuned] NAME PORT SEED. With `--tuned`, a silent member fails about as soon as with Headcount.
+//! Arguments: [--tuned] NAME PORT SEED. With `--tuned`, the suspicion timeout is halved.
 
 use std::error::Error;
 

@@ -1,6 +1,8 @@
 //! Checks that the versions that a process reports of a member never fall.
 
-use headcount_state::Life;
+use std::collections::BTreeSet;
+
+use headcount_state::{Life, MemberId};
 
 use crate::checkers::Violations;
 use crate::record::{EventKind, ObservedEvent};
@@ -11,6 +13,8 @@ use crate::util::pair_map::PairMap;
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
     largest: PairMap<(Life, u32)>,
+    /// The processes that show another process under their own name, and that name.
+    displaced: BTreeSet<(usize, MemberId)>,
     violations: Violations,
 }
 
@@ -23,6 +27,14 @@ impl Versions {
         let mut entry = self.largest.of(event.process, subject);
         if event.kind == EventKind::Displaced {
             // The process gives up its own claim, which may have been the larger one.
+            entry.set((life, event.incarnation));
+            self.displaced.insert((event.process, subject));
+        } else if entry
+            .get()
+            .is_some_and(|(shown, _)| shown.instance != life.instance && life < shown)
+            && self.displaced.remove(&(event.process, subject))
+        {
+            // A displaced process that starts over shows its own claim again, which is below that of the winner.
             entry.set((life, event.incarnation));
         }
         let largest = entry.get().unwrap_or((life, event.incarnation));
@@ -47,6 +59,7 @@ impl Versions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ground_truth::fixture::life;
     use crate::record::observed_event::fixture::event;
 
     fn passes(events: &[ObservedEvent]) -> bool {
@@ -59,6 +72,17 @@ mod tests {
         let base = event(1, 0, kind, 1);
         let life = base.life.map(|life| Life { generation, ..life });
         ObservedEvent { life, incarnation, ..base }
+    }
+
+    #[test]
+    fn only_a_displaced_process_may_go_back_and_only_to_another_process() {
+        let (displaced, joined) =
+            (reported(EventKind::Displaced, 200, 0), reported(EventKind::Joined, 200, 0));
+        let same_process = reported(EventKind::Updated, 100, 0);
+        let own = ObservedEvent { life: Some(life(0)), ..same_process };
+        assert!(passes(&[displaced, own]));
+        assert!(!passes(&[joined, own]));
+        assert!(!passes(&[displaced, same_process]));
     }
 
     #[test]

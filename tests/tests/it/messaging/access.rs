@@ -1,4 +1,4 @@
-//! Who may publish, subscribe, serve and call.
+//! Access control for `publish`, `subscribe`, `serve` and `call`.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

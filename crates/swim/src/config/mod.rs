@@ -39,8 +39,8 @@ pub enum Detector {
     /// other observers whether they can still reach the member. The member is declared failed if no observer has
     /// received an ack within [`Config::detection_time`].
     ///
-    /// This detector is the fastest, and its detection time does not depend on the cluster size. If a node is isolated
-    /// or has just stalled, it neither suspects other members nor declares them failed.
+    /// This detector is the fastest, and its detection time does not depend on the cluster size. If a node hears no
+    /// other member or has just stalled, it neither suspects silent members nor declares them failed.
     #[default]
     Observers,
 }

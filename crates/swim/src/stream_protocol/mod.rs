@@ -1,5 +1,4 @@
-//! Streams: joins, exchanges of whole tables (push-pull) and direct probes. Each stream has a
-//! handler.
+//! Streams: joins, exchanges of whole tables (push-pull) and direct probes. Each stream has a handler.
 //!
 //! ```text
 //!   join, exchange   caller   hello          table                          [newer claims] close

@@ -16,6 +16,10 @@
 //! 2. Call [`Engine::tick`] when the time of [`Engine::poll_timeout`] has come.
 //! 3. After every input, drain [`Engine::poll_transmit`], [`Engine::poll_stream`] and [`Engine::poll_event`].
 //!
+//! Report each incoming connection to [`Engine::stream_accepted`], and each stream's end to [`Engine::stream_closed`].
+//! On an open stream, do what [`Engine::stream_next`] says. Fast crash detection is off until the driver calls
+//! [`Engine::enable_wills`].
+//!
 //! This driver connects two engines in memory, in virtual time. A real driver uses UDP, TCP and a monotonic clock.
 //!
 //! ```

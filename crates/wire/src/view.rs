@@ -59,14 +59,14 @@ impl ViewMessage {
     }
 
     /// Encodes the reply, without the length before it.
-    pub fn encode(self) -> Vec<u8> {
-        let ViewReply { name, view_id, joined, links, updates } = self.reply;
+    pub fn encode(&self) -> Vec<u8> {
+        let ViewReply { name, view_id, joined, links, updates } = &self.reply;
         let message = proto::ViewReply {
             name: name.to_string(),
-            view_id,
-            joined,
+            view_id: *view_id,
+            joined: *joined,
             links: links.iter().map(link_to_proto).collect(),
-            details: self.details,
+            details: self.details.clone(),
             updates: Vec::new(),
         };
         let mut bytes = message.encode_to_vec();

@@ -24,7 +24,7 @@ fn check(input: &[u8]) {
         assert_eq!(wire::decode_store_message(&wire::encode_store_message(&message)), Ok(message));
     }
     if let Ok(reply) = ViewMessage::decode(input) {
-        assert_eq!(ViewMessage::decode(&reply.clone().encode()), Ok(reply));
+        assert_eq!(ViewMessage::decode(&reply.encode()), Ok(reply));
     }
     if let Ok(failure) = wire::decode_call_failure(input) {
         assert_eq!(wire::decode_call_failure(&wire::encode_call_failure(&failure)), Ok(failure));

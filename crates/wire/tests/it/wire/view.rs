@@ -45,7 +45,7 @@ fn details_are_optional_in_the_request_and_in_the_reply() {
         assert_eq!(Request::decode(&bytes[REQUEST_HEAD_BYTES..]), Ok((header, Request::View)));
         let mut message = message(vec![samples::record(1)]);
         message.details = details;
-        assert_eq!(ViewMessage::decode(&message.clone().encode()), Ok(message));
+        assert_eq!(ViewMessage::decode(&message.encode()), Ok(message));
     }
 }
 
@@ -53,7 +53,7 @@ proptest! {
     #[test]
     fn every_reply_survives_a_round_trip(updates in strategies::updates()) {
         let message = message(updates);
-        prop_assert_eq!(ViewMessage::decode(&message.clone().encode()), Ok(message));
+        prop_assert_eq!(ViewMessage::decode(&message.encode()), Ok(message));
     }
 
     #[test]

@@ -93,11 +93,11 @@ class Cluster:
 
     async def listen(self, member: Member) -> None:
         assert member.process.stdout
-        async for name, status in self.system.news(member.name, member.process.stdout):
-            member.reported_at.setdefault((name, status), time.monotonic())
+        async for name, status, at in self.system.news(member.name, member.process.stdout):
+            member.reported_at.setdefault((name, status), at)
             is_up = status in ("up", "updated")
             if is_up != (name in member.sees):
-                self.changed_at = time.monotonic()
+                self.changed_at = max(self.changed_at, at)
             if is_up:
                 member.sees.add(name)
                 continue
@@ -111,7 +111,7 @@ class Cluster:
                     print(f"false failure: {member.name} reports {name}, which is running", file=sys.stderr)
                 self.falsely_failed.add(name)
             else:
-                member.told_at.setdefault(name, time.monotonic())
+                member.told_at.setdefault(name, at)
 
     async def agree(self) -> None:
         def is_agreed() -> bool:

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import closing
 from importlib.util import find_spec
@@ -27,9 +28,13 @@ RUST_MEMBERS = {
 }
 SERF_EVENTS = {"Join": "up", "Update": "updated", "Leave": "left", "Failed": "failed"}
 LIVE = ("alive", "suspect")
+# Read once: under load, this process may be preempted between the readings of the two clocks.
+UNIX_OFFSET_S = time.time() - time.monotonic()
 
 # A member's name, and "up", "updated", "left" or "failed".
 News = tuple[str, str]
+# The same, with the time of the member's report on the clock of `time.monotonic`.
+Report = tuple[str, str, float]
 # The argument of "join" is the seed's address, and that of "tag" is the new value.
 Action = Literal["join", "tag", "leave"]
 
@@ -43,13 +48,17 @@ class Running(Protocol):
 class System(Protocol):
     def command(self, name: str, port: int, seed: str) -> list[str]: ...
 
-    def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]: ...
+    def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[Report]: ...
 
     async def request(self, member: Running, action: Action, argument: str) -> None: ...
 
 
 class Printing:
-    """One of the programs in `members`."""
+    """One of the programs in `members`.
+
+    Each line has the time at which it was printed. This process competes with all members for the CPU, so it reads the
+    last lines of 400 members about 25 ms late. A program that prints no time is timed by the arrival of its lines.
+    """
 
     def __init__(self, *program: str) -> None:
         self.program = program
@@ -57,10 +66,10 @@ class Printing:
     def command(self, name: str, port: int, seed: str) -> list[str]:
         return [*self.program, name, str(port), seed]
 
-    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[Report]:
         async for line in output:
-            status, member = line.decode().split()
-            yield member, status
+            status, member, *unix_us = line.decode().split()
+            yield member, status, int(unix_us[0]) / 1e6 - UNIX_OFFSET_S if unix_us else time.monotonic()
 
     async def request(self, member: Running, action: Action, argument: str) -> None:
         assert member.process.stdin
@@ -78,7 +87,7 @@ class Agents:
         addresses = (f"--bind=127.0.0.1:{port}", f"--seed={seed}", f"--socket={self.folder / name}")
         return [*self.program, f"--name={name}", *addresses]
 
-    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[Report]:
         while True:
             try:
                 stream, request = await asyncio.open_unix_connection(self.folder / name, limit=1 << 24)
@@ -89,14 +98,14 @@ class Agents:
         with closing(request):
             async for line in stream:
                 if line.startswith(b"data:"):
-                    event = json.loads(line.removeprefix(b"data:"))
+                    now, event = time.monotonic(), json.loads(line.removeprefix(b"data:"))
                     for member in event["view"]["members"] if "view" in event else ():
                         if member["status"] in LIVE:
-                            yield member["name"], "up"
+                            yield member["name"], "up", now
                     if event.get("event") in ("failed", "left"):
-                        yield event["member"]["name"], event["event"]
+                        yield event["member"]["name"], event["event"], now
                     elif (member := event.get("member")) and member["status"] in LIVE:
-                        yield member["name"], "updated" if event["event"] == "updated" else "up"
+                        yield member["name"], "updated" if event["event"] == "updated" else "up", now
 
     async def request(self, member: Running, action: Action, argument: str) -> None:
         route, body = {
@@ -120,10 +129,10 @@ class Serf:
         addresses = (f"-bind=127.0.0.1:{port}", f"-rpc-addr=127.0.0.1:{port + self.RPC_PORT_OFFSET}", f"-join={seed}")
         return ["serf", "agent", f"-node={name}", *addresses]
 
-    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[News]:
+    async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[Report]:
         async for line in output:
             if event := re.search(r"EventMember(Join|Update|Leave|Failed): (\S+)", line.decode()):
-                yield event[2], SERF_EVENTS[event[1]]
+                yield event[2], SERF_EVENTS[event[1]], time.monotonic()
 
     async def request(self, member: Running, action: Action, argument: str) -> None:
         """Uses Serf's RPC protocol, because the start of its command-line client would count as part of the time."""

@@ -1,9 +1,14 @@
-"""A member with kinship's defaults for a LAN, which need a key. Prints "up NAME" and "failed NAME"."""
+"""A member with kinship's defaults for a LAN, which need a key."""
 
 import asyncio
 import sys
+import time
 
 import kinship
+
+
+def report(status: str, name: str) -> None:
+    print(status, name, time.time_ns() // 1000, flush=True)
 
 
 async def main(key: str, name: str, port: str, seed: str) -> None:
@@ -11,13 +16,13 @@ async def main(key: str, name: str, port: str, seed: str) -> None:
     async with kinship.Cluster(config) as cluster:
         events = cluster.events()
         for member in cluster.members():
-            print("up", member.name, flush=True)
+            report("up", member.name)
         async for event in events:
             match event:
                 case kinship.MemberJoined():
-                    print("up", event.member.name, flush=True)
+                    report("up", event.member.name)
                 case kinship.MemberDead():
-                    print("failed", event.member.name, flush=True)
+                    report("failed", event.member.name)
 
 
 asyncio.run(main(*sys.argv[1:]))

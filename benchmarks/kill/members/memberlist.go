@@ -1,5 +1,5 @@
-// A member with memberlist's defaults for a LAN. Prints "up", "updated" or "failed", and a name. A member that
-// leaves is printed as failed, because memberlist has one callback for both.
+// A member with memberlist's defaults for a LAN. Prints "up", "updated" or "failed", a name, and the Unix time in
+// microseconds. A member that leaves is printed as failed, because memberlist has one callback for both.
 //
 // Arguments: NAME PORT SEED
 // Commands on standard input: "join ADDRESS", "tag VALUE" and "leave"
@@ -21,11 +21,15 @@ import (
 // The longest time that a command may take.
 const deadline = 10 * time.Second
 
+func report(status string, node *memberlist.Node) {
+	fmt.Println(status, node.Name, time.Now().UnixMicro())
+}
+
 type printer struct{}
 
-func (printer) NotifyJoin(node *memberlist.Node)   { fmt.Println("up", node.Name) }
-func (printer) NotifyLeave(node *memberlist.Node)  { fmt.Println("failed", node.Name) }
-func (printer) NotifyUpdate(node *memberlist.Node) { fmt.Println("updated", node.Name) }
+func (printer) NotifyJoin(node *memberlist.Node)   { report("up", node) }
+func (printer) NotifyLeave(node *memberlist.Node)  { report("failed", node) }
+func (printer) NotifyUpdate(node *memberlist.Node) { report("updated", node) }
 
 type metadata struct{ value string }
 

@@ -1,11 +1,11 @@
-//! A member with Headcount's defaults, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
+//! A member with Headcount's defaults, unencrypted.
 //!
 //! Arguments: NAME PORT SEED
 
 use std::error::Error;
 
 use headcount::{Event, Node};
-use headcount_benchmark_members::{DEADLINE, commands};
+use headcount_benchmark_members::{DEADLINE, commands, report};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -17,15 +17,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             match event {
-                Event::Snapshot(members) => {
-                    members.iter().for_each(|it| println!("up {}", it.name()))
-                }
-                Event::Joined(member) | Event::Recovered(member) => {
-                    println!("up {}", member.name())
-                }
-                Event::Failed(member) => println!("failed {}", member.name()),
-                Event::Left(member) => println!("left {}", member.name()),
-                Event::Updated(member) => println!("updated {}", member.name()),
+                Event::Snapshot(members) => members.iter().for_each(|it| report("up", it.name())),
+                Event::Joined(member) | Event::Recovered(member) => report("up", member.name()),
+                Event::Failed(member) => report("failed", member.name()),
+                Event::Left(member) => report("left", member.name()),
+                Event::Updated(member) => report("updated", member.name()),
                 _ => {}
             }
         }

@@ -1,10 +1,10 @@
-//! A member with kinship's defaults for a LAN, unencrypted. Prints "up", "updated", "left" or "failed", and a name.
+//! A member with kinship's defaults for a LAN, unencrypted.
 //!
 //! Arguments: [--tuned] NAME PORT SEED. With `--tuned`, the suspicion timeout is halved.
 
 use std::error::Error;
 
-use headcount_benchmark_members::{DEADLINE, commands};
+use headcount_benchmark_members::{DEADLINE, commands, report};
 use kinship::{Cluster, Config, Event};
 
 #[tokio::main(flavor = "current_thread")]
@@ -18,16 +18,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let config = if is_tuned { config.with_suspicion_mult(2) } else { config };
     let cluster = Cluster::start(config).await?;
     let mut events = cluster.events();
-    cluster.members().iter().for_each(|it| println!("up {}", it.name));
+    cluster.members().iter().for_each(|it| report("up", &it.name));
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {
             match event {
                 Event::MemberJoined(member) | Event::MemberRecovered(member) => {
-                    println!("up {}", member.name);
+                    report("up", &member.name);
                 }
-                Event::MemberDead(member) => println!("failed {}", member.name),
-                Event::MemberLeft(member) => println!("left {}", member.name),
-                Event::MemberUpdated { member, .. } => println!("updated {}", member.name),
+                Event::MemberDead(member) => report("failed", &member.name),
+                Event::MemberLeft(member) => report("left", &member.name),
+                Event::MemberUpdated { member, .. } => report("updated", &member.name),
                 _ => {}
             }
         }

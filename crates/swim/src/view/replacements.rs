@@ -6,6 +6,7 @@
 //! An index of all live members by address would cost memory for each member. So a change is only tested, in O(log n),
 //! for whether it can affect a replacement. If it can, one search covers it together with the changes that follow.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,6 +22,9 @@ use crate::view::strangers::Strangers;
 
 /// Two searches are at least this time apart for each live and missing member: 1 s at 10,000 members.
 const SEARCH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
+
+/// Of the live members that claim one address, at most this many can be successors: those that appeared last.
+const OCCUPANTS_MAX: usize = 8;
 
 /// The replaced members, and what tells whether a change affects them.
 #[derive(Debug, Default)]
@@ -153,11 +157,17 @@ impl Replacements {
                 occupants.entry(record.attributes.address).or_default().push(record);
             }
         }
+        // Otherwise each missing member at a crowded address would be compared with each live one.
+        for crowd in occupants.values_mut().filter(|it| it.len() > OCCUPANTS_MAX) {
+            crowd.sort_by_key(|record| Reverse(self.arrival(record)));
+            crowd.truncate(OCCUPANTS_MAX);
+        }
 
         (self.search_due, self.has_occupants) = (None, !occupants.is_empty());
         let mut found = BTreeMap::new();
         for (id, address) in missing {
             let occupants = occupants.get(&address).filter(|_| strangers.failed(id).is_none());
+            visited += occupants.map_or(0, |occupants| occupants.len() - 1);
             let successor = occupants.and_then(|occupants| {
                 let recorded = || Some(Member::new(table.get(id)?, Observed::default()));
                 let member = lost.kept(id).cloned().or_else(recorded)?;
@@ -287,6 +297,21 @@ mod tests {
             assert!(!apply(&mut state, LATER, (place, place), Status::Alive));
         }
         assert_eq!(state.1.count(), 0);
+    }
+
+    #[test]
+    fn many_members_at_one_address_cost_a_linear_search_and_the_latest_is_found() {
+        let mut state = (fixture::shared_state(2), Replacements::default());
+        let crowd = 10..10 + MEMBERS * 2;
+        crowd.clone().for_each(|place| _ = apply(&mut state, START, (place, 9), Status::Alive));
+        for place in crowd.clone().take(MEMBERS) {
+            apply(&mut state, LATER, (place, 9), Status::Failed);
+        }
+        apply(&mut state, LATER, (crowd.end, 9), Status::Alive);
+        let visited = state.1.search(&state.0, &Strangers::default(), LATER);
+        assert!(visited <= MEMBERS * (OCCUPANTS_MAX + 2), "{visited}");
+        assert_eq!(state.1.count(), MEMBERS);
+        assert_eq!(state.1.successor_of(id(crowd.start)), Some(id(crowd.end)));
     }
 
     #[test]

@@ -145,6 +145,12 @@ def test_an_invalid_configuration_fails_the_start_which_is_retried(guest, instal
     eventually(lambda: installed.peer.members()["n3"].get("zone") == "a")
 
 
+def test_the_unit_lets_the_agent_find_its_address_in_a_subnet(guest, installed):
+    guest.run(f"echo 'advertise = \"10.0.0.0/24\"' >>{CONFIG}; systemctl restart headcount")
+    installed.wait_until_joined()
+    assert installed.peer.members()["n3"]["address"] == "10.0.0.7:7946"
+
+
 def test_a_reload_applies_tags_and_names_what_a_ticket_needs(guest, installed):
     guest.run(f"echo 'tag = {{ role = \"db\" }}' >>{CONFIG}; systemctl reload headcount")
     eventually(lambda: installed.peer.members()["n3"]["tags"] == {"role": "db"})

@@ -8,6 +8,7 @@ use headcount::config::{Detector, Exchange};
 use headcount::member::Life;
 use headcount::{Builder, Leave, Node, NodeError, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
 use crate::agent::serving::ServingControl;
@@ -56,6 +57,8 @@ pub(crate) struct Slot {
     pub(crate) address: SocketAddr,
     /// Present while the process has its sockets: it runs, is paused, or is powered off.
     node: Option<Node>,
+    /// Present after the process has stopped. See [`reserve_port`].
+    reserved_port: Option<TcpSocket>,
 }
 
 /// What has been done to a node. Its peers may not know yet.
@@ -96,7 +99,22 @@ impl Slot {
 
     fn set(&mut self, state: State) {
         (self.state, self.since) = (state, Instant::now());
+        self.reserved_port = None;
+        if matches!(state, State::Killed | State::Left) {
+            self.reserved_port = reserve_port(self.address);
+        }
     }
+}
+
+/// Keeps the system from giving the port of a stopped node to a node of another local cluster. Peers keep contacting
+/// that port, and all local clusters have the same name, so the two clusters would merge.
+///
+/// The socket does not listen. Linux still refuses connections to it, and lets a listener that names the port bind it.
+/// Other systems may do neither.
+fn reserve_port(address: SocketAddr) -> Option<TcpSocket> {
+    let socket = cfg!(target_os = "linux").then(TcpSocket::new_v4)?.ok()?;
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(address)).ok()?;
+    Some(socket)
 }
 
 impl Cluster {
@@ -124,7 +142,8 @@ impl Cluster {
     fn add_slot(&mut self) {
         let name = format!("n{:01$}", self.slots.len() + 1, self.digits);
         let (state, since) = (State::NotStarted, Instant::now());
-        self.slots.push(Slot { name, state, since, address: FREE_PORT, node: None });
+        let (address, node, reserved_port) = (FREE_PORT, None, None);
+        self.slots.push(Slot { name, state, since, address, node, reserved_port });
     }
 
     /// Options for a node of this cluster. Name and address are still missing.
@@ -342,4 +361,29 @@ fn raise_file_limit() -> u64 {
     let raised = maximum.unwrap_or(u64::MAX).min(NODES_MAX as u64 * FILES_PER_NODE).max(current);
     let limit = Rlimit { current: Some(raised), maximum };
     setrlimit(Resource::Nofile, limit).map_or(current, |()| raised)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::ErrorKind;
+
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_killed_node_keeps_its_port_and_refuses_connections() {
+        let period = Duration::from_secs(1);
+        let mut cluster = Cluster::new(1, period, Detector::Observers, Exchange::Auto);
+        cluster.start_next().await.expect("a free port");
+        let address = cluster.slots[0].address;
+        cluster.kill(0).await;
+
+        let taken = TcpSocket::new_v4().expect("a socket").bind(address);
+        assert_eq!(taken.expect_err("reserved").kind(), ErrorKind::AddrInUse);
+        let refused = TcpStream::connect(address).await;
+        assert_eq!(refused.expect_err("no listener").kind(), ErrorKind::ConnectionRefused);
+        cluster.restart(0).await.expect("it starts");
+        assert_eq!(cluster.slots[0].address, address);
+    }
 }

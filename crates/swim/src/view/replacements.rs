@@ -38,6 +38,9 @@ pub(crate) struct Replacements {
     has_occupants: bool,
     /// When a live member appeared, if a suspicion or a refutation has overwritten that time in its record.
     appeared: BTreeMap<MemberId, Time>,
+    /// The missing members that are known only from a state file, this node's or a peer's. A record's failure may lack
+    /// an accuser too, because a member in rejoin back-off reports its own failure.
+    restored: BTreeSet<MemberId>,
     /// No live member appeared after this time.
     latest_arrival: Time,
     own_attributes: Option<AttributesVersion>,
@@ -80,6 +83,7 @@ impl Replacements {
         if self.successors.contains(&id) {
             self.search_due = Some(Time::ZERO);
         }
+        self.restored.remove(&id);
         if record.is_live() {
             self.latest_arrival = self.latest_arrival.max(self.arrival(&record));
             if self.vacated.contains(&address_key(&record.attributes.address)) {
@@ -93,7 +97,9 @@ impl Replacements {
 
     /// A peer or a state file has reported a missing member.
     pub(crate) fn failure_reported(&mut self, config: &Config, member: &Member) {
-        self.vacate(member.id(), member.address(), last_heard_of(config, member));
+        let heard = last_heard_of(config, member);
+        self.restored.extend(heard.is_none().then_some(member.id()));
+        self.vacate(member.id(), member.address(), heard);
     }
 
     fn vacate(&mut self, id: MemberId, address: SocketAddr, last_heard: Option<Time>) {
@@ -147,6 +153,7 @@ impl Replacements {
         };
         let missing: Vec<_> = lost.after(None).filter_map(|id| Some((id, address(id)?))).collect();
         self.vacated = missing.iter().map(|(_, address)| address_key(address)).collect();
+        self.restored.retain(|id| lost.lost_at(*id).is_some());
         let mut occupants: BTreeMap<SocketAddr, Vec<Record<'_>>> = BTreeMap::new();
         let mut visited = missing.len();
         if !missing.is_empty() {
@@ -198,7 +205,9 @@ impl Replacements {
 
     /// Whether a live member at the address of a missing one is its successor.
     fn replaces(&self, config: &Config, live: &Record<'_>, missing: &Member) -> bool {
-        let last_heard = last_heard_of(config, missing);
+        let was_recorded = !self.restored.contains(&missing.id());
+        let last_heard = last_heard_of(config, missing)
+            .or_else(|| was_recorded.then(|| missing.since() - config.detection_time * 2));
         let has_unknown_tags = last_heard.is_none() && missing.tags().is_empty();
         live.attributes.zone == missing.zone()
             && (has_unknown_tags || live.attributes.tags.keys().eq(missing.tags().keys()))
@@ -238,6 +247,7 @@ impl LifeCycle for Replacements {
     fn measure(&self, size: &mut Size) {
         let words = 2 * (self.successor_of.len() + self.appeared.len())
             + self.successors.len()
+            + self.restored.len()
             + self.vacated.len();
         size.add_heap(words * size_of::<u64>());
     }
@@ -312,6 +322,20 @@ mod tests {
         assert!(visited <= MEMBERS * (OCCUPANTS_MAX + 2), "{visited}");
         assert_eq!(state.1.count(), MEMBERS);
         assert_eq!(state.1.successor_of(id(crowd.start)), Some(id(crowd.end)));
+    }
+
+    #[test]
+    fn an_older_member_does_not_replace_one_that_has_reported_its_own_failure() {
+        let mut state = (fixture::shared_state(2), Replacements::default());
+        apply(&mut state, START, (9, 9), Status::Alive);
+        apply(&mut state, LATER, (10, 9), Status::Alive);
+        let (shared, replacements) = &mut state;
+        shared.table.merge(LATER, &Update::claim(claim(10, Status::Failed)), Trust::Accept);
+        let record = shared.table.get(id(10)).expect("it was merged");
+        replacements.record_changed(&shared.config, record);
+        shared.lost.inherit(Member::new(record, Observed::default()));
+        replacements.search(shared, &Strangers::default(), LATER);
+        assert_eq!(replacements.count(), 0);
     }
 
     #[test]

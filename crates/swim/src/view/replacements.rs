@@ -223,8 +223,8 @@ fn last_heard_of(config: &Config, member: &Member) -> Option<Time> {
     last_heard(config, member.since(), member.accuser(), member.evidence().copied())
 }
 
-/// The earliest time at which a failed member may have been heard last. `None` for a failure from a state file, which
-/// has neither an accuser nor tags.
+/// The earliest time at which a failed member may have been heard last. `None` for a failure without an accuser:
+/// it comes from a state file, or the member has reported it itself.
 fn last_heard(
     config: &Config,
     failed_at: Time,

@@ -8,7 +8,7 @@
 //! runtime drives it with real ones, the simulator with virtual ones.
 //!
 //! The engine detects failures ([`Detector`]), and makes the member tables of all nodes equal by
-//! gossip and anti-entropy ([`Exchange`]).
+//! gossip ([`GossipMode`]) and anti-entropy ([`Exchange`]).
 //!
 //! # Driving the engine
 //! A driver repeats three steps:
@@ -125,6 +125,7 @@ mod view;
 mod will;
 
 pub use config::electorate::{Electorate, VOTERS_MAX};
+pub use config::settings::{GossipMode, Settings};
 pub use config::{Config, ConfigError, Detector, Exchange};
 pub use detector::outputs::Link;
 pub use engine::Engine;

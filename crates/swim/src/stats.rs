@@ -61,6 +61,8 @@ pub struct Stats {
     pub quarantines: u64,
     /// Failure reports that this node checked by probing the reported member.
     pub verifications: u64,
+    /// Rounds in which this node gossiped its member table. See [`GossipMode::Tables`](crate::GossipMode::Tables).
+    pub table_rounds: u64,
     /// Anti-entropy exchanges that this node started by sending its member table in a datagram.
     pub exchanges_datagram: u64,
     /// Anti-entropy exchanges that this node started by sending a sketch. A sketch is a compact summary of the member

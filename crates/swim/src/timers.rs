@@ -30,6 +30,8 @@ pub(crate) enum Timer {
     Suspicion,
     /// A gossip round.
     Gossip,
+    /// Once per period, if the node gossips whole tables.
+    TableRound,
     /// Anti-entropy with a random peer: compares hashes, or exchanges tables.
     Exchange,
     /// Contacts a failed member and a seed.
@@ -49,7 +51,7 @@ pub(crate) enum Timer {
 impl Timer {
     const PERIODIC: [Timer; 3] = [Timer::ViewCheck, Timer::Exchange, Timer::Reconnect];
 
-    const ALL: [Timer; 17] = [
+    const ALL: [Timer; 18] = [
         Timer::Ping,
         Timer::Period,
         Timer::ViewCheck,
@@ -60,6 +62,7 @@ impl Timer {
         Timer::Backoff,
         Timer::Suspicion,
         Timer::Gossip,
+        Timer::TableRound,
         Timer::Exchange,
         Timer::Reconnect,
         Timer::Census,

@@ -1,6 +1,7 @@
 //! The configuration of an engine, with its defaults and ranges.
 
 pub(crate) mod electorate;
+pub(crate) mod settings;
 
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ impl Exchange {
 }
 
 /// The configuration of the membership protocol. The `cluster` field must be the same on all members of a cluster. The
-/// other settings should also be the same.
+/// other settings should also be the same. [`Settings`](crate::Settings) has further settings.
 ///
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]

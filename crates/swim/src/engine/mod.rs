@@ -46,6 +46,7 @@ use headcount_state::{Attributes, AttributesVersion, Serving, Table, Time};
 use headcount_wire::{AttributesPool, PROTOCOL};
 use rand::RngExt;
 
+use crate::config::settings::{GossipMode, Settings};
 use crate::config::{self, Config};
 use crate::detector::FailureDetector;
 use crate::engine::isolation::Isolation;
@@ -122,6 +123,20 @@ impl Engine {
         seed: u64,
         now: Time,
     ) -> Result<Engine, Error> {
+        Engine::with_settings(config, Settings::default(), own, seed, now)
+    }
+
+    /// Like [`Engine::new`], with other [`Settings`] than the defaults.
+    ///
+    /// # Errors
+    /// [`Error`] names the setting or attribute that is out of range.
+    pub fn with_settings(
+        config: impl Into<Arc<Config>>,
+        settings: Settings,
+        own: Identity,
+        seed: u64,
+        now: Time,
+    ) -> Result<Engine, Error> {
         let config: Arc<Config> = config.into();
         config.check()?;
         let attributes = Attributes {
@@ -158,7 +173,7 @@ impl Engine {
             store_news: StoreNews::default(),
             wills: Wills::default(),
             view: View::new(table.summary().view_id, now),
-            shared: SharedState::new(config, table, seed, now),
+            shared: SharedState::new(config, settings, table, seed, now),
         };
         engine.begin(now);
         engine.leases.begin(&mut engine.shared.at(now));
@@ -175,7 +190,9 @@ impl Engine {
             (Timer::Exchange, self.shared.config.exchange_interval),
             (Timer::Reconnect, self.shared.config.reconnect_interval),
         ];
-        for (timer, interval) in intervals {
+        let gossips_tables = self.shared.settings.gossip() == GossipMode::Tables;
+        let table_round = gossips_tables.then_some((Timer::TableRound, self.shared.config.period));
+        for (timer, interval) in intervals.into_iter().chain(table_round) {
             let offset = interval.mul_f64(self.shared.rng.random::<f64>());
             self.shared.timers.set(timer, Some(now + offset));
         }
@@ -228,6 +245,7 @@ impl Engine {
             Timer::Backoff => self.detect(now, FailureDetector::backoff_due),
             Timer::Suspicion => while self.detect(now, FailureDetector::next_suspicion_due) {},
             Timer::Gossip => self.spread.gossip_round(&mut self.shared.at(now)),
+            Timer::TableRound => self.spread.table_rounds.begin_period(&mut self.shared.at(now)),
             Timer::Exchange => {
                 self.spread.exchange_round(&mut self.shared.at(now));
                 self.spread.schedule_exchange_round(&mut self.shared.at(now));

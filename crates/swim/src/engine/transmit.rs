@@ -8,7 +8,7 @@
 //!   gossip, by priority             in other datagrams without news
 //! ```
 
-use headcount_state::{MemberId, Status, Time, Update};
+use headcount_state::{Claim, MemberId, Status, Time, Update};
 use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
@@ -30,7 +30,9 @@ impl Engine {
     /// The next datagram to send. It may also open a stream, so call [`Engine::poll_stream`] afterwards.
     pub fn poll_transmit(&mut self, now: Time) -> Option<Transmit> {
         loop {
-            let mut outgoing = self.shared.outbox.pop()?;
+            let Some(mut outgoing) = self.shared.outbox.pop() else {
+                return self.poll_table_round(now);
+            };
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
             self.shared.stats.datagrams_sent += 1;
@@ -45,6 +47,21 @@ impl Engine {
             }
             return Some(Transmit { to: outgoing.to, bytes });
         }
+    }
+
+    /// The next datagram of a table round. Rounds come after all other datagrams, so that they delay no probe.
+    fn poll_table_round(&mut self, now: Time) -> Option<Transmit> {
+        if self.spread.table_rounds.is_due() {
+            // A peer keeps the last vitals for as long as it hears this node, so rounds must refresh them.
+            let heartbeat =
+                Heartbeat { vitals: Some(self.vitals(now)), ..self.heartbeat(now, false) };
+            let proof_of = |claim: &Claim| self.wills.proofs.of(claim).copied();
+            self.spread.table_rounds.run(&mut self.shared.at(now), &heartbeat, &proof_of);
+        }
+        let transmit = self.spread.table_rounds.pop()?;
+        self.shared.stats.datagrams_sent += 1;
+        self.shared.stats.bytes_sent += transmit.bytes.len() as u64;
+        Some(transmit)
     }
 
     /// Packs a datagram. `None` if the tables go over a stream instead.
@@ -211,15 +228,20 @@ impl Engine {
         Some(datagram)
     }
 
+    /// The load, uptime and early-warning score that this node reports to its peers.
+    pub fn vitals(&self, now: Time) -> Vitals {
+        Vitals {
+            load: self.load,
+            uptime: now.since(self.shared.started),
+            warning: self.own_warning(now),
+        }
+    }
+
     /// The heartbeat for the next frame. Vitals, epoch and clock are optional, to save bytes.
     pub(super) fn heartbeat(&mut self, now: Time, with_vitals: bool) -> Heartbeat {
         self.seq = self.seq.wrapping_add(1);
         let summary = self.shared.table.summary();
-        let vitals = with_vitals.then(|| Vitals {
-            load: self.load,
-            uptime: now.since(self.shared.started),
-            warning: self.own_warning(now),
-        });
+        let vitals = with_vitals.then(|| self.vitals(now));
         Heartbeat {
             sender: self.shared.own,
             seq: self.seq,

@@ -12,6 +12,7 @@ use headcount_wire::{Body, Process, Target};
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 
+use crate::config::settings::Settings;
 use crate::config::{Config, Detector, OBSERVERS};
 use crate::shared::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
 use crate::shared::pings::{PendingPings, Ping, Purpose};
@@ -25,6 +26,7 @@ use crate::timers::{Timer, Timers};
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
     pub(crate) config: &'a Config,
+    pub(crate) settings: &'a Settings,
     pub(crate) table: &'a Table,
     pub(crate) heartbeats: &'a PeerHeartbeats,
     pub(crate) lost: &'a super::lost::LostMembers,
@@ -58,6 +60,12 @@ impl Context<'_> {
     pub(crate) fn is_probably_dead(&self, id: MemberId) -> bool {
         let is_suspect = |record: Record<'_>| record.claim.status() == Status::Suspect;
         self.has_observers() && self.table.get(id).is_some_and(is_suspect)
+    }
+
+    /// Whether a record is still passed on: a tombstone only in the first half of its lifetime. A receiver keeps every
+    /// tombstone for at least half a lifetime, so sending an older one would prolong it.
+    pub(crate) fn is_gossiped(&self, record: &Record<'_>) -> bool {
+        record.is_live() || self.now.since(record.since) < self.config.limits.tombstone_ttl / 2
     }
 
     /// How many of `max` streams may be open for another one to `peer`. Streams to dead hosts hang for seconds, so some

@@ -180,11 +180,9 @@ impl Spread {
         {
             return Vec::new();
         }
-        let age_max = cx.config.limits.tombstone_ttl / 2;
         let newest = cx.table.newest_tombstones().take(TOMBSTONES_MAX);
-        let recent = newest.take_while(|id| {
-            cx.table.get(*id).is_some_and(|record| cx.now.since(record.since) < age_max)
-        });
+        let recent =
+            newest.take_while(|id| cx.table.get(*id).is_some_and(|record| cx.is_gossiped(&record)));
         recent.collect()
     }
 

@@ -6,7 +6,7 @@
 //!   all are sent               compare hashes with each of the next three members in id order
 //! ```
 //! Bursts have a budget, so that frequent news travels in batches. Failures have their own budget, so that other news
-//! cannot delay them.
+//! cannot delay them. With [`GossipMode::Tables`], a table round (`tables.rs`) takes the place of each burst.
 //!
 //! Each claim has few copies. If many members are suspected, the copies would be lost on them, and gossip would miss
 //! many nodes. So another peer is drawn for each suspect, and the suspect gets only urgent claims and its suspicion.
@@ -14,6 +14,7 @@
 use headcount_state::{MemberId, Status, Time};
 use headcount_wire::Body;
 
+use crate::config::settings::GossipMode;
 use crate::shared::context::Context;
 use crate::shared::outbox::{GOSSIP, Outgoing};
 use crate::spread::dissemination::{PackResult, Priority};
@@ -128,11 +129,16 @@ impl Spread {
         };
         let spent_until = cx.now.max(*whole_at) + cx.config.period / per_period;
         let is_allowed = spent_until <= cx.now + cx.config.period && !cx.config.as_memberlist();
-        if !is_allowed || *queued_copies >= copies || !may_gossip(cx) {
+        let is_queued = *queued_copies >= copies || self.table_rounds.is_due();
+        if !is_allowed || is_queued || !may_gossip(cx) {
             return;
         }
-        (*whole_at, *queued_copies) = (spent_until, copies);
+        *whole_at = spent_until;
         self.check_rounds = CHECK_ROUNDS;
+        if cx.settings.gossip() == GossipMode::Tables {
+            return self.table_rounds.request();
+        }
+        *queued_copies = copies;
         let successors = cx.table.live_after(cx.table.own_id());
         let is_suspected =
             |id| cx.table.get(id).is_some_and(|it| it.claim.status() == Status::Suspect);

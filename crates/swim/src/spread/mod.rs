@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `dissemination.rs` | the gossip queue: which claims to send, in which order |
 //! | `gossip.rs` | bursts and gossip rounds |
+//! | `tables.rs` | rounds of whole tables, which replace the bursts if the settings say so |
 //! | `exchange.rs` | when and how two nodes exchange tables |
 //! | `limiter.rs` | cooldowns per peer, so that exchanges do not repeat |
 //! | `catch_up.rs` | fast exchanges after a join or a healed partition |
@@ -19,6 +20,7 @@ mod limiter;
 mod memberlist;
 mod reconciliation;
 mod size_check;
+mod tables;
 
 use headcount_state::Time;
 
@@ -31,6 +33,7 @@ use gossip::Bursts;
 use limiter::ExchangeLimiter;
 use reconciliation::state::Reconciliation;
 use size_check::SizeCheck;
+use tables::TableRounds;
 
 /// Claims of failures go to this many more peers than [`Config::copies`] says. Failures often come
 /// in bursts, and then the table hash does not reveal which peers the copies missed.
@@ -49,6 +52,7 @@ pub(crate) struct Spread {
     /// Remaining gossip rounds that only compare hashes.
     check_rounds: u8,
     bursts: Bursts,
+    pub(crate) table_rounds: TableRounds,
     size_check: SizeCheck,
     /// See [`Spread::set_muted`].
     muted: bool,
@@ -70,6 +74,7 @@ impl Spread {
             reconciliation: Reconciliation::default(),
             check_rounds: 0,
             bursts: Bursts::default(),
+            table_rounds: TableRounds::default(),
             size_check: SizeCheck::default(),
             muted: false,
             #[cfg(feature = "calibration")]
@@ -83,9 +88,10 @@ impl Spread {
         (self.limiter, self.catch_up, self.sketch_budget) = (limiter, catch_up, sketch_budget);
     }
 
-    /// Drops the gossip queue and the running reconciliations.
+    /// Drops the gossip queue, the table round and the running reconciliations.
     pub(crate) fn clear(&mut self) {
         self.dissemination.clear();
+        self.table_rounds = TableRounds::default();
         self.reconciliation.clear();
     }
 }

@@ -18,6 +18,7 @@ mod parameters;
 mod quorum;
 mod reach;
 mod sessions;
+mod tables;
 mod traffic;
 
 /// Whether to repeat tests for longer, as `.ci/release` does.

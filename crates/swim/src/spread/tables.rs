@@ -1,0 +1,149 @@
+//! Table rounds: gossip of whole member tables, for [`GossipMode::Tables`](crate::GossipMode::Tables).
+//!
+//! ```text
+//!   once per period, and at once after a change
+//!     1. choose peers       `fanout` random members that have not failed
+//!     2. send the table     the same datagrams to each peer, whether or not its table differs
+//!     3. merge by version   each peer keeps the newer version of every record
+//! ```
+//! This is push anti-entropy (Demers and others, 1987). Every node that has a version passes it on in every round, so
+//! all N nodes have it after O(log N) rounds, with high probability.
+//!
+//! Step 3 is [`Table::merge`](headcount_state::Table::merge), which handles every received record in either mode. It
+//! takes the maximum of two versions, so datagrams may arrive twice or in any order. The next round makes up for a
+//! lost datagram, so nothing is acknowledged, and a node keeps no state about its peers.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::iter::Peekable;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use headcount_state::{Claim, MemberId, Record};
+use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Will};
+
+use crate::shared::context::Context;
+use crate::timers::Timer;
+use crate::transport::Transmit;
+
+/// A round sends each peer at most this many datagrams, so that the rounds of several nodes fit into the peer's receive
+/// buffer together. At the default size they hold about 400 records without tags.
+const DATAGRAMS_MAX: usize = 16;
+
+/// Each datagram is merged on its own. It asks for no table in return, because the peer has its own rounds.
+const TABLE_PART: Body = Body::Gossip { table: Some(TablePart { complete: false, reply: false }) };
+
+/// Finds the proof of a crash. With the proof, a peer accepts the failure without probing the member first.
+type ProofOf<'a> = &'a dyn Fn(&Claim) -> Option<Will>;
+
+/// The table rounds of one node.
+#[derive(Debug, Default)]
+pub(crate) struct TableRounds {
+    is_requested: bool,
+    /// The last record that was sent in id order. The next round continues after it.
+    cursor: Option<MemberId>,
+    /// The rest of the current round. These datagrams bypass the outbox, so they never enter a tunnel.
+    unsent: VecDeque<Transmit>,
+}
+
+impl TableRounds {
+    /// Requests the round of this period. A node that is no member gets no gossip, so its table is not worth sending.
+    pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) {
+        self.is_requested |= cx.table.is_member();
+        cx.timers.set(Timer::TableRound, Some(cx.now + cx.config.period));
+    }
+
+    /// Requests a round for a change. The round runs when the driver polls for datagrams, so all changes from one
+    /// input share it.
+    pub(super) fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Whether a round is requested, and the previous round has been sent.
+    pub(crate) fn is_due(&self) -> bool {
+        self.is_requested && self.unsent.is_empty()
+    }
+
+    /// Runs one round.
+    pub(crate) fn run(
+        &mut self,
+        cx: &mut Context<'_>,
+        heartbeat: &Heartbeat,
+        proof_of: ProofOf<'_>,
+    ) {
+        self.is_requested = false;
+        let peers = choose_peers(cx);
+        if peers.is_empty() {
+            return;
+        }
+        for bytes in self.pack_table(cx, heartbeat, proof_of) {
+            self.unsent.extend(peers.iter().map(|&to| Transmit { to, bytes: bytes.clone() }));
+        }
+        cx.stats.table_rounds += 1;
+    }
+
+    /// The next datagram of the current round.
+    pub(crate) fn pop(&mut self) -> Option<Transmit> {
+        self.unsent.pop_front()
+    }
+
+    /// Packs the table into datagrams. The first has the newest records, so that news never waits for its turn. The
+    /// other records follow in id order, which no change disturbs. So a table that exceeds the limit rotates through
+    /// successive rounds, and no record is starved. Old tombstones are left out.
+    fn pack_table(
+        &mut self,
+        cx: &Context<'_>,
+        heartbeat: &Heartbeat,
+        proof_of: ProofOf<'_>,
+    ) -> Vec<Bytes> {
+        let newest = cx.table.newest_before(u64::MAX).map(|(_, record)| record);
+        let mut newest = newest.filter(|record| cx.is_gossiped(record)).peekable();
+        let (first, packed) = fill_datagram(cx, heartbeat, proof_of, &mut newest);
+        let in_first = BTreeSet::from_iter(packed);
+
+        let rotation = cx.table.records_after(self.cursor).chain(cx.table.records());
+        let mut rest = rotation
+            .take(cx.table.len())
+            .filter(|record| cx.is_gossiped(record) && !in_first.contains(&record.id()))
+            .peekable();
+        let mut datagrams = vec![first];
+        while datagrams.len() < DATAGRAMS_MAX && rest.peek().is_some() {
+            let (datagram, packed) = fill_datagram(cx, heartbeat, proof_of, &mut rest);
+            datagrams.push(datagram);
+            self.cursor = packed.last().copied();
+        }
+        datagrams
+    }
+}
+
+/// Draws distinct peers uniformly from the members that are alive or suspect. A suspect must learn of the suspicion to
+/// refute it.
+fn choose_peers(cx: &mut Context<'_>) -> Vec<SocketAddr> {
+    let mut peers = Vec::new();
+    cx.peers.gossip_targets(cx.rng, cx.config.gossip_fanout, &mut peers);
+    peers.into_iter().filter_map(|id| cx.table.peer_address(id)).collect()
+}
+
+/// Takes records until one datagram is full. Returns the datagram, and the members in it.
+fn fill_datagram<'a>(
+    cx: &Context<'_>,
+    heartbeat: &Heartbeat,
+    proof_of: ProofOf<'_>,
+    records: &mut Peekable<impl Iterator<Item = Record<'a>>>,
+) -> (Bytes, Vec<MemberId>) {
+    let mut datagram =
+        DatagramBuilder::new(cx.config.cluster, cx.config.datagram_budget, heartbeat, &TABLE_PART);
+    let mut packed = Vec::new();
+    while let Some(record) = records.peek() {
+        let proof = proof_of(&record.claim);
+        if !datagram.push_with_proof(&record.update(cx.now), proof.as_ref()) {
+            if !packed.is_empty() {
+                break;
+            }
+            // No datagram of this node has room for the member's attributes. A table exchange delivers them.
+            datagram.push_with_proof(&record.bare_update(cx.now), proof.as_ref());
+        }
+        packed.push(record.id());
+        records.next();
+    }
+    (datagram.finish(), packed)
+}

@@ -15,7 +15,7 @@ pub struct PeerHeartbeat {
     pub seq: u32,
     /// The sender's load in percent; `None` if it reports none.
     pub load: Option<u8>,
-    /// The sender's uptime in whole seconds, from its latest ack that had it.
+    /// The sender's uptime at `at` in whole seconds, counted on from its latest report.
     pub uptime: Option<Duration>,
     /// The sender's strain in percent, from its latest ack that had it.
     pub warning: u8,
@@ -69,7 +69,7 @@ impl PeerHeartbeats {
     }
 
     /// Records a heartbeat of `peer`. It is ignored if a later one of the same life has already
-    /// arrived. If it has no uptime, then load, uptime and warning keep their previous values.
+    /// arrived. If it has no uptime, then load and warning keep their previous values, and the uptime counts on.
     pub fn record(&mut self, peer: MemberId, heartbeat: PeerHeartbeat) {
         let heard = LastHeard { peer, at: heartbeat.at, view: heartbeat.view };
         if let Some(position) = self.position(peer) {
@@ -78,7 +78,12 @@ impl PeerHeartbeats {
             if current.life != heartbeat.life || later {
                 let mut details = Details::of(&heartbeat);
                 if current.life == heartbeat.life && details.uptime_s.is_none() {
-                    details = Details { life: details.life, seq: details.seq, ..*current };
+                    // Differences of whole seconds add up without drift.
+                    let second = |at: Time| (at.as_millis() / 1_000) as u32;
+                    let passed_s = second(heard.at).saturating_sub(second(self.heard[position].at));
+                    let uptime_s =
+                        current.uptime_s.map(|uptime_s| uptime_s.saturating_add(passed_s));
+                    details = Details { seq: details.seq, uptime_s, ..*current };
                 }
                 self.strained -= usize::from(current.warning > 0);
                 self.strained += usize::from(details.warning > 0);
@@ -249,6 +254,17 @@ mod tests {
         heartbeats.record(peer, PeerHeartbeat { seq: 0, ..heartbeat(2, 8) });
         heartbeats.record(peer, PeerHeartbeat { seq: u32::MAX, ..heartbeat(3, 7) });
         assert_eq!(heartbeats.get(peer).map(|c| c.view), Some(8));
+    }
+
+    #[test]
+    fn the_uptime_counts_on_while_heartbeats_omit_it() {
+        let (mut heartbeats, peer) = (PeerHeartbeats::new(), MemberId::of("peer"));
+        for seq in 0..=100 {
+            let at = Time::from_millis(u64::from(seq) * 600);
+            let uptime = (seq == 0).then_some(Duration::from_secs(9));
+            heartbeats.record(peer, PeerHeartbeat { at, seq, uptime, ..heartbeat(1, 7) });
+        }
+        assert_eq!(heartbeats.get(peer).and_then(|it| it.uptime), Some(Duration::from_secs(69)));
     }
 
     #[test]

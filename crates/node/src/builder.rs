@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::{Serving, Tags};
-use headcount_swim::{Config, Detector, Electorate, Exchange};
+use headcount_swim::{Config, Detector, Electorate, Exchange, GossipMode, Settings};
 use headcount_wire::ClusterId;
 
 use crate::discovery::{Discovery, Source};
@@ -40,6 +40,7 @@ pub struct Builder {
     pub(crate) quiet: bool,
     pub(crate) dedicated_thread: bool,
     pub(crate) config: Config,
+    pub(crate) engine_settings: Settings,
 }
 
 impl Node {
@@ -56,6 +57,7 @@ impl Builder {
                 cluster_name: cluster.clone(),
                 ..Config::new(ClusterId::of(&cluster))
             },
+            engine_settings: Settings::default(),
             cluster,
             name: None,
             bind: DEFAULT_BIND.to_string(),
@@ -293,6 +295,19 @@ impl Builder {
     /// This also resets the intervals that depend on the period, and sets the failure detection time to five periods.
     pub fn period(mut self, period: Duration) -> Builder {
         self.config = self.config.with_period(period);
+        self
+    }
+
+    /// Sets what this node gossips: changed records, or its whole member table. Members with different modes form one
+    /// cluster. Default: [`GossipMode::Changes`].
+    pub fn gossip(mut self, mode: GossipMode) -> Builder {
+        self.engine_settings = self.engine_settings.with_gossip(mode);
+        self
+    }
+
+    /// Sets the number of random peers in each gossip round: 1 to 64, default 3.
+    pub fn fanout(mut self, peers: usize) -> Builder {
+        self.config.gossip_fanout = peers;
         self
     }
 

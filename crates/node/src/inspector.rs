@@ -2,6 +2,7 @@
 //!
 //! This module serves the `headcount` program and the Python package. It is no stable interface.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::transport::connection::{
 };
 use crate::transport::udp::without_delay;
 use crate::view::details::{BanDocument, Details};
+pub use crate::view::vitals::VitalsView;
 use crate::view::{HealthView, RemoteDocument, View};
 
 /// An inspector has no clock. Ages count back from this time, which is later than any of them is long.
@@ -54,6 +56,8 @@ pub struct Inspection {
     pub bans: Vec<Ban>,
     /// The release that the node runs, such as `0.1.3`. `None`: 0.1.2 or older.
     pub release: Option<String>,
+    /// The load and uptime of members, by name. Empty if the node runs 0.1.5 or older.
+    pub vitals: BTreeMap<String, VitalsView>,
 }
 
 /// Why a node cannot be inspected.
@@ -222,11 +226,12 @@ impl Inspector {
                 contacts,
                 problems: Vec::new(),
             };
-            return Ok(Inspection { view, records, health: None, bans: Vec::new(), release });
+            let (bans, vitals) = (Vec::new(), BTreeMap::new());
+            return Ok(Inspection { view, records, health: None, bans, release, vitals });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, .. } =
+        let Details { mut view, health, bans, vitals, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -247,6 +252,7 @@ impl Inspector {
             health: Some(HealthView { problems, contacts, ..health }),
             bans,
             release,
+            vitals,
         })
     }
 }

@@ -145,7 +145,7 @@ pub mod config {
     pub use crate::stats::Parameters;
     pub use headcount_state::Limits;
     pub use headcount_swim::{
-        Config, ConfigError, Detector, Electorate, Error as ProtocolError, Exchange,
+        Config, ConfigError, Detector, Electorate, Error as ProtocolError, Exchange, GossipMode,
     };
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use headcount::config::GossipMode;
 use headcount::keys::Ticket;
 use headcount::text::host_port;
 use headcount::{Builder, Serving};
@@ -26,6 +27,8 @@ pub(crate) struct Options {
     pub(crate) plain: bool,
     tcp_only: bool,
     will: bool,
+    gossip: String,
+    fanout: Option<usize>,
     detection_time: Option<f64>,
     missing_ttl: Option<f64>,
     pub(crate) voters: Vec<String>,
@@ -65,12 +68,14 @@ impl Options {
             .tags(&self.tags)
             .zone(&self.zone)
             .will(self.will)
+            .gossip(gossip(&self.gossip)?)
             .serving(serving(&self.serving)?)
             .bootstrap_expect(self.bootstrap_expect)
             .event_buffer(self.event_buffer);
         it = set(it, Builder::ticket, self.ticket.as_deref());
         it = set(it, Builder::key_file, self.key_file.as_ref());
         it = set(it, Builder::advertise, self.advertise.as_ref());
+        it = set(it, Builder::fanout, self.fanout);
         it = set(it, Builder::detection_time, time("detection_time", self.detection_time)?);
         it = set(it, Builder::missing_ttl, time("missing_ttl", self.missing_ttl)?);
         it = set(it, Builder::voters, Some(&self.voters).filter(|voters| !voters.is_empty()));
@@ -101,6 +106,11 @@ impl Options {
 
 fn set<T>(builder: Builder, setter: fn(Builder, T) -> Builder, value: Option<T>) -> Builder {
     value.into_iter().fold(builder, setter)
+}
+
+fn gossip(mode: &str) -> PyResult<GossipMode> {
+    let problem = format!("{mode:?} is not a gossip mode; use changes or tables");
+    GossipMode::from_name(mode).ok_or_else(|| invalid("gossip", problem))
 }
 
 pub(crate) fn serving(state: &str) -> PyResult<Serving> {

@@ -46,6 +46,15 @@ async def test_the_next_worker_binds_the_free_port_of_the_seed():
             assert b.name in await c.wait_for(2)
 
 
+async def test_nodes_with_different_gossip_modes_form_one_cluster() -> None:
+    async with (
+        Node(cluster="demo", name="a", bind="127.0.0.1:0", gossip="tables", fanout=2) as a,
+        Node(cluster="demo", name="b", bind="127.0.0.1:0", seeds=[a.address]) as b,
+    ):
+        assert "b" in await a.wait_for(2)
+        assert "a" in await b.wait_for(2)
+
+
 async def test_members_are_values(start):
     a, _ = await start("a"), await start("b", tags={"role": "api"}, zone="eu")
     members = a.members
@@ -130,6 +139,9 @@ async def test_the_quorum_needs_most_voters(start):
         ({"serving": "busy"}, "draining"),
         ({"detection_time": float("nan")}, "detection_time"),
         ({"detection_time": 1e9}, "detection"),
+        ({"gossip": "rumors"}, "changes or tables"),
+        ({"fanout": 0}, "fanout.*1 to 64"),
+        ({"fanout": -1}, "fanout"),
         ({"missing_ttl": -1}, "missing_ttl"),
         ({"event_buffer": -1}, "event_buffer"),
         ({"tags": {"port": 80}}, "tags.*int"),

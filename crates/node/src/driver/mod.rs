@@ -635,6 +635,7 @@ pub(crate) fn report(
         local_health: engine.local_health(),
         isolated: engine.is_isolated(),
         warning: engine.warning(engine.table().own_id(), now),
+        vitals: engine.vitals(now),
         not_reached: engine.is_not_reached(),
         late: engine.is_late(now),
         loses_large_datagrams: engine.loses_large_datagrams(),

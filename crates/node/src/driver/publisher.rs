@@ -225,6 +225,7 @@ pub(crate) mod tests {
             local_health: 0,
             isolated: false,
             warning: 0,
+            vitals: engine.vitals(Time::ZERO),
             not_reached: false,
             late: false,
             loses_large_datagrams: false,

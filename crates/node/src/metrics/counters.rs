@@ -66,7 +66,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 41] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 42] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -100,6 +100,7 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 41] {
             "Answers sent without records because the address was not verified",
             p.records_withheld,
         ),
+        ("table_rounds", "Rounds in which this node gossiped its whole table", p.table_rounds),
         ("probes", "Probes started", p.probes),
         ("probes_failed", "Probes without any ack", p.probes_failed),
         ("probes_indirect", "Probes that asked relays for help (ping-req)", p.probes_indirect),

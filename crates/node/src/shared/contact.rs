@@ -13,7 +13,7 @@ pub struct Contact {
     pub heard: Time,
     /// The load that the member reports, in percent. `None` if this node has no load report from the member.
     pub load: Option<u8>,
-    /// The uptime that the member last reported, in whole seconds.
+    /// The member's uptime when it was last heard from, in whole seconds.
     pub uptime: Option<Duration>,
     /// Smoothed round-trip time of pings to the member. Available only if the cluster uses
     /// [`crate::config::Detector::Observers`] and this node is one of the member's observers (the peers assigned to

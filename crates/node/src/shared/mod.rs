@@ -18,6 +18,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use dashmap::DashMap;
 use headcount_state::{Life, MemberId, Name, Standing, Status, Time};
 use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part, StoredFacts};
+use headcount_wire::Vitals;
 use tokio::sync::broadcast::{self, WeakSender};
 use tokio::sync::{Notify, watch};
 
@@ -99,6 +100,7 @@ pub(crate) struct DriverReport {
     pub(crate) local_health: u8,
     pub(crate) isolated: bool,
     pub(crate) warning: u8,
+    pub(crate) vitals: Vitals,
     pub(crate) not_reached: bool,
     pub(crate) late: bool,
     pub(crate) loses_large_datagrams: bool,

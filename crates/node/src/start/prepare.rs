@@ -166,7 +166,8 @@ impl Builder {
         seed: u64,
         now: Time,
     ) -> Result<Box<Engine>, NodeError> {
-        let mut engine = Box::new(Engine::new(self.config.clone(), identity, seed, now)?);
+        let (config, settings) = (self.config.clone(), self.engine_settings.clone());
+        let mut engine = Box::new(Engine::with_settings(config, settings, identity, seed, now)?);
         engine.set_load(self.load);
         if self.will {
             engine.enable_wills(will);

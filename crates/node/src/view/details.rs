@@ -3,11 +3,14 @@
 //! The table travels as protobuf, which is several times smaller than its document. The rest is small, and travels as
 //! the documents that an agent serves, so that both sources show the same.
 
+use std::collections::BTreeMap;
+
 use headcount_state::Name;
 use headcount_swim::{Ban, Member};
 use headcount_wire::ViewMessage;
 use serde::{Deserialize, Serialize};
 
+use super::vitals::VitalsView;
 use super::{HealthView, View};
 use crate::node::Node;
 use crate::problem::Problem;
@@ -23,6 +26,8 @@ pub(crate) struct Details {
     pub(crate) bans: Vec<BanDocument>,
     #[serde(default)]
     release: String,
+    #[serde(default)]
+    pub(crate) vitals: BTreeMap<String, VitalsView>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,7 +46,8 @@ pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
     let ban =
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
     let bans = node.bans().into_iter().map(ban).collect();
-    let details = Details { view, health, bans, release: remote_view::RELEASE.to_owned() };
+    let release = remote_view::RELEASE.to_owned();
+    let details = Details { view, health, bans, release, vitals: VitalsView::all(node) };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();

@@ -17,6 +17,7 @@ mod keys;
 mod quorum;
 mod remote;
 mod report;
+pub(crate) mod vitals;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import Literal
 
 from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name, to_names
@@ -49,6 +50,8 @@ class BaseNode:
         plain: bool = False,
         tcp_only: bool = False,
         will: bool = True,
+        gossip: Literal["changes", "tables"] = "changes",
+        fanout: int | None = None,
         detection_time: float | None = None,
         missing_ttl: float | None = None,
         voters: Iterable[str] = (),
@@ -80,6 +83,9 @@ class BaseNode:
             tcp_only: Use no UDP. The same on all members.
             will: Fast crash detection, which reports a killed process within milliseconds and keeps about six idle
                 TCP connections open. Switch it off if a proxy carries all traffic between the members.
+            gossip: What this node sends to its peers: changed records, or its whole member table in every period.
+                Members with different modes form one cluster.
+            fanout: The number of random peers in each gossip round: 1 to 64, default 3.
             detection_time: Seconds of silence after which a member fails: 1 to 60, default 5. The same on all.
             missing_ttl: Seconds for which a failed member lowers the cluster's health. Default: a day. Use about 60
                 on all nodes if crashed workers are replaced under new names.

@@ -8,6 +8,7 @@ macro_rules! scenarios {
 
 /// The scenarios that come with the simulator: the name of each, and its text for [`crate::Scenario::from_toml`].
 pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
+    "adaptive-period",
     "address-change",
     "blast-radius-mass-kill",
     "blast-radius-one-node",
@@ -48,6 +49,7 @@ pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "flap-damping-one-way",
     "foreign-cluster",
     "ghost-cluster",
+    "gossip-tables",
     "gray-failure",
     "gray-link-1000",
     "gray-link-half",

@@ -32,7 +32,7 @@ use std::time::Duration;
 use headcount_state::Time;
 
 use crate::ground_truth::GroundTruth;
-use crate::record::ObservedEvent;
+use crate::record::{EventKind, ObservedEvent};
 use crate::report::Check;
 use crate::scenario::Scenario;
 use announcements::Announcements;
@@ -134,6 +134,7 @@ pub(crate) struct Checkers {
     announcements: Announcements,
     versions: Versions,
     events: EventRules,
+    early_warnings: u64,
 }
 
 impl Checkers {
@@ -173,6 +174,7 @@ impl Checkers {
             announcements: Announcements::new(patience),
             versions: Versions::default(),
             events: EventRules::new(expect.events.clone(), scenario.nodes),
+            early_warnings: 0,
         }
     }
 
@@ -189,6 +191,7 @@ impl Checkers {
         self.announcements.observe(truth, event);
         self.versions.observe(event);
         self.events.observe(event);
+        self.early_warnings += u64::from(event.kind == EventKind::Degrading);
         if let Some((readmission, _)) = &mut self.rejoining {
             readmission.observe(truth, event);
         }
@@ -220,6 +223,7 @@ impl Checkers {
         }
         checks.extend(self.traffic.finish(end, metrics));
         self.fault_traffic.finish(metrics);
+        metrics.insert("early_warnings".to_owned(), self.early_warnings as f64);
         checks.extend(self.corruption.finish(metrics));
         checks.push(self.announcements.finish(metrics));
         checks.push(self.versions.finish());

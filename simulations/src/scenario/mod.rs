@@ -2,10 +2,12 @@
 
 mod check;
 mod check_expect;
+mod engine_table;
 mod error;
 mod expect;
 mod fault;
 mod labels;
+mod layout;
 mod read;
 mod regression;
 mod settings;
@@ -15,7 +17,7 @@ mod write;
 
 use std::time::Duration;
 
-use headcount_swim::{Config, Detector, Electorate, Exchange};
+use headcount_swim::{Config, Detector, Electorate, Exchange, GossipMode, Settings};
 use headcount_wire::ClusterId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -40,65 +42,48 @@ use write::is_default;
 /// A test of a whole cluster, read from a TOML file or built in Rust. `docs/simulation.md`
 /// describes every field.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "layout::ScenarioFile", into = "layout::ScenarioFile")]
 pub struct Scenario {
     /// Its name; the name of its file without the extension.
     pub name: String,
     /// What it tests.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub description: String,
     /// How long a run takes.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(deserialize_with = "crate::util::named::variant")]
     pub class: Class,
     /// Number of initial nodes: `n0`, `n1`, ... 1 to 1,000,000.
     pub nodes: usize,
     /// Virtual time of a run.
-    #[serde(with = "duration")]
     pub duration: Duration,
     /// Why it is expected to fail, if it is. Then a run that passes is an error.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub expected_to_fail: Option<String>,
     /// Whether datagrams are encrypted. Streams are not, in any case.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub sealed: bool,
     /// The first five nodes compete for the seat of a group with this lease. The first three are its voters.
-    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
     /// Whether the run checks the completeness that the detector `observers` promises for up to 100 members.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub completeness: bool,
     /// How far the probe schedule has advanced when a process starts. By default it follows from the seed.
-    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub(crate) probe_phase: Option<Duration>,
     /// Settings of the engines.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub engine: EngineSettings,
+    /// What the nodes gossip. In a file, this is `engine.gossip`.
+    pub gossip: GossipMode,
     /// The network between the nodes.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkSettings,
     /// How the nodes start.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
     /// The faults, in any order.
-    #[serde(default, deserialize_with = "fault::read::list", skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
     /// The faults of the kinds that [`Fault`] lacks, in any order.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub extra_faults: Vec<ExtraFault>,
     /// The wills of the processes.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub wills: WillSettings,
     /// What is expected.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Expect,
     /// The bug that it once found, if any.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub regression: Option<Regression>,
-    #[serde(skip)]
     pub(crate) file: Option<String>,
     /// Changes by [`Scenario::with_settings`].
-    #[serde(skip)]
     pub(crate) settings: Vec<String>,
 }
 
@@ -221,6 +206,7 @@ macro_rules! by_name {
 
 by_name!(detector, Detector);
 by_name!(exchange, Exchange);
+by_name!(gossip, GossipMode);
 
 impl EngineSettings {
     /// The configuration of all engines.
@@ -320,6 +306,7 @@ impl Scenario {
             completeness: false,
             probe_phase: None,
             engine: EngineSettings::default(),
+            gossip: GossipMode::default(),
             network: NetworkSettings::default(),
             start: Start::default(),
             faults: Vec::new(),
@@ -368,6 +355,11 @@ impl Scenario {
     /// Sets what is expected.
     pub fn expect(self, expect: Expect) -> Scenario {
         Scenario { expect, ..self }
+    }
+
+    /// The settings of all engines, in addition to [`EngineSettings::config`].
+    pub(crate) fn engine_settings(&self) -> Settings {
+        Settings::default().with_gossip(self.gossip)
     }
 
     pub(crate) fn started(&self) -> Duration {

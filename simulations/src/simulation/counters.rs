@@ -37,6 +37,7 @@ impl Counters {
             ("failures_proven", stats.failures_proven),
             ("wills_taken", stats.wills_taken),
             ("failures_checked", stats.verifications),
+            ("table_rounds", stats.table_rounds),
             ("exchanges_datagram", stats.exchanges_datagram),
             ("exchanges_stream", stats.exchanges_stream),
             ("newer_claims_sent", stats.newer_claims_sent),

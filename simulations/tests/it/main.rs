@@ -5,6 +5,7 @@ mod experiments;
 mod extra_faults;
 mod faults;
 mod freezes;
+mod gossip_mode;
 mod health;
 mod inspection;
 mod leaves;

@@ -68,14 +68,20 @@ impl Simulation {
             return false;
         };
         node.silent = false;
-        let (mut engine, instance) =
-            match node.boot(index, self.world.seed, now, self.world.scenario.wills.enabled) {
-                Ok(booted) => booted,
-                Err(error) => {
-                    self.fault_log.had_no_effect(format!("node {index} cannot start: {error}"));
-                    return false;
-                }
-            };
+        let settings = self.world.scenario.engine_settings();
+        let (mut engine, instance) = match node.boot(
+            index,
+            self.world.seed,
+            now,
+            self.world.scenario.wills.enabled,
+            settings,
+        ) {
+            Ok(booted) => booted,
+            Err(error) => {
+                self.fault_log.had_no_effect(format!("node {index} cannot start: {error}"));
+                return false;
+            }
+        };
         #[cfg(feature = "planted-bugs")]
         engine.set_rules(self.rules);
         engine.share_attributes(self.attributes.clone());

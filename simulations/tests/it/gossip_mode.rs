@@ -1,0 +1,40 @@
+//! `engine.gossip` in scenarios.
+
+use headcount_sim::{Limits, Scenario, Simulation, shrink, swarm};
+use headcount_swim::GossipMode;
+
+const TEXT: &str =
+    "name = 'x'\nnodes = 4\nduration = '9s'\n[engine]\ngossip = 'tables'\ncopies = 2";
+
+#[test]
+fn the_mode_survives_settings_shrinking_and_writing() {
+    let changed =
+        Scenario::from_toml(TEXT).unwrap().with_settings(&["nodes=5".to_owned()]).unwrap();
+    assert_eq!((changed.gossip, changed.engine.copies), (GossipMode::Tables, Some(2)));
+    let shrunk = shrink(&changed, 1, Limits::default(), |_, _| true, |_| {}).unwrap().scenario;
+    let read = Scenario::from_toml(&shrunk.to_toml().unwrap()).unwrap();
+    assert_eq!((read.gossip, read.engine.copies), (GossipMode::Tables, None));
+}
+
+#[test]
+fn an_error_in_the_engine_table_names_its_line_and_the_choices() {
+    for (right, wrong, start, end) in [
+        ("tables", "rumors", "line 5: gossip: ", "`changes` or `tables`"),
+        ("gossip", "gosip", "line 5: gosip: ", ", `gossip`"),
+        ("= 2", "= 0", "line 6: engine.copies: ", "1 to 64"),
+    ] {
+        let error = Scenario::from_toml(&TEXT.replace(right, wrong)).unwrap_err().to_string();
+        assert!(error.starts_with(start) && error.ends_with(end), "{error}");
+    }
+}
+
+#[test]
+fn random_scenarios_pass_with_tables() {
+    for seed in 1..=if crate::thorough() { 300 } else { 3 } {
+        let scenario =
+            swarm::draw(seed).unwrap().with_settings(&["engine.gossip=tables".to_owned()]);
+        let report = Simulation::new(&scenario.unwrap(), seed).unwrap().run();
+        assert!(report.metrics["table_rounds"] > 0.0, "{report}");
+        assert_eq!(swarm::failed_checks(&report).count(), 0, "{report}");
+    }
+}

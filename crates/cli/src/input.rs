@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use headcount::Name;
-use headcount::config::{Detector, Exchange};
+use headcount::config::{Detector, Exchange, GossipMode};
 use headcount::text;
 
 /// A ticket is much shorter than this.
@@ -127,6 +127,12 @@ pub fn name(text: &str) -> Result<String, String> {
     Name::new(text)
         .map(|name| name.to_string())
         .map_err(|error| format!("is not a valid name: {error}"))
+}
+
+/// Parses the name of a gossip mode.
+pub(crate) fn gossip(text: &str) -> Result<GossipMode, String> {
+    GossipMode::from_name(text)
+        .ok_or_else(|| "is not a gossip mode; use changes or tables".to_owned())
 }
 
 /// Parses the name of an anti-entropy mode.

@@ -1,4 +1,4 @@
-//! Warns if the cluster overrides the detector settings that this agent was started with.
+//! Warns of detector settings that this agent was started with, and that have no effect in its cluster.
 
 use std::time::Duration;
 
@@ -23,6 +23,21 @@ pub(super) async fn watch(
     reporter.set(Some(problem));
     while is_running().await && node.parameters() == adopted {}
     reporter.set(None);
+}
+
+/// For an agent with `--period-max`: warns for as long as its cluster uses a detector with a fixed period.
+pub(super) async fn watch_period_max(node: Node) {
+    let message = "--period-max has no effect, because the detector observers has a fixed period";
+    let remedy = "remove it, or change the cluster with `headcount set --detector lifeguard`";
+    let problem = Problem::custom("setting_ignored", message).with_remedy(remedy).without_secrets();
+    let reporter = node.problem_reporter();
+    while timeout(LOOK_INTERVAL, node.stopped()).await.is_err() {
+        // Until it has joined, the agent does not know the cluster's detector.
+        if node.is_ready() {
+            reporter
+                .set((node.parameters().detector == Detector::Observers).then(|| problem.clone()));
+        }
+    }
 }
 
 fn problem(

@@ -85,6 +85,9 @@ async fn serve(
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
     tokio::spawn(adopted::watch(node.clone(), options.detection_time, options.detector));
+    if options.period_max.is_some() {
+        tokio::spawn(adopted::watch_period_max(node.clone()));
+    }
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
     let mut endpoint =

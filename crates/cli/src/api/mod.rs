@@ -10,6 +10,7 @@ pub(crate) mod messaging;
 pub(crate) mod restarts;
 pub(crate) mod state;
 pub(crate) mod versions;
+pub(crate) mod vitals;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;

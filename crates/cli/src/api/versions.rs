@@ -6,7 +6,7 @@ use std::fmt;
 use headcount::Member;
 use headcount::view::{RemoteDocument, show_id};
 use headcount_state::{
-    AttributesVersion, Instance, Life, MemberId, Status, Time, Version, VersionVector,
+    AttributesVersion, Instance, Life, MemberId, Status, Time, VectorOrder, Version, VersionVector,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,13 +15,17 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct VersionedView {
     #[serde(flatten)]
     pub(crate) view: RemoteDocument,
-    /// By the name of the member. Older agents send none.
+    /// Older agents send none.
     #[serde(default)]
-    pub(crate) versions: BTreeMap<String, MemberVersion>,
+    pub(crate) versions: Versions,
 }
 
+/// A version vector, by the names of the members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Versions(pub(crate) BTreeMap<String, MemberVersion>);
+
 /// The versions of the claim about a member, and of its attributes.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MemberVersion {
     generation: u64,
     /// The process, as 16 hexadecimal digits.
@@ -32,7 +36,7 @@ pub(crate) struct MemberVersion {
 }
 
 /// An [`AttributesVersion`] in JSON.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct AttributesFields {
     generation: u64,
     instance: String,
@@ -43,18 +47,46 @@ struct AttributesFields {
 impl VersionedView {
     /// `records` are the members of `view`.
     pub(crate) fn new(view: RemoteDocument, records: &[Member]) -> VersionedView {
+        VersionedView { view, versions: Versions::of(records) }
+    }
+}
+
+impl Versions {
+    pub(crate) fn of(records: &[Member]) -> Versions {
         let entry = |member: &Member| Some((member.name().to_string(), MemberVersion::of(member)?));
-        VersionedView { view, versions: records.iter().filter_map(entry).collect() }
+        Versions(records.iter().filter_map(entry).collect())
     }
 
-    /// The version vector, restricted to the members in `names`. `None` if a version cannot be read.
-    pub(crate) fn vector(&self, names: &[&str]) -> Option<VersionVector> {
-        let known = names.iter().filter_map(|name| self.versions.get_key_value(*name));
+    /// Compares two vectors over the members in `names`. A vector that lacks a member is behind. `None` if a version
+    /// cannot be read.
+    pub(crate) fn compare(&self, other: &Versions, names: &[&str]) -> Option<VectorOrder> {
+        Some(self.vector(names)?.compare(&other.vector(names)?))
+    }
+
+    fn vector(&self, names: &[&str]) -> Option<VersionVector> {
+        let known = names.iter().filter_map(|name| self.0.get_key_value(*name));
         known.map(|(name, version)| Some((MemberId::of(name), version.parse()?))).collect()
     }
 }
 
 impl MemberVersion {
+    /// The titles of [`MemberVersion::cells`].
+    pub(crate) const TITLES: [&str; 4] = ["generation", "incarnation", "status", "attributes"];
+
+    pub(crate) fn cells(&self) -> [String; 4] {
+        let MemberVersion { generation, incarnation, status, attributes, .. } = self;
+        [
+            generation.to_string(),
+            incarnation.to_string(),
+            status.clone(),
+            attributes.counter.to_string(),
+        ]
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        [Status::Alive, Status::Suspect].iter().any(|status| status.as_str() == self.status)
+    }
+
     fn of(member: &Member) -> Option<MemberVersion> {
         let attributes = member.update(Time::MAX).attributes?.version;
         Some(MemberVersion {

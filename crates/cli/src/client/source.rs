@@ -8,6 +8,7 @@ use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
+use crate::api::vitals::{ViewWithVitals, Vitals};
 use crate::client::connect::AgentAddress;
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
 use crate::client::{Agent, member_path};
@@ -50,6 +51,16 @@ impl Source {
         match self {
             Source::Agent(agent) => agent.get("/v1/view").await,
             Source::Node(node) => Ok(node.inspect().await?.view),
+        }
+    }
+
+    pub(crate) async fn view_with_vitals(&self) -> Result<ViewWithVitals, Failure> {
+        match self {
+            Source::Agent(agent) => agent.get("/v1/view").await,
+            Source::Node(node) => {
+                let found = node.inspect().await?;
+                Ok(ViewWithVitals { view: found.view, vitals: Vitals(found.vitals) })
+            }
         }
     }
 

@@ -61,9 +61,9 @@ enum Newer {
 }
 
 impl Newer {
-    /// Compares the version vectors over the members in `names`. A view that lacks a member is behind.
+    /// Compares the version vectors over the members in `names`.
     fn of(one: &VersionedView, other: &VersionedView, names: &[&str]) -> Option<Newer> {
-        match one.vector(names)?.compare(&other.vector(names)?) {
+        match one.versions.compare(&other.versions, names)? {
             VectorOrder::After => Some(Newer::One),
             VectorOrder::Before => Some(Newer::Other),
             VectorOrder::Concurrent => Some(Newer::Both),
@@ -161,7 +161,7 @@ fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Dif
         known.any(|member| State::of(member).is_live()) && !same(*one, *other)
     });
     let difference = |(name, (one, other)): (&'a str, _)| {
-        let (one_version, other_version) = (here.versions.get(name), there.versions.get(name));
+        let (one_version, other_version) = (here.versions.0.get(name), there.versions.0.get(name));
         Difference {
             name,
             one,
@@ -270,7 +270,7 @@ mod tests {
             members,
             contacts: Vec::new(),
         };
-        VersionedView { view, versions: BTreeMap::new() }
+        VersionedView { view, versions: Default::default() }
     }
 
     fn shown(one: Vec<MemberView>, other: Vec<MemberView>) -> String {
@@ -334,7 +334,7 @@ mod tests {
                 "generation": 7, "instance": "1", "incarnation": incarnation, "status": status,
                 "attributes": {"generation": 7, "instance": "1", "counter": counter, "digest": 0},
             });
-            all.versions.insert(name.to_owned(), serde_json::from_value(version).unwrap());
+            all.versions.0.insert(name.to_owned(), serde_json::from_value(version).unwrap());
         }
         all
     }

@@ -1,9 +1,11 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
+use headcount::inspector::VitalsView;
 use headcount::text::shell_operand;
 use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::explain_checks::{Checks, Explained};
 use crate::failure::Failure;
@@ -35,7 +37,8 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, name, json } = args;
     let source = source.open().await?;
-    let view = source.view().await?;
+    let ViewWithVitals { view, vitals } = source.view_with_vitals().await?;
+    let vitals = vitals.of(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
     // Once the record of a missing member has expired, an older agent names it only in its problems.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
@@ -50,14 +53,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     };
     if json {
         match (member, problem) {
-            (Some(member), _) => output::json(&Explained { member, checks })?,
+            (Some(member), _) => output::json(&Explained { member, vitals, checks })?,
             (None, Some(problem)) => output::json(problem)?,
             (None, None) => return Err(unknown(&name, &view, &source)),
         }
     } else {
         let terminal = Terminal::now();
         let known = match member {
-            Some(member) => Some(text(member, checks.as_ref(), &view, &terminal)),
+            Some(member) => Some(text(member, vitals, checks.as_ref(), &view, &terminal)),
             None => problem.map(|problem| summary::explain(problem, &terminal)),
         };
         let bans = source.bans().await?;
@@ -94,11 +97,22 @@ fn banned(ban: &BanView) -> String {
 }
 
 /// The text about a member that has no service checks.
-pub(crate) fn without_checks(member: &MemberView, view: &View, terminal: &Terminal) -> String {
-    text(member, None, view, terminal)
+pub(crate) fn without_checks(
+    member: &MemberView,
+    vitals: VitalsView,
+    view: &View,
+    terminal: &Terminal,
+) -> String {
+    text(member, vitals, None, view, terminal)
 }
 
-fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Terminal) -> String {
+fn text(
+    member: &MemberView,
+    vitals: VitalsView,
+    checks: Option<&Checks>,
+    view: &View,
+    terminal: &Terminal,
+) -> String {
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;
     let mut lines: Vec<String> = summary::doubt(view, terminal).into_iter().collect();
@@ -109,6 +123,7 @@ fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Te
         lines.push(sentence.replacen(&sign, &terminal.paint(&sign, state.colour()), 1));
         let life = format!("generation {generation}, incarnation {incarnation}");
         lines.push(terminal.wrap(&format!("  at {address}, {life}"), 2));
+        lines.extend(process(vitals).map(|process| terminal.wrap(&format!("  {process}"), 2)));
     }
     lines.extend(contact(member, view).map(|contact| terminal.wrap(&format!("  {contact}"), 2)));
     if !member.unreachable_from.is_empty() {
@@ -130,6 +145,13 @@ fn text(member: &MemberView, checks: Option<&Checks>, view: &View, terminal: &Te
     }
     lines.extend(next(member, view).map(|next| terminal.wrap(&format!("next: {next}"), 6)));
     lines.join("\n")
+}
+
+/// What a member has reported about its process.
+fn process(vitals: VitalsView) -> Option<String> {
+    let uptime = vitals.uptime_s.map(|seconds| format!("uptime {}", span(seconds as f64)));
+    let load = vitals.load.map(|percent| format!("load {percent} %"));
+    uptime.into_iter().chain(load).reduce(|uptime, load| format!("{uptime}, {load}"))
 }
 
 /// What this node itself knows of its link to a member.
@@ -200,15 +222,16 @@ mod tests {
                         12 min 10 s ago  suspected by n1, n2 and n3: silent for 4.7 s\n      \
                         12 min ago  declared down by n1, n2 and n3: silent for 4.7 s\n\
                         next: restart it";
-        assert_eq!(text(&failed, None, &view, &Terminal::PLAIN), expected);
+        assert_eq!(text(&failed, VitalsView::default(), None, &view, &Terminal::PLAIN), expected);
     }
 
     #[test]
     fn a_node_outside_its_cluster_is_not_up_for_itself() {
         let members = vec![member("n1", "alive"), member("n2", "alive")];
         let outside = View { joined: false, ..view(members) };
-        let shown =
-            |number: usize| text(&outside.members[number], None, &outside, &Terminal::PLAIN);
+        let shown = |number: usize| {
+            text(&outside.members[number], VitalsView::default(), None, &outside, &Terminal::PLAIN)
+        };
         assert!(shown(0).starts_with("NOT JOINED") && !shown(0).contains("up"), "{}", shown(0));
         assert!(shown(1).contains("\n? n2 has been up"), "{}", shown(1));
     }
@@ -224,7 +247,8 @@ mod tests {
             (9.0, "alive", &back),
         ];
         back.history = history.map(|(ago_s, status, from)| claim(ago_s, status, from)).to_vec();
-        let shown = text(&back, None, &view(vec![back.clone()]), &Terminal::PLAIN);
+        let shown =
+            text(&back, VitalsView::default(), None, &view(vec![back.clone()]), &Terminal::PLAIN);
         assert!(shown.starts_with("● n5 has been up for 12 min\n"), "{shown}");
         assert!(shown.contains("39 s ago  refuted the suspicion\n"), "{shown}");
         assert!(shown.ends_with("9.0 s ago  returned"), "{shown}");

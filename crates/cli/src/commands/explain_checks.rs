@@ -1,5 +1,6 @@
 //! The part of `headcount explain` that says why a live member serves or does not.
 
+use headcount::inspector::VitalsView;
 use headcount::text::escape_controls;
 use headcount::view::MemberView;
 use serde::Serialize;
@@ -8,11 +9,13 @@ use crate::api::checks::{CheckView, ChecksView};
 use crate::client::{Agent, member_path};
 use crate::show::format::age;
 
-/// The JSON document of a member: its fields, and those of its checks if it is live.
+/// The JSON document of a member: its fields, its vitals, and those of its checks if it is live.
 #[derive(Serialize)]
 pub(super) struct Explained<'a> {
     #[serde(flatten)]
     pub(super) member: &'a MemberView,
+    #[serde(flatten)]
+    pub(super) vitals: VitalsView,
     #[serde(flatten)]
     pub(super) checks: Option<Checks>,
 }

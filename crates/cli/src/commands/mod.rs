@@ -17,5 +17,6 @@ pub(crate) mod quorum;
 mod releases;
 pub(crate) mod rtt;
 pub(crate) mod state;
+pub(crate) mod versions;
 pub(crate) mod view;
 pub(crate) mod wait;

@@ -9,7 +9,9 @@ use hyper::Method;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+use crate::api::versions::{VersionedView, Versions};
 use crate::client::source::{Source, SourceArgs};
+use crate::commands::versions::{self, Comparison, VectorCensus};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::convergence::Evidence;
@@ -43,6 +45,11 @@ pub(crate) struct Args {
     #[arg(long)]
     census: bool,
 
+    /// Prints the node's version vector. With --census, shows whether the vector of each member is equal, behind, ahead
+    /// or concurrent, and the versions that differ
+    #[arg(long)]
+    versions: bool,
+
     /// Prints one JSON document, with the members
     #[arg(long)]
     json: bool,
@@ -55,6 +62,10 @@ struct Document<'a> {
     view: &'a View,
     #[serde(skip_serializing_if = "Option::is_none")]
     views: Option<&'a Views>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    versions: Option<Versions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vectors: Option<Comparison<'a>>,
 }
 
 /// Prints how many members hold the same view as a node.
@@ -64,15 +75,21 @@ struct Document<'a> {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
     let mut view = if args.census { with_census(&source).await? } else { source.view().await? };
-    let mut views = None;
+    let versions = if args.versions { own_versions(&source, &view).await? } else { None };
+    let (mut views, mut vectors) = (None, None);
     if args.census {
-        let (all, census) = collect(&source, &view, Instant::now() + COLLECT_DEADLINE).await;
+        if let Some(own) = &versions {
+            vectors.insert(VectorCensus::default()).add(&view.node, own.clone());
+        }
+        let deadline = Instant::now() + COLLECT_DEADLINE;
+        let (all, census) = collect_with_vectors(&source, &view, deadline, vectors.as_mut()).await;
         view.census.get_or_insert(census);
         views = Some(all);
     }
     let census = views.as_ref().zip(view.census.as_ref());
+    let vectors = vectors.as_ref().map(VectorCensus::compare);
     if args.json {
-        output::json(&Document { view: &view, views: views.as_ref() })?;
+        output::json(&Document { view: &view, views: views.as_ref(), versions, vectors })?;
     } else {
         let terminal = Terminal::now();
         let verdict = if args.census { String::new() } else { verdict(&source, &view).await };
@@ -80,13 +97,32 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let id = format!("view {} of {}", view.view_id, view.node);
         let id = view.joined.then(|| terminal.wrap(&id, 2));
         let table = census.map(|(views, census)| format!("\n{}", table(views, census, &terminal)));
+        let versions = versions.map(|own| match vectors {
+            Some(all) => format!("\n{}", all.text(&terminal)),
+            None => format!("\n{}", versions::table(&own, &terminal)),
+        });
         output::line(
-            &[Some(heading), id, table].into_iter().flatten().collect::<Vec<_>>().join("\n"),
+            &[Some(heading), id, table, versions]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("\n"),
         )?;
     }
     let is_wrong =
         census.is_some_and(|(views, census)| census.differ > 0 || evidence(views, census).silent);
     if is_sure(&view) && !is_wrong { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// The version vector of the node that holds `view`. An agent that is no live member tells none, and the heading says why.
+async fn own_versions(source: &Source, view: &View) -> Result<Option<Versions>, Failure> {
+    match source.versioned_view_of(view, &view.node).await {
+        Ok(own) if own.versions.0.is_empty() => {
+            Err(Failure::Unmet("the agent is too old to tell versions; try --node".to_owned()))
+        }
+        Err(_) if !is_sure(view) => Ok(None),
+        own => own.map(|own| Some(own.versions)),
+    }
 }
 
 /// The view, with an agent's own census. That one uses datagrams, so it also counts members that TCP does not reach.
@@ -143,21 +179,37 @@ pub(crate) async fn collect(
     view: &View,
     deadline: Instant,
 ) -> (Views, CensusView) {
+    collect_with_vectors(source, view, deadline, None).await
+}
+
+/// As [`collect`], and adds the version vectors of the other members to `vectors`.
+async fn collect_with_vectors(
+    source: &Source,
+    view: &View,
+    deadline: Instant,
+    mut vectors: Option<&mut VectorCensus>,
+) -> (Views, CensusView) {
     let mut views = Views::default();
     views.add(&view.node, view.members.iter().map(Seen::from));
     let others = view.members.iter().filter(|it| it.name != view.node && State::of(it).is_live());
     let asked = others.map(|member| async move {
-        (&member.name, timeout_at(deadline, source.view_of(view, &member.name)).await)
+        (&member.name, timeout_at(deadline, source.versioned_view_of(view, &member.name)).await)
     });
     let mut answers = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
     let (mut agree, mut other_ids) = (1, BTreeSet::new());
     let (mut differing, mut unheard) = (BTreeSet::new(), BTreeSet::new());
     while let Some((name, answer)) = answers.next().await {
-        let Ok(Ok(other)) = answer else {
+        let Ok(Ok(VersionedView { view: other, versions })) = answer else {
+            if let Some(vectors) = &mut vectors {
+                vectors.add_silent(name);
+            }
             views.add_silent(name, "no answer");
             unheard.insert(name);
             continue;
         };
+        if let Some(vectors) = &mut vectors {
+            vectors.add(name, versions);
+        }
         views.add(name, other.members.iter().map(Seen::from));
         if other.view_id == view.view_id {
             agree += 1;

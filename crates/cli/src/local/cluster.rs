@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount::config::{Detector, Exchange};
+use headcount::config::Detector;
 use headcount::member::Life;
 use headcount::{Builder, Leave, Node, NodeError, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -39,7 +39,8 @@ pub(crate) struct Cluster {
     slots: Vec<Slot>,
     period: Duration,
     detector: Detector,
-    exchange: Exchange,
+    /// The other settings that all nodes share.
+    builder: Builder,
     files_max: u64,
     /// Names are padded to this many digits, so that they sort.
     digits: usize,
@@ -123,13 +124,13 @@ impl Cluster {
         len: usize,
         period: Duration,
         detector: Detector,
-        exchange: Exchange,
+        builder: Builder,
     ) -> Cluster {
         let mut cluster = Cluster {
             slots: Vec::new(),
             period,
             detector,
-            exchange,
+            builder,
             files_max: raise_file_limit(),
             digits: len.to_string().len(),
             network: Network::default(),
@@ -148,7 +149,7 @@ impl Cluster {
 
     /// Options for a node of this cluster. Name and address are still missing.
     pub(crate) fn template(&self) -> Builder {
-        Node::builder(CLUSTER).period(self.period).detector(self.detector).exchange(self.exchange)
+        self.builder.clone().period(self.period).detector(self.detector)
     }
 
     pub(crate) fn period(&self) -> Duration {
@@ -374,7 +375,7 @@ mod tests {
     #[tokio::test]
     async fn a_killed_node_keeps_its_port_and_refuses_connections() {
         let period = Duration::from_secs(1);
-        let mut cluster = Cluster::new(1, period, Detector::Observers, Exchange::Auto);
+        let mut cluster = Cluster::new(1, period, Detector::Observers, Node::builder(CLUSTER));
         cluster.start_next().await.expect("a free port");
         let address = cluster.slots[0].address;
         cluster.kill(0).await;

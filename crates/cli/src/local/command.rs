@@ -25,6 +25,7 @@ undrain NODE...           lets drained nodes serve again
 members [NODE]            lists the view of NODE, or of the first running node
 explain MEMBER [NODE]     tells why a member has its status in that view
 views                     shows who sees whom
+versions [NODE]           compares all version vectors, or lists that of NODE
 nodes                     lists the nodes, with their states and addresses
 help                      shows this list; Tab completes commands and names
 quit                      stops the cluster, as Ctrl-C does
@@ -40,6 +41,7 @@ pub(crate) enum Command {
     Members { observer: Option<String> },
     Explain { member: String, observer: Option<String> },
     Views,
+    Versions { observer: Option<String> },
     Nodes,
     Help,
     Quit,
@@ -53,6 +55,7 @@ impl Command {
         Ok(match (name, words.len()) {
             ("", 0) => Command::Nothing,
             ("views", 0) => Command::Views,
+            ("versions", 0 | 1) => Command::Versions { observer: words.pop() },
             ("nodes", 0) => Command::Nodes,
             ("help", 0) => Command::Help,
             ("quit", 0) => Command::Quit,

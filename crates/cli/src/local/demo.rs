@@ -11,7 +11,7 @@ use crate::agent::not_started;
 use crate::api::LEAVE_DEADLINE;
 use crate::failure::Failure;
 use crate::local::Args;
-use crate::local::cluster::Cluster;
+use crate::local::cluster::{CLUSTER, Cluster};
 use crate::local::observations::Change;
 use crate::local::outcome::{Outcome, millis};
 use crate::local::screen::Screen;
@@ -82,15 +82,19 @@ impl Pace {
 impl Demo {
     pub(crate) fn new(args: &Args, pace: Pace, screen: Screen) -> Demo {
         let period = args.period.unwrap_or(pace.period());
+        let builder =
+            Node::builder(CLUSTER).gossip(args.gossip).fanout(args.fanout).exchange(args.exchange);
         let outcome = Outcome {
             nodes: args.nodes,
             period_ms: millis(period),
             detector: args.detector.as_str(),
+            gossip: args.gossip.as_str(),
+            fanout: args.fanout,
             exchange: args.exchange.as_str(),
             ..Outcome::default()
         };
         Demo {
-            cluster: Cluster::new(args.nodes, period, args.detector, args.exchange),
+            cluster: Cluster::new(args.nodes, period, args.detector, builder),
             screen,
             outcome,
             killed: Vec::new(),
@@ -160,10 +164,11 @@ impl Demo {
         self.started = Instant::now();
         // Invalid settings are refused before anything is printed.
         self.cluster.start_next().await.map_err(not_started)?;
-        let Outcome { nodes, period_ms, detector, exchange, .. } = self.outcome;
+        let Outcome { nodes, period_ms, detector, gossip, fanout, exchange, .. } = self.outcome;
         self.screen.line(&format!(
-            "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}, exchange {exchange}"
+            "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}"
         ))?;
+        self.screen.line(&format!("  gossip {gossip}, fanout {fanout}, exchange {exchange}"))?;
         self.screen.line(
             "  in the table, a row is the view of some nodes, and a column is their status of some members",
         )?;

@@ -2,9 +2,11 @@
 
 use headcount::Node;
 use headcount::text::escape_controls;
-use headcount::view::View;
 
 use crate::agent::handlers::error::Refusal;
+use crate::api::versions::Versions;
+use crate::api::vitals::ViewWithVitals;
+use crate::commands::versions::{self, VectorCensus};
 use crate::commands::{explain, members};
 use crate::local::action::{NAMES_WIDTH, find, find_range, invalid, wrong_state};
 use crate::local::cluster::Cluster;
@@ -25,6 +27,9 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
         Command::Nothing | Command::Quit => String::new(),
         Command::Help => HELP.to_owned(),
         Command::Views => cluster.lock().await.views().text(&terminal),
+        Command::Versions { observer } => {
+            version_vectors(&*cluster.lock().await, observer.as_deref(), &terminal).await?
+        }
         Command::Nodes => node_table(&*cluster.lock().await),
         Command::Act(action) => cluster.perform(action).await?,
         Command::Tag { nodes, tags } => {
@@ -48,14 +53,14 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
         }
         Command::Explain { member, observer } => {
             let cluster = cluster.lock().await;
-            let view = view_of(&cluster, observer.as_deref())?;
+            let ViewWithVitals { view, vitals } = view_of(&cluster, observer.as_deref())?;
             // A member that joined from outside has no slot.
             let name = find(&cluster, &member).map_or(&member, |host| &cluster.slots()[host].name);
             let member = view.members.iter().find(|it| it.name == *name).ok_or_else(|| {
                 let message = format!("{} knows no member {}", view.node, escape_controls(name));
                 invalid(message, "type members for a list")
             })?;
-            explain::without_checks(member, &view, &terminal)
+            explain::without_checks(member, vitals.of(name, &view), &view, &terminal)
         }
     })
 }
@@ -78,7 +83,7 @@ fn names(nodes: &[&Node]) -> String {
 }
 
 /// The view of the named node, or of the first node that runs.
-fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<View, Refusal> {
+fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<ViewWithVitals, Refusal> {
     let node = match observer {
         Some(name) => running(cluster, find(cluster, name)?),
         None => cluster
@@ -86,7 +91,32 @@ fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<View, Refusal> {
             .next()
             .ok_or_else(|| invalid("no node runs".to_owned(), "restart one")),
     };
-    node.map(View::of)
+    node.map(ViewWithVitals::of)
+}
+
+/// The version vector of the named node, or the comparison of those of all running nodes.
+async fn version_vectors(
+    cluster: &Cluster,
+    observer: Option<&str>,
+    terminal: &Terminal,
+) -> Result<String, Refusal> {
+    if let Some(name) = observer {
+        let node = running(cluster, find(cluster, name)?)?;
+        return Ok(versions::table(&versions_at(node).await?, terminal));
+    }
+    let mut census = VectorCensus::default();
+    for slot in cluster.slots() {
+        match slot.running() {
+            Some(node) => census.add(&slot.name, versions_at(node).await?),
+            None if slot.process().is_some() => census.add_silent(&slot.name),
+            None => {}
+        }
+    }
+    Ok(census.compare().text(terminal))
+}
+
+async fn versions_at(node: &Node) -> Result<Versions, Refusal> {
+    Ok(Versions::of(&node.view_of(node.name()).await?.members))
 }
 
 fn node_table(cluster: &Cluster) -> String {

@@ -26,7 +26,7 @@ use std::io::{self, IsTerminal};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount::config::{Detector, Exchange};
+use headcount::config::{Detector, Exchange, GossipMode};
 
 use crate::failure::Failure;
 use crate::{agent, input, output};
@@ -53,6 +53,15 @@ pub(crate) struct Args {
     /// Failure detector: observers, lifeguard or swim
     #[arg(long, value_name = "DETECTOR", default_value = "observers", value_parser = input::detector)]
     detector: Detector,
+
+    /// What the nodes gossip: changes (only changed records), or tables (the whole member table, in every period and
+    /// after a change)
+    #[arg(long, value_name = "MODE", default_value = "changes", value_parser = input::gossip)]
+    gossip: GossipMode,
+
+    /// Number of random peers in each gossip round, 1 to 64
+    #[arg(long, value_name = "PEERS", default_value_t = 3, value_parser = input::count)]
+    fanout: usize,
 
     /// How differing member tables are made equal: full (whole tables), sketch (only the differences), stream
     /// (whole tables, always over TCP), or auto, which chooses by size

@@ -19,6 +19,10 @@ pub(crate) struct Outcome {
     pub(crate) period_ms: u64,
     /// Failure detector.
     pub(crate) detector: &'static str,
+    /// What the nodes gossip.
+    pub(crate) gossip: &'static str,
+    /// Number of peers in a gossip round.
+    pub(crate) fanout: usize,
     /// How differing member tables are made equal.
     pub(crate) exchange: &'static str,
     /// Whether all nodes joined, all nodes observed every later step, and all views were equal at

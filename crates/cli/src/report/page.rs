@@ -6,8 +6,8 @@ use crate::show::html::{self, escape, table};
 use headcount::view::{MemberReport, ReportView};
 
 /// Definitions of the terms, for readers without the documentation.
-const NOTES: &str = "<p>MTBF: observed uptime divided by observed failures, from five failures on. \
-Availability: uptime divided by observed time, from an hour on; an ongoing outage counts as downtime until now. \
+const NOTES: &str = "<p>MTBF: observed uptime divided by observed failures. MTTR: the mean length of the outages that have ended. \
+Availability: uptime divided by observed time; an ongoing outage counts as downtime until now. \
 Time while the observer was down or cut off counts as neither uptime nor downtime.</p>\n";
 
 /// Formats the page.
@@ -26,7 +26,8 @@ pub(super) fn html(report: &ReportView) -> String {
     let rows: Vec<Vec<String>> =
         listed.iter().map(|member| text::cells(member, report.at_ms)).collect();
     let omitted = omitted.map_or_else(String::new, |line| format!("<p>{}</p>\n", escape(&line)));
-    let members = table(&text::TITLES.map(str::to_owned), &rows) + &omitted;
+    let legend = format!("<p>{}</p>\n", text::LEGEND);
+    let members = table(&text::TITLES.map(str::to_owned), &rows) + &omitted + &legend;
     html::document(&title, &format!("{headline}{times}{bars}<h2>Members</h2>\n{members}{NOTES}"))
 }
 

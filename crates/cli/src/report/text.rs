@@ -1,5 +1,4 @@
-//! A report as text. Rates, shares and means appear only where the sample carries them. The JSON document has them
-//! all, with their sample sizes.
+//! A report as text. Shares and means that rest on few samples are marked. The JSON document has their sample sizes.
 
 use std::cmp::Reverse;
 
@@ -9,7 +8,7 @@ use crate::show::format::{age, moment, plural, span};
 use crate::show::table::fit;
 use crate::show::terminal::Terminal;
 
-/// An availability of less observed time would depend on single seconds.
+/// An availability of less observed time depends on single seconds.
 const AVAILABILITY_AFTER_S: f64 = 3_600.0;
 
 /// A mean of fewer samples may be wrong by more than a factor of three.
@@ -18,8 +17,14 @@ const SAMPLES_MIN: u64 = 5;
 /// At most this many members that are down are listed, and as many that have left or are unseen.
 const GONE_MAX: usize = 20;
 
-pub(super) const TITLES: [&str; 7] =
-    ["name", "now", "failures", "restarts", "longest outage", "availability", "MTBF"];
+/// Precedes a figure with few samples. At the end of a cell, a narrow terminal could cut it off.
+const ROUGH: &str = "~";
+
+pub(super) const LEGEND: &str =
+    "~ few samples: under 5 failures or recoveries, or under an hour of observation";
+
+pub(super) const TITLES: [&str; 8] =
+    ["name", "now", "failures", "restarts", "longest outage", "availability", "MTBF", "MTTR"];
 
 /// Formats the headline, a table of the members, and the events of a requested member.
 pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
@@ -31,6 +36,9 @@ pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
         lines.extend([String::new(), fit(TITLES, rows, terminal)]);
     }
     lines.extend(omitted.map(|line| terminal.wrap(&line, 2)));
+    if lines.iter().any(|line| line.contains(ROUGH)) {
+        lines.push(terminal.wrap(LEGEND, 2));
+    }
     for member in &report.members {
         for event in &member.events {
             let process = event.instance.as_deref().map(|i| format!("  process {i}"));
@@ -94,15 +102,13 @@ pub(super) fn headline(report: &ReportView) -> Vec<String> {
         means => format!("{counted}; mean times: {}", means.join(", ")),
     });
     let worst = cluster.availability_min_member.as_deref();
-    match (cluster.availability_mean, cluster.availability_min, worst) {
-        _ if *watched_s < AVAILABILITY_AFTER_S => {
-            lines.push("availability: shown after an hour of observation".to_owned());
-        }
-        (Some(mean), Some(least), Some(worst)) => {
-            let (mean, least) = (percent(mean), percent(least));
-            lines.push(format!("availability: mean {mean}, lowest {least} ({worst})"));
-        }
-        _ => {}
+    if let (Some(mean), Some(least), Some(worst)) =
+        (cluster.availability_mean, cluster.availability_min, worst)
+    {
+        let of_worst = report.members.iter().find(|member| member.name == worst);
+        let observed_s = of_worst.map_or(*watched_s, |member| member.figures.observed_s);
+        let (mean, least) = (share(mean, *watched_s), share(least, observed_s));
+        lines.push(format!("availability: mean {mean}, lowest {least} ({worst})"));
     }
     if cluster.members_dropped > 0 || cluster.events_refused > 0 {
         lines.push(format!(
@@ -131,20 +137,29 @@ pub(super) fn cells(member: &MemberReport, at_ms: u64) -> Vec<String> {
         figures.longest_outage_s.map_or_else(dash, span),
         availability(figures).unwrap_or_else(dash),
         mtbf(figures).unwrap_or_else(dash),
+        mttr(figures).unwrap_or_else(dash),
     ]
 }
 
-/// The share of uptime, if the member was observed for long enough.
+/// The share of uptime.
 pub(super) fn availability(figures: &Figures) -> Option<String> {
-    figures.availability.filter(|_| figures.observed_s >= AVAILABILITY_AFTER_S).map(percent)
+    figures.availability.map(|up| share(up, figures.observed_s))
 }
 
 fn mtbf(figures: &Figures) -> Option<String> {
-    figures.mtbf_s.filter(|_| figures.mtbf_samples >= SAMPLES_MIN).map(span)
+    figures.mtbf_s.map(|mean_s| marked(span(mean_s), figures.mtbf_samples < SAMPLES_MIN))
 }
 
 fn mttr(figures: &Figures) -> Option<String> {
-    figures.mttr_s.filter(|_| figures.mttr_samples >= SAMPLES_MIN).map(span)
+    figures.mttr_s.map(|mean_s| marked(span(mean_s), figures.mttr_samples < SAMPLES_MIN))
+}
+
+fn share(up: f64, observed_s: f64) -> String {
+    marked(percent(up), observed_s < AVAILABILITY_AFTER_S)
+}
+
+fn marked(figure: String, has_few_samples: bool) -> String {
+    if has_few_samples { format!("{ROUGH}{figure}") } else { figure }
 }
 
 /// Rounds down, so that 99.999 % is not shown as 100 %.
@@ -188,17 +203,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn few_failures_are_counted_and_give_no_mean() {
+    fn means_of_few_failures_are_marked() {
         let lines = shown(&example());
         assert_eq!(lines[0], "2 members observed by n0 for 6 h 40 min: 1 up, 1 down");
         let few =
-            "2 failures, 1 return: too few to estimate a mean time between failures or to recovery";
+            "2 failures, 1 return; mean times: ~6 h 30 min between failures, ~10 min to recover";
         assert_eq!(lines[1], few);
         assert_eq!(lines[2], "availability: mean 97.50 %, lowest 95.00 % (<a>)");
         let rows: Vec<Vec<String>> =
             example().members.iter().map(|member| cells(member, 400 * 60_000)).collect();
-        assert_eq!(rows[0], ["<a>", "down 10 min", "2", "0", "10 min", "95.00 %", "-"]);
-        assert_eq!(rows[1], ["b", "up", "0", "0", "-", "100.00 %", "-"]);
+        assert_eq!(
+            rows[0],
+            ["<a>", "down 10 min", "2", "0", "10 min", "95.00 %", "~3 h 10 min", "~10 min"]
+        );
+        assert_eq!(rows[1], ["b", "up", "0", "0", "-", "100.00 %", "-", "-"]);
+        assert_eq!(lines.last().expect("lines"), LEGEND);
     }
 
     #[test]
@@ -207,19 +226,20 @@ pub(super) mod tests {
         let means =
             "7 failures, 6 returns; mean times: 1 h 44 min between failures, 10 min to recover";
         assert_eq!(lines[1], means);
-        assert!(lines[5].ends_with("82.50 %       47 min 9 s"), "{lines:?}");
+        assert!(lines[5].ends_with("82.50 %       47 min 9 s  10 min"), "{lines:?}");
+        assert!(!lines.concat().contains(ROUGH), "{lines:?}");
     }
 
     #[test]
-    fn seconds_tell_no_availability() {
+    fn an_availability_of_seconds_is_marked() {
         let mut history = History::default();
         for (at_ms, what) in [(0, What::Joined), (11_000, What::Failed)] {
             let name = Name::new("a").expect("a name");
             history.record(at_ms, MemberId::of("a"), &name, None, what);
         }
         let lines = shown(&ReportView::new("n0", &history.report(12_000)));
-        assert_eq!(lines[2], "availability: shown after an hour of observation");
-        assert!(lines[4..].iter().all(|line| !line.contains('%')), "{lines:?}");
+        assert_eq!(lines[2], "availability: mean ~91.66 %, lowest ~91.66 % (a)");
+        assert!(lines[5].contains("~91.66 %"), "{lines:?}");
     }
 
     #[test]
@@ -247,7 +267,7 @@ pub(super) mod tests {
         assert!(rows[0].starts_with("n99 ") && rows[GONE_MAX].starts_with("n100 "), "{rows:?}");
         assert_eq!(
             rows[2 * GONE_MAX + 1..],
-            ["and 30 more down, 30 more left or unseen: headcount report --json"]
+            ["and 30 more down, 30 more left or unseen: headcount report --json", LEGEND]
         );
     }
 

@@ -112,7 +112,10 @@ fn scenarios(args: &Args) -> Result<[Scenario; 2], Failure> {
         Some(file) => args.changes.load(file)?,
         None => a.clone(),
     };
-    Ok([with_settings("--a", &a, &args.a_settings)?, with_settings("--b", &b, &args.b_settings)?])
+    let both =
+        [with_settings("--a", &a, &args.a_settings)?, with_settings("--b", &b, &args.b_settings)?];
+    both.iter().for_each(super::ignored::warn);
+    Ok(both)
 }
 
 fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {

@@ -4,6 +4,7 @@ pub mod batch;
 mod built_in;
 mod compare;
 mod hashes;
+mod ignored;
 mod memory;
 pub mod plot;
 pub mod progress;

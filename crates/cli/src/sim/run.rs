@@ -22,11 +22,12 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(500);
 
 /// The metrics that a terminal gets, each with its meaning.
-const HEADLINES: [(&str, &str); 6] = [
+const HEADLINES: [(&str, &str); 7] = [
     ("converged_s", "from the last change to equal views"),
     ("first_failed_s", "from a crash until one node knows (median)"),
     ("all_failed_s", "from a crash until the last node knows (median)"),
     ("false_failures", "reports that a healthy member has failed"),
+    ("early_warnings", "reports that a live member is degrading"),
     ("bytes_per_node_s", "sent by a node, on average"),
     ("peak_bytes_per_node_s", "sent by the busiest node in its busiest 10 s"),
 ];

@@ -10,7 +10,7 @@ use headcount_sim::{Class, Scenario, ScenarioError, swarm};
 
 use crate::failure::Failure;
 use crate::input;
-use crate::sim::{built_in, memory};
+use crate::sim::{built_in, ignored, memory};
 
 /// The limit of [`Scenario::load`].
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -57,6 +57,7 @@ impl Source {
     pub fn load(&self) -> Result<Scenario, Failure> {
         let scenario = self.changes.load(&self.scenario)?;
         self.changes.check_memory(&scenario).map_err(unusable)?;
+        ignored::warn(&scenario);
         Ok(scenario)
     }
 }

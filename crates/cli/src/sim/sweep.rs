@@ -307,6 +307,7 @@ fn scenarios(args: &Args) -> Result<Vec<Scenario>, Failure> {
             let scenario = args.changes.load(&file)?;
             if !path.is_dir() || is_wanted(scenario.class, &args.class) {
                 args.changes.check_memory(&scenario).map_err(unusable)?;
+                super::ignored::warn(&scenario);
                 scenarios.push(scenario);
             }
         }

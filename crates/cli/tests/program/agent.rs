@@ -34,7 +34,9 @@ fn pairs(expected: [(&str, &str); 3]) -> Vec<(String, String)> {
 fn agents_that_join_through_different_seeds_list_the_same_members() {
     let agents = cluster();
     let mut views: Vec<Value> = agents.iter().map(Agent::view).collect();
-    assert_eq!(keys(&views[0]), VIEW_FIELDS);
+    let mut fields = [&VIEW_FIELDS[..], &["vitals"]].concat();
+    fields.sort_unstable();
+    assert_eq!(keys(&views[0]), fields);
     // Each node heard of a member at a moment of its own.
     let members = views.iter_mut().filter_map(|view| view["members"].as_array_mut()).flatten();
     members.for_each(|member| member["since_s"] = Value::Null);
@@ -310,7 +312,7 @@ fn a_report_has_the_failures_and_survives_a_restart() {
     let text = headcount(&["report", "--agent", &a.http]).stdout;
     assert!(text.starts_with("2 members observed by a for "), "{text}");
     assert!(
-        text.contains("with 1 gap:") && text.contains("1 failure, 0 returns: too few"),
+        text.contains("with 1 gap:") && text.contains("1 failure, 0 returns; mean times: ~"),
         "{text}"
     );
     let page = dir.path().join("page.html");

@@ -19,6 +19,7 @@ fn an_invalid_flag_is_refused_with_a_fix() {
     agent("--tag", "role", &["key=value"]);
     agent("--period", "5", &["unit", "200ms"]);
     agent("--detector", "phi", &["observers, lifeguard or swim"]);
+    agent("--gossip", "rumors", &["changes or tables"]);
     agent("--exchange", "merkle", &["auto, full, sketch or stream"]);
     agent("--voter", "", &["is not a valid name", "1 to 255 bytes"]);
     agent("--expected-size", "few", &["a number such as 3"]);

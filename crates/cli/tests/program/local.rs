@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::support::{VIEW_FIELDS, headcount, headcount_without_reader, keys};
 
-const FIELDS: [&str; 17] = [
+const FIELDS: [&str; 19] = [
     "all_failed_ms",
     "all_left_ms",
     "converged",
@@ -12,9 +12,11 @@ const FIELDS: [&str; 17] = [
     "detector",
     "exchange",
     "false_failures",
+    "fanout",
     "fast_crash_detection",
     "first_failed_ms",
     "first_suspect_ms",
+    "gossip",
     "killed",
     "left",
     "left_acknowledged",
@@ -189,5 +191,13 @@ fn nodes_that_exchange_full_tables_converge() {
     let ended = headcount(&["local", "--exchange", "full", "--steps", "converge", "--json"]);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     assert_eq!(ended.json()["exchange"], "full");
+    assert_views_agree(&ended.json(), 5);
+}
+
+#[test]
+fn nodes_that_gossip_tables_converge_after_a_kill_and_a_restart() {
+    let ended = headcount(&["local", "--gossip", "tables", "--fanout", "2", "--json"]);
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    assert_eq!((&ended.json()["gossip"], &ended.json()["fanout"]), (&"tables".into(), &2.into()));
     assert_views_agree(&ended.json(), 5);
 }

@@ -403,6 +403,22 @@ fn at_the_prompt(wrapper: &str, test: impl FnOnce(&mut Session)) {
 
 #[cfg(feature = "system-tests")]
 #[test]
+fn version_vectors_are_concurrent_in_a_partition_and_equal_after_it() {
+    at_the_prompt("", |session| {
+        session.expect("partition n3\n", "partitioned into 2 views");
+        session.expect("tag n1 n3 v=2\n", "tagged");
+        session.expect("versions\n", "concurrent");
+        session.expect("versions n3\n", "member  generation");
+        session.expect("heal\n", "1 view among 3 nodes: converged");
+        eventually("the vectors are equal", || {
+            session.expect("versions\n", "version vector");
+            session.screen().contains("1 version vector among 3 nodes: equal")
+        });
+    });
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
 fn the_prompt_erases_and_completes_and_keeps_a_line_while_events_arrive() {
     at_the_prompt("", |session| {
         session.expect("oops\x15pow\tn1 \x17n2\nexpl\tn2", ": n2 failed");

@@ -15,6 +15,7 @@ mod descendants;
 mod doctor;
 mod events;
 mod followers;
+mod gossip;
 mod help;
 mod inspect;
 mod lead;

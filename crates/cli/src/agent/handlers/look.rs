@@ -23,6 +23,7 @@ use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
 use crate::api::restarts::{CaughtUp, ReleaseView};
 use crate::api::versions::VersionedView;
+use crate::api::vitals::ViewWithVitals;
 use crate::filter::Filter;
 use crate::input;
 use crate::show::state;
@@ -57,14 +58,16 @@ pub(super) fn failed_within(parameter: Option<String>) -> Result<Duration, Refus
 }
 
 /// The view of this agent: its members, its peers, and what is wrong
+///
+/// The answer also has `vitals`: `load` and `uptime_s` by the names of the members, where the agent knows them.
 #[utoipa::path(get, path = "/v1/view", params(ViewQuery), responses((status = 200, body = View)))]
 pub(super) async fn view(
     State(app): State<Arc<App>>,
     Query(query): Query<ViewQuery>,
-) -> Result<Json<View>, Refusal> {
+) -> Result<Json<ViewWithVitals>, Refusal> {
     let view = app.fresh_view(failed_within(query.failed_within)?).await;
     if !query.census {
-        return Ok(Json(view));
+        return Ok(Json(ViewWithVitals::new(view, &app.node)));
     }
     let census = timeout(CENSUS_DEADLINE, app.node.census()).await.map_err(|_| {
         Refusal::unavailable(
@@ -73,7 +76,7 @@ pub(super) async fn view(
         )
     })??;
     let census = Some(CensusView::new(&census, &app.node.members()));
-    Ok(Json(View { census, ..view }))
+    Ok(Json(ViewWithVitals::new(View { census, ..view }, &app.node)))
 }
 
 /// The members, sorted by name

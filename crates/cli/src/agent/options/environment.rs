@@ -132,11 +132,9 @@ mod tests {
     }
 
     #[test]
-    fn options_that_the_help_hides_have_their_variables() {
-        let help = Args::augment_args(Command::new("agent")).render_long_help().to_string();
-        assert!(!help.contains("--period-max"), "{help}");
-        let options = options([("HEADCOUNT_PERIOD_MAX", "2s")]);
-        assert!(options.period_max.is_some());
+    fn protocol_options_have_their_variables() {
+        assert!(options([("HEADCOUNT_PERIOD_MAX", "2s")]).period_max.is_some());
+        assert!(options([("HEADCOUNT_GOSSIP", "tables")]).gossip.is_some());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
-use headcount::config::{Detector, Exchange};
+use headcount::config::{Detector, Exchange, GossipMode};
 use headcount::text;
 use serde::de::{Deserialize, Deserializer, Error};
 use toml::{Table, Value};
@@ -118,6 +118,10 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Dur
 
 pub(super) fn detector<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Detector>, D::Error> {
     parsed(&String::deserialize(value)?, input::detector).map(Some)
+}
+
+pub(super) fn gossip<'de, D: Deserializer<'de>>(value: D) -> Result<Option<GossipMode>, D::Error> {
+    parsed(&String::deserialize(value)?, input::gossip).map(Some)
 }
 
 pub(super) fn exchange<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Exchange>, D::Error> {

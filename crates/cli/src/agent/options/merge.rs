@@ -56,6 +56,8 @@ impl Options {
             period_max: self.period_max.or(lower.period_max),
             detector: self.detector.or(lower.detector),
             exchange: self.exchange.or(lower.exchange),
+            gossip: self.gossip.or(lower.gossip),
+            fanout: self.fanout.or(lower.fanout),
             voter,
             arbiter: self.arbiter.or(lower.arbiter),
             expected_size,

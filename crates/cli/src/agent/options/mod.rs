@@ -12,7 +12,7 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use headcount::config::{Detector, Exchange};
+use headcount::config::{Detector, Exchange, GossipMode};
 use tracing_subscriber::filter::Targets;
 
 use crate::agent::checks::{self, Header, Target};
@@ -180,9 +180,9 @@ pub(crate) struct Options {
 
     /// Longest period while links are healthy, for the detectors lifeguard and swim. Default: the
     /// period, which then stays fixed
-    #[arg(long, hide = true, value_name = "DURATION", value_parser = input::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
-    period_max: Option<Duration>,
+    pub(super) period_max: Option<Duration>,
 
     /// Failure detector: observers, lifeguard or swim. Default: observers
     #[arg(long, value_name = "DETECTOR", value_parser = input::detector)]
@@ -194,6 +194,16 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MODE", value_parser = input::exchange)]
     #[serde(deserialize_with = "file::exchange")]
     exchange: Option<Exchange>,
+
+    /// What to gossip: changes (only changed records), or tables (the whole member table, in every period and after a
+    /// change). Members may differ. Default: changes
+    #[arg(long, value_name = "MODE", value_parser = input::gossip)]
+    #[serde(deserialize_with = "file::gossip")]
+    gossip: Option<GossipMode>,
+
+    /// Number of random peers in each gossip round, 1 to 64. Default: 3
+    #[arg(long, value_name = "PEERS", value_parser = input::count)]
+    fanout: Option<usize>,
 
     /// Name of a member that counts for the quorum; may be repeated. The same list on every member
     #[arg(long, value_name = "NAME", value_parser = input::name)]

@@ -101,6 +101,12 @@ impl Options {
         if let Some(exchange) = self.exchange {
             builder = builder.exchange(exchange);
         }
+        if let Some(mode) = self.gossip {
+            builder = builder.gossip(mode);
+        }
+        if let Some(peers) = self.fanout {
+            builder = builder.fanout(peers);
+        }
         if !self.voter.is_empty() {
             builder = builder.voters(self.voter.clone());
         }

@@ -4,10 +4,10 @@ mod table;
 
 use std::time::Duration;
 
-use headcount::view::View;
 use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
+use crate::api::vitals::ViewWithVitals;
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::releases::Releases;
 use crate::failure::Failure;
@@ -41,7 +41,7 @@ pub(crate) struct Args {
     #[arg(long)]
     all: bool,
 
-    /// Adds address, serving state, tags, round trip and generation
+    /// Adds address, serving state, tags, round trip, uptime, load and generation
     #[arg(long)]
     wide: bool,
 
@@ -67,31 +67,32 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.watch {
         return watch(&args, &source).await;
     }
-    let mut view = source.view().await?;
+    let mut found = source.view_with_vitals().await?;
     if args.releases {
-        let members = view.members.iter().filter(|member| args.filter.matches(member));
-        let releases = Releases::ask(&source, &view, members, RELEASES_TIME).await;
+        let members = found.view.members.iter().filter(|member| args.filter.matches(member));
+        let releases = Releases::ask(&source, &found.view, members, RELEASES_TIME).await;
         match args.json {
             true => output::json(&releases)?,
             false => output::line(&releases.table(&Terminal::now()))?,
         }
     } else if args.json {
-        view.members.retain(|member| args.filter.matches(member));
-        output::json(&view)?;
+        found.view.members.retain(|member| args.filter.matches(member));
+        output::json(&found)?;
     } else {
-        output::line(&text(&args, &source, &view, &Terminal::now()))?;
+        output::line(&text(&args, &source, &found, &Terminal::now()))?;
     }
-    if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
+    if is_sure(&found.view) { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn text(args: &Args, source: &Source, view: &View, terminal: &Terminal) -> String {
+fn text(args: &Args, source: &Source, found: &ViewWithVitals, terminal: &Terminal) -> String {
+    let ViewWithVitals { view, vitals } = found;
     let selection = match (args.filter.is_empty(), args.all) {
         (true, false) => Selection::Troubled,
         (true, true) => Selection::All,
         (false, _) => Selection::Matching(&args.filter),
     };
     let heading = summary::heading(view, terminal);
-    let members = table::members(view, &selection, args.wide, terminal);
+    let members = table::members(view, vitals, &selection, args.wide, terminal);
     let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
     let next = next.map(|next| {
         let (command, operand) = next.split_at(next.find(" -- ").unwrap_or(next.len()));
@@ -101,9 +102,10 @@ fn text(args: &Args, source: &Source, view: &View, terminal: &Terminal) -> Strin
 }
 
 /// The heading and all members. The table is the wide one if there are tags to show.
-pub(crate) fn overview(view: &View, terminal: &Terminal) -> String {
+pub(crate) fn overview(found: &ViewWithVitals, terminal: &Terminal) -> String {
+    let ViewWithVitals { view, vitals } = found;
     let wide = view.members.iter().any(|member| !member.tags.is_empty());
-    let table = table::members(view, &Selection::All, wide, terminal);
+    let table = table::members(view, vitals, &Selection::All, wide, terminal);
     [summary::heading(view, terminal)].into_iter().chain(table).collect::<Vec<_>>().join("\n")
 }
 
@@ -115,7 +117,7 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     }
     let pictures = async {
         loop {
-            let picture = match source.view().await {
+            let picture = match source.view_with_vitals().await {
                 Ok(view) => text(args, source, &view, &Terminal::now()),
                 // The process may be restarting.
                 Err(Failure::NoAnswer(problem)) => Terminal::now().wrap(&problem, 2),

@@ -1,7 +1,9 @@
 //! The table of `headcount members`.
 
+use headcount::inspector::VitalsView;
 use headcount::view::{MemberView, View};
 
+use crate::api::vitals::Vitals;
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason_of, remarks, successor};
@@ -15,7 +17,7 @@ const ROWS_MAX: usize = 20;
 /// Longer lists of names become a number.
 const NAMES_WIDTH: usize = 24;
 
-const WIDE_TITLES: [&str; 10] = [
+const WIDE_TITLES: [&str; 12] = [
     "  name",
     "status",
     "since",
@@ -24,6 +26,8 @@ const WIDE_TITLES: [&str; 10] = [
     "zone",
     "serving",
     "tags",
+    "uptime",
+    "load",
     "generation",
     "remarks",
 ];
@@ -61,6 +65,7 @@ impl Selection<'_> {
 /// The members of a view, those in trouble first. `None` if there are none to list.
 pub(super) fn members(
     view: &View,
+    vitals: &Vitals,
     selection: &Selection<'_>,
     wide: bool,
     terminal: &Terminal,
@@ -83,7 +88,7 @@ pub(super) fn members(
     for group in members.chunk_by(|(one, _), (other, _)| one == other) {
         let shown = group.iter().take(rows_max);
         rows.extend(shown.map(|(state, member)| match wide {
-            true => wide_row(*state, member, view),
+            true => wide_row(*state, member, vitals.of(&member.name, view), view),
             false => row(*state, member, view),
         }));
         if group.len() > rows_max {
@@ -159,7 +164,7 @@ fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (Stri
     }
 }
 
-fn wide_row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
+fn wide_row(state: State, member: &MemberView, vitals: VitalsView, view: &View) -> Vec<Cell> {
     let contact = view.contacts.iter().find(|contact| contact.name == member.name);
     let latency = contact.and_then(|contact| contact.link.as_ref()?.latency_ms);
     let tags = member.tags.iter().map(|(key, value)| format!("{key}={value}"));
@@ -180,6 +185,8 @@ fn wide_row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
         member.zone.as_str().into(),
         serving(member, view).into(),
         tags.collect::<Vec<_>>().join(" ").into(),
+        vitals.uptime_s.map_or_else(String::new, |seconds| age(seconds as f64)).into(),
+        vitals.load.map_or_else(String::new, |percent| format!("{percent} %")).into(),
         member.generation.to_string().into(),
         remarks.into(),
     ]
@@ -202,7 +209,7 @@ mod tests {
     use crate::show::summary::tests::{accused, member, problem, view};
 
     fn shown(view: &View, selection: &Selection<'_>, wide: bool) -> String {
-        members(view, selection, wide, &Terminal::PLAIN).expect("some members")
+        members(view, &Vitals::default(), selection, wide, &Terminal::PLAIN).expect("some members")
     }
 
     #[test]
@@ -261,7 +268,13 @@ mod tests {
         let members = vec![member("n1", "alive"), member(&long, "alive"), accused(&long, "failed")];
         for (width, wide) in [(40, false), (80, false), (80, true), (200, true)] {
             let terminal = Terminal { width, height: Some(24), colour: false };
-            let text = super::members(&view(members.clone()), &Selection::All, wide, &terminal);
+            let text = super::members(
+                &view(members.clone()),
+                &Vitals::default(),
+                &Selection::All,
+                wide,
+                &terminal,
+            );
             let text = text.expect("some members");
             assert!(text.contains("127.0.0.1:7946") == wide, "{width}: {text}");
             assert!(text.lines().all(|line| line.chars().count() <= width), "{width}: {text}");

@@ -1,0 +1,42 @@
+//! The load and uptime of the members in a view.
+
+use std::collections::BTreeMap;
+
+use headcount::Node;
+use headcount::inspector::VitalsView;
+use headcount::view::View;
+use serde::{Deserialize, Serialize};
+
+/// A view with the vitals of its members. Clients know it as [`View`], which cannot grow itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ViewWithVitals {
+    #[serde(flatten)]
+    pub(crate) view: View,
+    /// Older nodes send none.
+    #[serde(default)]
+    pub(crate) vitals: Vitals,
+}
+
+/// The vitals that a node knows, by the names of the members.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Vitals(pub(crate) BTreeMap<String, VitalsView>);
+
+impl ViewWithVitals {
+    pub(crate) fn of(node: &Node) -> ViewWithVitals {
+        ViewWithVitals::new(View::of(node), node)
+    }
+
+    /// Adds the vitals that `node` knows to its view.
+    pub(crate) fn new(view: View, node: &Node) -> ViewWithVitals {
+        ViewWithVitals { view, vitals: Vitals(VitalsView::all(node)) }
+    }
+}
+
+impl Vitals {
+    /// The vitals of a member of `view`. Older nodes tell only the load, in their contacts.
+    pub(crate) fn of(&self, name: &str, view: &View) -> VitalsView {
+        let mut vitals = self.0.get(name).copied().unwrap_or_default();
+        vitals.load = vitals.load.or_else(|| view.contacts.iter().find(|it| it.name == name)?.load);
+        vitals
+    }
+}

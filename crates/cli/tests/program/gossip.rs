@@ -1,0 +1,81 @@
+//! The settings of the protocol, and the commands that show what it spreads: versions, load and uptime.
+
+use serde_json::json;
+
+use crate::doctor::problem;
+use crate::inspect::Embedded;
+use crate::support::{Agent, assert_refused, eventually, headcount};
+
+#[test]
+fn agents_with_different_gossip_modes_reach_equal_version_vectors() {
+    let a = Agent::start("a", &["--gossip", "tables", "--fanout", "1"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    let groups = json!([{"nodes": ["a", "b"], "order": "equal", "versions": {}}]);
+    for source in [["--agent", &a.http], ["--node", &b.gossip]] {
+        let view = |flags: &[&str]| headcount(&[&["view", "--versions"], flags, &source].concat());
+        eventually("equal vectors", || {
+            view(&["--census", "--json"]).json()["vectors"]["groups"] == groups
+        });
+        let generation = view(&["--json"]).json()["versions"]["b"]["generation"].to_string();
+        let text = view(&[]).stdout;
+        assert!(text.contains(&format!("\nb       {generation}  ")), "{text}");
+    }
+    let has_no_rounds =
+        |agent: &Agent| agent.request("GET", "/metrics", "").1.contains("table_rounds_total 0\n");
+    eventually("a gossips tables", || !has_no_rounds(&a));
+    assert!(has_no_rounds(&b));
+}
+
+#[test]
+fn a_fanout_out_of_range_is_refused() {
+    assert_refused(&["local", "--fanout", "0"], &["fanout", "1 to 64"]);
+    let agent = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--fanout", "65"];
+    assert_refused(&agent, &["fanout", "1 to 64"]);
+}
+
+#[test]
+fn load_and_uptime_are_shown_for_the_node_and_its_peers() {
+    let cluster = Embedded::start(&["a", "b"], |node| node.load(37));
+    for name in ["a", "b"] {
+        eventually("an uptime", || {
+            cluster.run(&["explain", name, "--json"]).json()["uptime_s"].is_u64()
+        });
+        let text = cluster.run(&["explain", name]).stdout;
+        assert!(text.contains("\n  uptime ") && text.contains(", load 37 %\n"), "{text}");
+    }
+    let table = cluster.run(&["members", "--wide"]).stdout;
+    assert!(table.contains("uptime  load") && table.matches("37 %").count() == 2, "{table}");
+}
+
+#[test]
+fn an_agent_warns_while_its_detector_ignores_period_max() {
+    let agent = Agent::start("a", &["--period-max", "3s"]);
+    assert!(problem(&agent, "setting_ignored").contains("--period-max has no effect"));
+    assert_eq!(
+        headcount(&["set", "--detector", "lifeguard", "--agent", &agent.http]).code,
+        Some(0)
+    );
+    eventually("it is solved", || {
+        !agent.view()["problems"].to_string().contains("setting_ignored")
+    });
+}
+
+#[test]
+fn a_scenario_that_ignores_period_max_runs_with_a_warning() {
+    for (detector, warns) in [("engine.detector=observers", true), ("engine.detector=swim", false)]
+    {
+        let ended = headcount(&[
+            "sim",
+            "run",
+            "cluster",
+            "--set",
+            "engine.period_max=3s",
+            "--set",
+            detector,
+        ]);
+        assert_eq!(
+            (ended.code, ended.stderr.contains("period_max has no effect")),
+            (Some(0), warns)
+        );
+    }
+}

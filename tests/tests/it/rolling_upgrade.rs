@@ -180,4 +180,7 @@ upgrades! {
     from_0_1_4_with_the_seeds_first_and_no_state_files: "0.1.4", First, false;
     from_0_1_4_with_the_seeds_first_and_state_files: "0.1.4", First, true;
     from_0_1_4_with_the_seeds_together: "0.1.4", Together, false;
+    from_0_1_5_with_the_seeds_last_and_no_state_files: "0.1.5", Last, false;
+    from_0_1_5_with_the_seeds_first_and_state_files: "0.1.5", First, true;
+    from_0_1_5_with_the_seeds_together: "0.1.5", Together, false;
 }

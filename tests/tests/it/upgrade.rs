@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The number and the commit of each release.
-const RELEASES: [(&str, &str); 5] = [
+const RELEASES: [(&str, &str); 6] = [
     ("0.1.0", "6174293"),
     ("0.1.1", "3fb17be"),
     ("0.1.2", "c4d05c6"),
     ("0.1.3", "67a0fbf"),
     ("0.1.4", "8f4c51e"),
+    ("0.1.5", "c7b2fd0"),
 ];
 
 /// The first three are the voters. The last one leads a group.
@@ -299,9 +300,15 @@ fn a_running_cluster_of_0_1_3_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.3", 27_953);
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_4_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.4", 27_954);
+}
+
+#[test]
+fn a_running_cluster_of_0_1_5_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.5", 27_955);
 }
 
 /// Later releases report their health.

@@ -39,7 +39,7 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
 #[test]
 fn a_released_member_relays_events() {
     program(); // A build may need the network.
-    let Some(released) = older("0.1.4") else { return };
+    let Some(released) = older("0.1.3") else { return };
     in_namespace("a_released_member_relays_events", |net| {
         let site = Site::new();
         let mut relay = Command::new(released);

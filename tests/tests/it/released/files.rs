@@ -173,6 +173,19 @@ fn the_facts_and_the_other_files_stored_by_0_1_4_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_5_are_read() {
+    let stored = Stored {
+        release: "0.1.5",
+        key_id: "5d",
+        last_token: 1_798_571_785_050,
+        ban_until_ms: 3_376_451_796_185,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

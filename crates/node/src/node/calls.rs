@@ -109,8 +109,8 @@ impl Node {
     /// default), which a longer deadline does not extend.
     ///
     /// # Errors
-    /// If the wait for a slot leaves less time than the service's recent answers took, with a margin, the call is not
-    /// sent, and the error is [`CallError::Overloaded`]. If the deadline expires at any other stage, the error is
+    /// [`CallError::Overloaded`] if the call gets no slot before its deadline, or under sustained overload gets one too
+    /// late for even the fastest answer. If the deadline expires at any other stage, the error is
     /// [`NodeError::NoAnswer`], and [`CallError::may_have_run`] tells whether the request was sent.
     pub async fn try_call_within(
         &self,

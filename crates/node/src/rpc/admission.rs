@@ -16,6 +16,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 use tokio::time::Instant;
 
 use crate::rpc::answer_times::AnswerTimes;
+use crate::rpc::backlog::Backlog;
 use crate::rpc::progress::{Progress, Stage};
 
 /// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane gets up to 2/3 of the
@@ -36,7 +37,10 @@ const DIALS_AT_ONCE: usize = 2;
 /// `None` stands for all callers that do not give their name.
 type Peer = Option<MemberId>;
 
-/// Requests that are admitted in the order of their arrival.
+/// When a request began, and its number.
+type Arrival = (Instant, u64);
+
+/// Requests that are admitted in the order of their arrival, unless their [`Backlog`] shows overload.
 #[derive(Clone, Debug)]
 pub(crate) struct Lane {
     pub(crate) service: Arc<str>,
@@ -54,7 +58,7 @@ pub(crate) struct Slots(Arc<Mutex<State>>);
 pub(crate) struct Slot {
     slots: Slots,
     lane: Lane,
-    arrival: u64,
+    arrival: Arrival,
     weight: usize,
     /// Resolves when the slot is granted. `None` if it has been.
     granted: Option<oneshot::Receiver<()>>,
@@ -78,14 +82,14 @@ struct Service {
     held: usize,
     lanes: BTreeMap<Peer, LaneState>,
     /// The arrival of the first waiting request of each lane.
-    first_waiting: BTreeSet<(u64, Peer)>,
+    first_waiting: BTreeSet<(Arrival, Peer)>,
 }
 
 #[derive(Debug, Default)]
 struct LaneState {
     held: usize,
     /// The weight of each request, by its arrival.
-    waiting: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
+    waiting: BTreeMap<Arrival, (usize, oneshot::Sender<()>)>,
     last_retry: Option<Arc<AsyncMutex<Instant>>>,
     /// Each request on a new connection holds a clone.
     dials: Arc<()>,
@@ -93,8 +97,25 @@ struct LaneState {
     /// The last request that ended has timed out.
     is_stuck: bool,
     times: AnswerTimes,
+    backlog: Backlog,
     /// For each [`Stage`].
     progress: [Progress; 2],
+}
+
+impl LaneState {
+    /// The oldest waiting request that is not stale. If all are, the newest has the best chance.
+    fn next_waiting(&self) -> Option<Arrival> {
+        let oldest = *self.waiting.keys().next()?;
+        let Some(stale) = self.backlog.stale_ages(|| self.times.usual()) else {
+            return Some(oldest);
+        };
+        let age = oldest.0.elapsed();
+        if !stale.contains(&age) {
+            return Some(oldest);
+        }
+        let mut fresh = self.waiting.range((oldest.0 + (age - stale.start), 0)..);
+        fresh.next().or(self.waiting.last_key_value()).map(|(arrival, _)| *arrival)
+    }
 }
 
 /// Weighs the slots that are held by a request's lane, service and peer.
@@ -108,10 +129,10 @@ impl Slots {
     }
 
     /// Takes `weight` slots, or a place in the queue if there is no room.
-    pub(crate) fn request(&self, lane: Lane, weight: usize) -> Slot {
+    pub(crate) fn request(&self, lane: Lane, weight: usize, now: Instant) -> Slot {
         let mut state = self.lock();
         state.arrivals += 1;
-        let arrival = state.arrivals;
+        let arrival = (now, state.arrivals);
         // No waiting request has room, so this one cannot overtake any of its lane.
         let granted = if state.has_room(&lane) {
             state.hold(&lane, weight);
@@ -126,7 +147,23 @@ impl Slots {
 
     /// Takes `weight` slots if there is room.
     pub(crate) fn try_take(&self, lane: Lane, weight: usize) -> Option<Slot> {
-        Some(self.request(lane, weight)).filter(Slot::is_granted)
+        Some(self.request(lane, weight, Instant::now())).filter(Slot::is_granted)
+    }
+
+    /// See [`Backlog::record_loss`].
+    pub(crate) fn record_loss(&self, lane: &Lane, age: Duration, had_room: bool) {
+        self.with_lane(lane, |lane| lane.backlog.record_loss(age, had_room));
+    }
+
+    /// For what does not affect the room. Cheaper than [`State::change_lane`], which every call would pay for.
+    fn with_lane<R>(&self, lane: &Lane, access: impl FnOnce(&mut LaneState) -> R) -> R {
+        let mut state = self.lock();
+        let service = state.services.get_mut(&(lane.depth, Arc::clone(&lane.service)));
+        match service.and_then(|service| service.lanes.get_mut(&lane.peer)) {
+            Some(lane) => access(lane),
+            // A lane exists for as long as it has a slot.
+            None => access(&mut LaneState::default()),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -149,15 +186,8 @@ impl Slot {
         }
     }
 
-    /// For what does not affect admission. Cheaper than [`State::change_lane`], which every call would pay for.
     fn with_lane<R>(&self, access: impl FnOnce(&mut LaneState) -> R) -> R {
-        let mut state = self.slots.lock();
-        let service = state.services.get_mut(&(self.lane.depth, Arc::clone(&self.lane.service)));
-        match service.and_then(|service| service.lanes.get_mut(&self.lane.peer)) {
-            Some(lane) => access(lane),
-            // A lane exists for as long as it has a slot.
-            None => access(&mut LaneState::default()),
-        }
+        self.slots.with_lane(&self.lane, access)
     }
 
     /// The number of slots that this request's lane holds.
@@ -170,7 +200,8 @@ impl Slot {
         self.with_lane(|lane| {
             lane.is_stuck = is_stuck;
             if let Some(time) = answer_time {
-                lane.times.record_answer(time);
+                lane.times.record_answer(time, Instant::now());
+                lane.backlog.record_answer();
                 lane.progress[Stage::Answer as usize].completed += 1;
             }
         });
@@ -187,13 +218,19 @@ impl Slot {
         self.with_lane(|lane| read(&lane.progress[stage as usize]))
     }
 
-    /// The time that the request will probably take. Zero if the lane is stuck, because only a request that is sent
-    /// can show that the lane has recovered.
-    pub(crate) fn expected_time(&self, needs_connection: bool) -> Duration {
-        self.with_lane(|lane| match lane.is_stuck {
-            true => Duration::ZERO,
-            false => lane.times.expected(needs_connection),
+    /// The time that a request must have left to be sent. Zero without overload. Also zero if the lane is stuck, because
+    /// only a request that is sent can show that the lane has recovered.
+    pub(crate) fn required_time(&self, needs_connection: bool) -> Duration {
+        self.with_lane(|lane| match lane.backlog.is_overloaded() && !lane.is_stuck {
+            true => lane.times.least(needs_connection),
+            false => Duration::ZERO,
         })
+    }
+
+    /// Whether a request of this age would probably be lost.
+    pub(crate) fn is_stale(&self, age: Duration) -> bool {
+        let stale = self.with_lane(|lane| lane.backlog.stale_ages(|| lane.times.usual()));
+        stale.is_some_and(|stale| stale.contains(&age))
     }
 
     /// Whether the last request of this lane that ended has timed out.
@@ -269,13 +306,15 @@ impl State {
             self.held_by_peer.insert(peer, held - weight);
         }
         self.change_lane(lane, |lane| lane.held -= weight);
-        let first_weight =
-            |lane: &mut LaneState| lane.waiting.values().next().map(|(weight, _)| *weight);
+        let choose = |lane: &mut LaneState| {
+            let arrival = lane.next_waiting()?;
+            Some((arrival, lane.waiting.get(&arrival)?.0))
+        };
         while let Some(next) = self.oldest_with_room()
-            && let Some(weight) = self.change_lane(&next, first_weight)
+            && let Some((arrival, weight)) = self.change_lane(&next, choose)
         {
             self.hold(&next, weight);
-            if let Some((_, (_, grant))) = self.change_lane(&next, |lane| lane.waiting.pop_first())
+            if let Some((_, grant)) = self.change_lane(&next, |lane| lane.waiting.remove(&arrival))
             {
                 // The receiver is dropped only after its slot has left the queue.
                 let _ = grant.send(());
@@ -381,7 +420,11 @@ mod tests {
                 all.remove(rng.random_range(0..all.len()));
             } else {
                 let (service, peer) = (rng.random_range(0..3), rng.random_range(0..3));
-                all.push(slots.request(lane(service, peer, rng.random_range(0..2)), 1));
+                all.push(slots.request(
+                    lane(service, peer, rng.random_range(0..2)),
+                    1,
+                    Instant::now(),
+                ));
             }
             let state = slots.lock();
             assert_eq!(state.held, all.iter().filter(|slot| !is_waiting(slot)).count());

@@ -1,21 +1,29 @@
-//! Estimates how long the next request of a lane will take, so that no slot goes to a request that would be too late.
+//! How long the requests of a lane have taken. This matters only while the lane is [overloaded](super::backlog).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The estimate is based on this many answers.
+use tokio::time::Instant;
+
+/// The usual time is based on this many answers.
 const SAMPLES_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct AnswerTimes {
     /// The times from sending a request to its answer, the oldest first.
     recent: VecDeque<Duration>,
+    fastest: Option<Duration>,
+    first_answer: Option<Instant>,
+    /// A request that was sent after the first answer has been answered. Until then, one pause can explain all times.
+    has_second_round: bool,
     /// The shortest time in which a connection has opened.
     connect: Option<Duration>,
 }
 
 impl AnswerTimes {
-    pub(crate) fn record_answer(&mut self, time: Duration) {
+    pub(crate) fn record_answer(&mut self, time: Duration, now: Instant) {
+        self.fastest = Some(self.fastest.map_or(time, |fastest| fastest.min(time)));
+        self.has_second_round |= *self.first_answer.get_or_insert(now) + time <= now;
         if self.recent.len() == SAMPLES_MAX {
             self.recent.pop_front();
         }
@@ -26,15 +34,19 @@ impl AnswerTimes {
         self.connect = Some(self.connect.map_or(time, |shortest| shortest.min(time)));
     }
 
-    /// The 90th percentile of the recent answer times, with a margin. Zero if there are none.
-    ///
-    /// Under overload, the queue is so long that each request is sent with just this much time left. With the mean,
-    /// half of those requests would time out. With the maximum, one slow answer would shed the whole queue.
-    pub(crate) fn expected(&self, needs_connection: bool) -> Duration {
+    /// The 90th percentile of the recent answer times, or zero. A pause inflates it, so no request may fail for it.
+    pub(crate) fn usual(&self) -> Duration {
         let mut times = Vec::from(self.recent.clone());
         times.sort_unstable();
-        let Some(answer) = times.get(times.len() * 9 / 10) else { return Duration::ZERO };
-        let time = *answer + self.connect.filter(|_| needs_connection).unwrap_or_default();
+        times.get(times.len() * 9 / 10).copied().unwrap_or_default()
+    }
+
+    /// The time of the fastest answer, with a margin for jitter. Zero if it is unknown.
+    pub(crate) fn least(&self, needs_connection: bool) -> Duration {
+        let Some(answer) = self.fastest.filter(|_| self.has_second_round) else {
+            return Duration::ZERO;
+        };
+        let time = answer + self.connect.filter(|_| needs_connection).unwrap_or_default();
         time + time / 8
     }
 }
@@ -43,22 +55,33 @@ impl AnswerTimes {
 mod tests {
     use super::*;
 
+    /// Each request is sent when the one before it is answered.
     fn after(millis: impl IntoIterator<Item = u64>) -> AnswerTimes {
-        let mut times = AnswerTimes::default();
-        millis.into_iter().for_each(|it| times.record_answer(Duration::from_millis(it)));
+        let (mut times, mut now) = (AnswerTimes::default(), Instant::now());
+        for time in millis.into_iter().map(Duration::from_millis) {
+            now += time;
+            times.record_answer(time, now);
+        }
         times
     }
 
     #[test]
-    fn the_estimate_ignores_old_answers_and_a_few_slow_ones() {
+    fn the_usual_time_ignores_old_answers_and_a_few_slow_ones() {
         let times = after([[5_000; 40], [80; 40]].concat().into_iter().chain([5_000; 3]));
-        assert_eq!(times.expected(false).as_millis(), 90);
+        assert_eq!(times.usual().as_millis(), 80);
+    }
+
+    #[test]
+    fn the_answers_at_the_end_of_a_pause_set_no_least_time() {
+        let (mut times, now) = (AnswerTimes::default(), Instant::now());
+        (1_000..1_128).for_each(|it| times.record_answer(Duration::from_millis(it), now));
+        assert_eq!(times.least(false), Duration::ZERO);
     }
 
     #[test]
     fn only_a_request_without_a_connection_needs_time_to_connect() {
-        let mut times = after([80]);
+        let mut times = after([80, 5_000]);
         [160, 1_160].into_iter().for_each(|it| times.record_connect(Duration::from_millis(it)));
-        assert_eq!([false, true].map(|it| times.expected(it).as_millis()), [90, 270]);
+        assert_eq!([false, true].map(|it| times.least(it).as_millis()), [90, 270]);
     }
 }

@@ -68,6 +68,8 @@ struct Pending<'a> {
     requester: &'a Requester,
     member: &'a str,
     service: &'a str,
+    class: Class,
+    lane: Lane,
     start: Instant,
     /// The time after the start for which it waits for room.
     wait_limit: Duration,
@@ -75,6 +77,10 @@ struct Pending<'a> {
     limit: Duration,
     has_waited: bool,
     is_waiting: bool,
+    /// What it awaited last has not come. If it ends now, it has expired or was cancelled.
+    is_unfinished: bool,
+    /// It was refused for lack of time, and counts as lost at its limit.
+    is_shed: bool,
     attempts: &'a mut Attempts,
 }
 
@@ -158,14 +164,18 @@ impl Requester {
             requester: self,
             member: name,
             service,
+            class,
+            lane: lane.clone(),
             start: self.now(),
             wait_limit: delivery.deadline.unwrap_or(self.limits.total),
             limit: delivery.deadline.unwrap_or(self.limits.dial + self.limits.total),
             has_waited: false,
             is_waiting: false,
+            is_unfinished: false,
+            is_shed: false,
             attempts,
         };
-        let mut slot = self.slots[class].request(lane, class.weight(&request));
+        let mut slot = self.slots[class].request(lane, class.weight(&request), pending.start);
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
             // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
@@ -191,7 +201,7 @@ impl Requester {
         }
         let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
         loop {
-            match pending.send(&bytes, &slot, class, is_call, delivery.is_repeatable).await? {
+            match pending.send(&bytes, &slot, is_call, delivery.is_repeatable).await? {
                 Reply::Body(body) => return Ok(body),
                 Reply::Failure(failure) => {
                     let (member, service) = (name.to_owned(), service.to_owned());
@@ -208,7 +218,7 @@ impl Requester {
                 Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
             }
             pending.wait_for_room(self.sleep(pause)).await?;
-            pending.wait_for_room(self.retry_turn(&slot)).await?;
+            pending.wait_to_repeat(&slot).await?;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
@@ -292,15 +302,25 @@ impl Pending<'_> {
         }
     }
 
-    /// Sheds a request that has waited for so long that its answer would come too late. Its slot then goes to a
-    /// younger request.
+    /// Waits until a refused request may be sent again. While it is stale, it leaves the member's room to other requests.
+    async fn wait_to_repeat(&mut self, slot: &Slot) -> Result<(), CallError> {
+        loop {
+            self.wait_for_room(self.requester.retry_turn(slot)).await?;
+            self.check_time_left(slot, false)?;
+            if !slot.is_stale(self.elapsed()) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Under overload, sheds a request that has waited for so long that even the fastest answer would come too late.
     fn check_time_left(&mut self, slot: &Slot, needs_connection: bool) -> Result<(), CallError> {
         if !self.has_waited {
             return Ok(());
         }
-        let expected = slot.expected_time(needs_connection);
-        if !expected.is_zero() && self.elapsed() + expected > self.limit {
-            self.is_waiting = true;
+        let required = slot.required_time(needs_connection);
+        if !required.is_zero() && self.elapsed() + required > self.limit {
+            (self.is_waiting, self.is_shed) = (true, true);
             return Err(self.overloaded());
         }
         Ok(())
@@ -315,12 +335,11 @@ impl Pending<'_> {
         &mut self,
         request: &Bytes,
         slot: &Arc<Slot>,
-        class: Class,
         is_call: bool,
         is_repeatable: bool,
     ) -> Result<Reply, CallError> {
         // The member may have moved while the request waited.
-        let member = self.requester.find(self.member)?;
+        let (member, class) = (self.requester.find(self.member)?, self.class);
         let to = Destination { address: member.address(), instance: member.life().instance, class };
         let turn = || Turn::new(request.clone(), Arc::clone(slot));
         // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
@@ -386,16 +405,20 @@ impl Pending<'_> {
 
     /// Awaits `future` until this time after the start.
     async fn until<T>(
-        &self,
+        &mut self,
         time: Duration,
         future: impl Future<Output = T>,
     ) -> Result<Option<T>, NodeError> {
         let timer = self.requester.sleep(time.saturating_sub(self.elapsed()));
+        self.is_unfinished = true;
         tokio::select! {
             biased;
             // First, because a timer panics once the node's runtime has shut down.
             () = self.requester.dials.closed() => Err(NodeError::Stopped),
-            output = future => Ok(Some(output)),
+            output = future => {
+                self.is_unfinished = false;
+                Ok(Some(output))
+            }
             () = timer => Ok(None),
         }
     }
@@ -407,8 +430,16 @@ impl Pending<'_> {
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if self.is_waiting && !self.requester.dials.is_closed() {
+        if !self.has_waited || self.requester.dials.is_closed() {
+            return;
+        }
+        if self.is_waiting {
             self.requester.calls.overload.gave_up(self.member, self.service);
+        }
+        if self.is_waiting || self.is_unfinished {
+            // Not `elapsed`: entering the runtime panics in the destructor of a thread-local value.
+            let age = if self.is_shed { self.limit } else { self.start.elapsed() };
+            self.requester.slots[self.class].record_loss(&self.lane, age, !self.is_waiting);
         }
     }
 }

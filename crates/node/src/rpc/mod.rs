@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod answer_times;
+mod backlog;
 pub(crate) mod capacity;
 pub(crate) mod client;
 pub(crate) mod dial;

@@ -28,6 +28,7 @@ mod steady_writes;
 mod survival;
 mod transports;
 mod unsent_calls;
+mod waiting_calls;
 mod whole_node;
 mod wills;
 

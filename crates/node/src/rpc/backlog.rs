@@ -1,0 +1,100 @@
+//! Tells from the calls that a lane has lost whether it is overloaded, and which waiting calls are then stale.
+//!
+//! A call is *lost* if it had to wait for room, and then expired or was cancelled. Under overload, a queue in the order
+//! of arrival sends each call just before its caller gives up, so that all calls are lost.
+//!
+//! ```text
+//!   age   0 ── fresh ──┬────────────── stale ──────────────┬── patient ──>
+//!                      └ an answer time ┴ callers give up ─┘
+//! ```
+//! Stale calls go last. The others keep their order: serving the newest first would starve patient callers, and a fixed
+//! number of workers would never stop losing calls.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+/// It takes this many answers to make up for one lost call. So a few cancellations are no overload.
+const ANSWERS_PER_LOSS: usize = 16;
+
+/// Overload begins at this many losses that answers have not made up for, and ends at none.
+const OVERLOAD_LOSSES: usize = 8;
+
+/// Earlier losses are forgotten.
+const LOSSES_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    /// The ages at which the latest calls were lost, the earliest loss first.
+    ages: VecDeque<Duration>,
+    /// The number of answers that would make up for the losses.
+    debt: usize,
+    is_overloaded: bool,
+}
+
+impl Backlog {
+    /// Only calls that have wasted their room begin an overload. The order of the queue does no harm otherwise.
+    pub(crate) fn record_loss(&mut self, age: Duration, had_room: bool) {
+        if !had_room && !self.is_overloaded {
+            return;
+        }
+        if self.ages.len() == LOSSES_MAX {
+            self.ages.pop_front();
+        }
+        self.ages.push_back(age);
+        self.debt = (self.debt + ANSWERS_PER_LOSS).min(LOSSES_MAX * ANSWERS_PER_LOSS);
+        self.is_overloaded |= self.debt >= OVERLOAD_LOSSES * ANSWERS_PER_LOSS;
+    }
+
+    pub(crate) fn record_answer(&mut self) {
+        self.debt = self.debt.saturating_sub(1);
+        if self.debt == 0 {
+            *self = Backlog::default();
+        }
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.is_overloaded
+    }
+
+    /// The ages at which a call that takes `answer_time` would probably be lost. `None` without overload.
+    pub(crate) fn stale_ages(
+        &self,
+        answer_time: impl FnOnce() -> Duration,
+    ) -> Option<Range<Duration>> {
+        let mut ages = self.is_overloaded.then(|| Vec::from(self.ages.clone()))?;
+        ages.sort_unstable();
+        // The quartile ignores a few early cancellations. The margins allow for jitter.
+        let (first, last) =
+            (ages.get(ages.len() / 4)?.saturating_sub(answer_time()), *ages.last()?);
+        Some(first - first / 8..last + last / 8)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_few_cancellations_and_those_in_the_queue_are_no_overload() {
+        let mut backlog = Backlog::default();
+        for number in 0..1_000 {
+            backlog.record_loss(SECOND, number % 20 == 0);
+            backlog.record_answer();
+            assert!(!backlog.is_overloaded());
+        }
+    }
+
+    #[test]
+    fn overload_lasts_until_answers_have_made_up_for_the_latest_losses() {
+        let mut backlog = Backlog::default();
+        (0..1_000).for_each(|_| backlog.record_loss(SECOND * 16, true));
+        for _ in 0..LOSSES_MAX * ANSWERS_PER_LOSS {
+            assert_eq!(backlog.stale_ages(|| SECOND * 8), Some(SECOND * 7..SECOND * 18));
+            backlog.record_answer();
+        }
+        assert_eq!(backlog.stale_ages(|| SECOND), None);
+    }
+}

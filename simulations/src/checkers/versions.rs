@@ -21,8 +21,9 @@ pub(crate) struct Versions {
 impl Versions {
     pub(crate) fn observe(&mut self, event: &ObservedEvent) {
         let (Some(subject), Some(life)) = (event.subject, event.life) else { return };
-        // Terminal claims have no incarnation; they rank above all others.
-        let terminal = matches!(event.kind, EventKind::Failed | EventKind::Left);
+        // Terminal claims have no incarnation; they rank above all others. `Updated` reports those of the observer.
+        let terminal = matches!(event.kind, EventKind::Failed | EventKind::Left)
+            || (event.kind == EventKind::Updated && !event.by_member && event.incarnation == 0);
         let reported = (life, if terminal { u32::MAX } else { event.incarnation });
         let mut entry = self.largest.of(event.process, subject);
         if event.kind == EventKind::Displaced {

@@ -78,7 +78,7 @@ class Joined(MemberEvent):
 
 
 class Updated(MemberEvent):
-    """A member changed its address, tags, zone or serving state."""
+    """A member changed its address, tags, zone or serving state, or this node's own status changed."""
 
 
 class Suspected(MemberEvent):

@@ -71,7 +71,7 @@ pub(crate) enum Conclusion {
     Claim(Update),
     /// A member is shown as suspect while a claim of its death is verified.
     Verifying(MemberId),
-    /// A claim that a member is dead was verified, and is not accepted.
+    /// The verification of a claim that a member is dead has ended, and the claim is not accepted.
     Dismissed(MemberId),
     /// This node cannot reach a live member.
     Unreachable(MemberId),
@@ -272,7 +272,11 @@ impl FailureDetector {
     pub(crate) fn stop_judging(&mut self, cx: &mut Context<'_>) {
         self.probe = None;
         self.suspicions.clear();
-        while self.records.pop_due(Time::MAX).is_some() {}
+        while let Some((id, inquiry)) = self.records.pop_due(Time::MAX) {
+            if matches!(inquiry, Inquiry::Verifying(_)) {
+                self.conclude(Conclusion::Dismissed(id));
+            }
+        }
         self.drop_observations(cx);
     }
 

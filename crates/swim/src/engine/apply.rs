@@ -8,6 +8,7 @@
 //! ```
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use headcount_state::{
     Change, ChangeKind, Claim, MemberId, Merged, Outcome, OwnAttributes, OwnChange, Record, Status,
@@ -80,6 +81,7 @@ impl Engine {
                 if self.shared.table.back_off(now, &claim) {
                     self.detect(now, |detector, cx| detector.begin_backoff(cx, reason, wait));
                     self.events.push_back(Event::BackingOff { reason, wait });
+                    self.report_own_record();
                 }
             }
             Conclusion::Rejoin => self.rejoin(now),
@@ -152,10 +154,14 @@ impl Engine {
     fn merge(&mut self, now: Time, update: &Update, trust: Trust) -> Option<MemberId> {
         let (id, own_life) = (update.claim.id, self.shared.table.own_life());
         let predecessor = self.live_predecessor(&update.claim);
-        let before = self.shared.table.get(id).map(|it| (it.attributes.address, it.since));
+        let before = self
+            .shared
+            .table
+            .get(id)
+            .map(|it| (it.claim.status(), Arc::clone(it.attributes), it.since));
         let merged = self.shared.table.merge(now, update, trust);
-        if let Some((address, since)) = before {
-            self.follow_record(now, id, address, since, merged);
+        if let Some((_, attributes, since)) = &before {
+            self.follow_record(now, id, attributes.address, *since, merged);
         }
         if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))
             && let Some(record) = self.shared.table.get(id)
@@ -167,6 +173,9 @@ impl Engine {
         match merged.outcome {
             Outcome::Changed(change) => {
                 self.apply_change(now, change);
+                if let Some((status, attributes, _)) = &before {
+                    self.report_further_change(change, *status, attributes);
+                }
                 let taken = predecessor.and_then(|from| Some((self.member(id)?, from)));
                 self.events.extend(taken.map(|(member, from)| Event::NameTaken { member, from }));
                 self.record_member_fact(now, id, change.kind == ChangeKind::Failed);
@@ -323,6 +332,9 @@ impl Engine {
             OwnChange::Returned => Some(Event::Returned),
             OwnChange::Evicted => Some(Event::Evicted),
         });
+        if matches!(change, OwnChange::Returned | OwnChange::Evicted) {
+            self.report_own_record();
+        }
         if self.shared.table.is_member() || self.shared.leaving {
             self.broadcast(now, self.shared.table.own_id(), Priority::Urgent);
         }

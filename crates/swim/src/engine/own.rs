@@ -106,8 +106,7 @@ impl Engine {
             && self.shared.table.standing() == Standing::Member
         {
             self.broadcast(now, self.shared.table.own_id(), Priority::Attributes);
-            let updated = self.own_member().map(Event::Updated);
-            self.events.extend(updated);
+            self.report_own_record();
             self.update_timers(now);
         }
         Ok(())
@@ -185,6 +184,7 @@ impl Engine {
         self.leaving = Leaving::new(if was_member { self.shared.peers.len() } else { 0 });
         self.broadcast(now, self.shared.table.own_id(), Priority::Urgent);
         if was_member {
+            self.report_own_record();
             notify_leaving_members(&mut self.shared.at(now));
         }
         self.ask_for_acks(now);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use headcount_health::Agreement;
-use headcount_state::{MemberId, Time};
+use headcount_state::{Attributes, Change, ChangeKind, MemberId, Status, Time};
 use headcount_wire::{Hello, Target};
 
 use crate::detector::link::DatagramPath;
@@ -122,6 +122,42 @@ impl Engine {
             let by = Duration::from_millis(ahead.unsigned_abs());
             self.events.push_back(Event::ClockDiffers { by, behind: ahead > 0 });
         }
+    }
+
+    /// Reports what the kind of a change does not tell. The member had `status` and `attributes` before.
+    pub(super) fn report_further_change(
+        &mut self,
+        change: Change,
+        status: Status,
+        attributes: &Attributes,
+    ) {
+        let Change { id, kind } = change;
+        let Some(record) = self.shared.table.get(id) else { return };
+        let has_left = |status| matches!(status, Status::Left | Status::Evicted);
+        match kind {
+            ChangeKind::Suspected | ChangeKind::Refuted | ChangeKind::Renewed => {
+                // A new generation publishes the same values under a new version.
+                let version = record.attributes.version;
+                if version != attributes.version
+                    && **record.attributes != (Attributes { version, ..attributes.clone() })
+                {
+                    self.report(id, Event::Updated);
+                }
+            }
+            ChangeKind::DeadUpdated if id == self.shared.own.id => self.report_own_record(),
+            ChangeKind::DeadUpdated => match (has_left(status), has_left(record.claim.status())) {
+                (false, true) => self.report(id, Event::Left),
+                (true, false) => self.report(id, Event::Failed),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Reports a change of this node's status or attributes. Applications take `Failed` and `Left` to be about a peer,
+    /// so the event is always `Updated`.
+    pub(super) fn report_own_record(&mut self) {
+        self.report(self.shared.table.own_id(), Event::Updated);
     }
 
     /// Emits an event about a member, if the table has it.

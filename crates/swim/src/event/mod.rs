@@ -31,7 +31,8 @@ pub enum Event {
     },
     /// A new member joined.
     Joined(Member),
-    /// A member changed its address, tags, zone or readiness.
+    /// A live member changed its address, tags, zone or readiness. Also reports each change of this node's own status:
+    /// when it leaves, is evicted, waits to rejoin, or returns.
     Updated(Member),
     /// A member is suspected. It can still refute the suspicion.
     Suspected(Member),
@@ -61,7 +62,7 @@ pub enum Event {
     /// The set of peers that cannot reach the given member has changed. [`Member::unreachable_from`] returns the
     /// current set.
     ReachabilityChanged(Member),
-    /// A member left, or was evicted by an operator.
+    /// A member left, or was evicted by an operator. May follow [`Event::Failed`].
     Left(Member),
     /// A dead member's record was dropped, so the member no longer appears in the member list.
     Forgotten(MemberId),

@@ -23,6 +23,9 @@ impl Event {
         let (name, address, port) = (member.name(), member.address(), member.address().port());
         match self {
             Event::Joined(_) => write!(f, "{name} joined at {address}"),
+            Event::Updated(_) if !member.is_live() => {
+                write!(f, "{name} lists itself as {}", member.status())
+            }
             Event::Updated(_) => {
                 write!(f, "{name} changed its address, tags, zone or serving state")
             }

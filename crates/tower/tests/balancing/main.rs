@@ -4,5 +4,6 @@ mod changes;
 mod damping;
 mod harness;
 mod load;
+mod mirrors;
 mod retries;
 mod zones;

@@ -141,3 +141,77 @@ fn document(event: &Event, member: Option<MemberView>, at_ms: u64) -> Arc<str> {
     }
     document.to_string().into()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use headcount::Serving;
+    use headcount::testing::Cluster;
+    use serde_json::Value;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const NAMES: [&str; 6] = ["n0", "n1", "n2", "n3", "n4", "n5"];
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The last state of each member in these documents.
+    fn mirror(members: impl IntoIterator<Item = Value>) -> BTreeMap<String, [Value; 5]> {
+        let state = |it: &Value| {
+            ["status", "address", "tags", "zone", "serving"].map(|key| it[key].clone())
+        };
+        members
+            .into_iter()
+            .filter(Value::is_object)
+            .map(|it| (it["name"].to_string(), state(&it)))
+            .collect()
+    }
+
+    fn listed(node: &Node) -> Vec<Value> {
+        node.members().iter().map(|member| json!(member)).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_feed_reports_changes_made_during_cuts_and_stalls() {
+        for seed in 0..3 {
+            let mut cluster = Cluster::new(seed);
+            for name in NAMES {
+                cluster.add(name, |it| it).await;
+            }
+            cluster.agreement().await;
+            let follow = |node: &Node| {
+                let (recorder, changes) = watch::channel(Changes::default());
+                NodeEvents { node: node.clone(), failed_within: Duration::ZERO }.record(recorder);
+                (node.clone(), listed(node), changes)
+            };
+            let feeds: Vec<_> = cluster.nodes().map(follow).collect();
+            let compare = || {
+                for (node, snapshot, changes) in &feeds {
+                    let changes = changes.borrow();
+                    let members = (1..).map_while(|number| changes.get(number)).map(|change| {
+                        serde_json::from_str::<Value>(&change.json).unwrap()["member"].take()
+                    });
+                    let reported = mirror(snapshot.iter().cloned().chain(members));
+                    assert_eq!(reported, mirror(listed(node)), "seed {seed}, {}", node.name());
+                }
+            };
+            for (name, has_stall) in [("n1", false), ("n2", true), ("n3", false)] {
+                cluster.cut([name], NAMES);
+                if has_stall {
+                    cluster.freeze("n0").await;
+                }
+                cluster.node(name).set_serving(Serving::Draining).await.unwrap();
+                cluster.node(name).set_tag("port", "1").await.unwrap();
+                sleep(SECOND * 3).await;
+                cluster.heal();
+                cluster.thaw("n0");
+                sleep(SECOND * 10).await;
+                compare();
+            }
+            cluster.node("n4").leave(SECOND).await;
+            sleep(SECOND).await;
+            compare();
+        }
+    }
+}

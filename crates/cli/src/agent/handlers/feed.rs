@@ -54,8 +54,7 @@ pub(super) trait Source: Send + 'static {
 
 impl<C> Default for Feed<C> {
     fn default() -> Feed<C> {
-        let changes = Changes { since_ms: unix_ms(), first: 1, kept: VecDeque::new() };
-        let (recorder, changes) = watch::channel(changes);
+        let (recorder, changes) = watch::channel(Changes::default());
         Feed { recording: Once::new(), recorder, changes }
     }
 }
@@ -90,13 +89,19 @@ impl<C: Send + Sync + 'static> Feed<C> {
     }
 }
 
+impl<C> Default for Changes<C> {
+    fn default() -> Changes<C> {
+        Changes { since_ms: unix_ms(), first: 1, kept: VecDeque::new() }
+    }
+}
+
 impl<C> Changes<C> {
     /// Number of the next change.
     fn end(&self) -> u64 {
         self.first + self.kept.len() as u64
     }
 
-    fn get(&self, number: u64) -> Option<&C> {
+    pub(super) fn get(&self, number: u64) -> Option<&C> {
         self.kept.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod link_history;
 pub(crate) mod metric_rules;
+pub(crate) mod mirrors;
 pub(crate) mod occupancy;
 pub(crate) mod pools;
 pub(crate) mod quorum;
@@ -47,6 +48,7 @@ use idle::Idle;
 use incarnations::Incarnations;
 use keys::Keys;
 use leaders::Leaders;
+use mirrors::Mirrors;
 use occupancy::Occupancy;
 use pools::Pools;
 use quorum::Quorums;
@@ -121,6 +123,8 @@ pub(crate) struct Checkers {
     pub(crate) statuses: StatusRules,
     pub(crate) keys: Keys,
     pub(crate) leaders: Leaders,
+    /// Only in small clusters.
+    pub(crate) mirrors: Option<Mirrors>,
     /// Only if the scenario asserts a majority.
     pub(crate) quorums: Option<Quorums>,
     /// Only if the scenario asks for it, and the promises apply.
@@ -158,6 +162,7 @@ impl Checkers {
             statuses: StatusRules::default(),
             keys: Keys::default(),
             leaders: Leaders::new(scenario),
+            mirrors: Mirrors::new(scenario.nodes, config.period),
             quorums: Quorums::new(&config),
             completeness: checks_guarantees
                 .then(|| Completeness::new(&config, scenario.network.loss)),
@@ -226,6 +231,7 @@ impl Checkers {
         metrics.insert("early_warnings".to_owned(), self.early_warnings as f64);
         checks.extend(self.corruption.finish(metrics));
         checks.push(self.announcements.finish(metrics));
+        checks.extend(self.mirrors.as_ref().map(Mirrors::finish));
         checks.push(self.versions.finish());
         checks.push(self.incarnations.finish());
         checks.push(self.occupancy.finish(metrics));

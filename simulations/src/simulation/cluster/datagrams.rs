@@ -80,6 +80,9 @@ impl Simulation {
                 let (truth, table) = (&self.world.ground_truth, running.engine.table());
                 self.world.recorder.attributes_seen(truth, &observed, table);
                 self.record_event(observed);
+                if let Some(mirrors) = &mut self.world.checkers.mirrors {
+                    mirrors.observe(node, &event);
+                }
                 if matches!(&event, Event::Failed(member) if member.is_proven_dead()) {
                     self.world.checkers.false_failures.proven(&self.world.ground_truth, &observed);
                 }

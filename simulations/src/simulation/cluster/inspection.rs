@@ -26,7 +26,10 @@ impl Simulation {
         else {
             return;
         };
-        let Checkers { occupancy, incarnations, .. } = &mut self.world.checkers;
+        let Checkers { occupancy, incarnations, mirrors, .. } = &mut self.world.checkers;
+        if let Some(mirrors) = mirrors {
+            mirrors.inspect(self.world.now, index, &running.engine);
+        }
         if self.world.now >= running.inspection {
             running.inspection = self.world.now + self.world.config.period;
             occupancy.sampled(self.world.now, index, &running.engine.occupancy());

@@ -48,6 +48,8 @@ impl Simulation {
 
     pub(crate) fn add_phantoms(&mut self, node: usize, phantoms: &[Update]) {
         self.hooks.phantoms = true;
+        // No event reports a phantom.
+        self.world.checkers.mirrors = None;
         if let Some(running) = self.world.nodes[node].running.as_mut() {
             running.engine.bootstrap_with(running.clock.local(self.world.now), phantoms);
         }

@@ -153,6 +153,9 @@ impl Simulation {
             if self.keeps_addresses {
                 node.kept = live_addresses(&running.engine);
             }
+            if let Some(mirrors) = &mut self.world.checkers.mirrors {
+                mirrors.process_ends(self.world.now, index, &running.engine);
+            }
             self.counters.add(running.engine.stats());
             self.world.trace.add(b'x', self.world.now, index as u64, running.process as u64, &[]);
             let ending =

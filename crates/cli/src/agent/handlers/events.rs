@@ -196,17 +196,18 @@ mod tests {
                     assert_eq!(reported, mirror(listed(node)), "seed {seed}, {}", node.name());
                 }
             };
-            for (name, has_stall) in [("n1", false), ("n2", true), ("n3", false)] {
+            for name in &NAMES[1..] {
                 cluster.cut([name], NAMES);
-                if has_stall {
+                if *name == "n5" {
                     cluster.freeze("n0").await;
                 }
+                sleep(SECOND * 3 / 2).await;
                 cluster.node(name).set_serving(Serving::Draining).await.unwrap();
                 cluster.node(name).set_tag("port", "1").await.unwrap();
-                sleep(SECOND * 3).await;
+                sleep(SECOND * 3 / 2).await;
                 cluster.heal();
                 cluster.thaw("n0");
-                sleep(SECOND * 10).await;
+                sleep(SECOND * 6).await;
                 compare();
             }
             cluster.node("n4").leave(SECOND).await;

@@ -98,6 +98,7 @@ struct LaneState {
     is_stuck: bool,
     times: AnswerTimes,
     backlog: Backlog,
+    refusals: u64,
     /// For each [`Stage`].
     progress: [Progress; 2],
 }
@@ -225,6 +226,15 @@ impl Slot {
             true => lane.times.least(needs_connection),
             false => Duration::ZERO,
         })
+    }
+
+    pub(crate) fn record_refusal(&self) {
+        self.with_lane(|lane| lane.refusals += 1);
+    }
+
+    /// How many requests of this lane the member has refused for lack of room.
+    pub(crate) fn refusals(&self) -> u64 {
+        self.with_lane(|lane| lane.refusals)
     }
 
     /// Whether a request of this age would probably be lost.

@@ -211,7 +211,8 @@ impl Requester {
                 Reply::Refused(Refusal::Banned) => {
                     return Err(CallError::not_delivered(name, "this node is banned"));
                 }
-                Reply::Refused(_) | Reply::NotSent => {}
+                Reply::Refused(_) => slot.record_refusal(),
+                Reply::NotSent => {}
                 Reply::NotOpened(end) => {
                     return Err(CallError::not_delivered(name, &request::describe(end)));
                 }
@@ -302,12 +303,16 @@ impl Pending<'_> {
         }
     }
 
-    /// Waits until a refused request may be sent again. While it is stale, it leaves the member's room to other requests.
+    /// Waits until a refused request may be sent again. A stale request gives up its turns for as long as the member
+    /// keeps refusing other requests, which have a better chance.
     async fn wait_to_repeat(&mut self, slot: &Slot) -> Result<(), CallError> {
+        let mut refusals_at_last_turn = None;
         loop {
             self.wait_for_room(self.requester.retry_turn(slot)).await?;
             self.check_time_left(slot, false)?;
-            if !slot.is_stale(self.elapsed()) {
+            let refusals = slot.refusals();
+            let is_contended = refusals_at_last_turn.replace(refusals) != Some(refusals);
+            if !is_contended || !slot.is_stale(self.elapsed()) {
                 return Ok(());
             }
         }

@@ -147,6 +147,10 @@ impl Engine {
             ChangeKind::DeadUpdated if id == self.shared.own.id => self.report_own_record(),
             ChangeKind::DeadUpdated => match (has_left(status), has_left(record.claim.status())) {
                 (false, true) => self.report(id, Event::Left),
+                // Peers remember an old leave as closed, so that status is no evidence of a failure.
+                (true, false) if record.claim.status() == Status::Closed => {
+                    self.report(id, Event::Left)
+                }
                 (true, false) => self.report(id, Event::Failed),
                 _ => {}
             },

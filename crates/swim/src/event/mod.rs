@@ -36,7 +36,8 @@ pub enum Event {
     Updated(Member),
     /// A member is suspected. It can still refute the suspicion.
     Suspected(Member),
-    /// A suspected member has refuted the suspicion, and is alive.
+    /// A suspected member is listed as alive again. It has refuted the suspicion, or this node has stopped verifying
+    /// a report of its failure.
     Refuted(Member),
     /// A member was declared failed.
     Failed(Member),

@@ -27,7 +27,7 @@ impl Event {
                 write!(f, "{name} lists itself as {}", member.status())
             }
             Event::Updated(_) => {
-                write!(f, "{name} changed its address, tags, zone or serving state")
+                write!(f, "{name} changed its status, address, tags, zone or serving state")
             }
             Event::Suspected(_) => write!(f, "{name} is suspect{}", Cause(member)),
             Event::Refuted(_) => write!(f, "{name} refuted the suspicion"),

@@ -24,7 +24,7 @@ pub(super) const LEGEND: &str =
     "~ few samples: under 5 failures or recoveries, or under an hour of observation";
 
 pub(super) const TITLES: [&str; 8] =
-    ["name", "now", "failures", "restarts", "longest outage", "availability", "MTBF", "MTTR"];
+    ["name", "now", "failures", "restarts", "max outage", "available", "MTBF", "MTTR"];
 
 /// Formats the headline, a table of the members, and the events of a requested member.
 pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
@@ -226,7 +226,7 @@ pub(super) mod tests {
         let means =
             "7 failures, 6 returns; mean times: 1 h 44 min between failures, 10 min to recover";
         assert_eq!(lines[1], means);
-        assert!(lines[5].ends_with("82.50 %       47 min 9 s  10 min"), "{lines:?}");
+        assert!(lines[5].ends_with("82.50 %    47 min 9 s  10 min"), "{lines:?}");
         assert!(!lines.concat().contains(ROUGH), "{lines:?}");
     }
 

@@ -49,7 +49,7 @@ fn load_and_uptime_are_shown_for_the_node_and_its_peers() {
 
 #[test]
 fn an_agent_warns_while_its_detector_ignores_period_max() {
-    let agent = Agent::start("a", &["--period-max", "3s"]);
+    let agent = Agent::start("a", &["--period-max", "1s"]);
     assert!(problem(&agent, "setting_ignored").contains("--period-max has no effect"));
     assert_eq!(
         headcount(&["set", "--detector", "lifeguard", "--agent", &agent.http]).code,

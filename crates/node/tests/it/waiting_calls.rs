@@ -53,7 +53,7 @@ async fn offer(caller: &Node, per_second: u64, work_ms: usize, limits: &[Limit])
         calls.push(tokio::spawn(succeeds(caller.clone(), work_ms, *limit)));
     }
     for call in calls {
-        results.push(call.await.unwrap());
+        results.push(call.await.expect("the call does not panic"));
     }
     results
 }

@@ -36,17 +36,20 @@ impl Mirror {
     }
 
     fn replace<'a>(&self, members: impl IntoIterator<Item = &'a Member>) {
-        *self.shown.lock().unwrap() = self.describe_all(members);
+        *self.shown.lock().expect("no reader has panicked") = self.describe_all(members);
     }
 
     fn set(&self, name: &Name, text: Option<String>) {
-        let mut shown = self.shown.lock().unwrap();
+        let mut shown = self.shown.lock().expect("no reader has panicked");
         shown.remove(name);
         shown.extend(text.map(|text| (name.clone(), text)));
     }
 
     fn difference(&self) -> Option<String> {
-        let (listed, shown) = (self.describe_all(&self.node.members()), self.shown.lock().unwrap());
+        let (listed, shown) = (
+            self.describe_all(&self.node.members()),
+            self.shown.lock().expect("no reader has panicked"),
+        );
         (listed != *shown)
             .then(|| format!("{} at {}: {shown:?}, not {listed:?}", self.reader, self.node.name()))
     }
@@ -80,9 +83,11 @@ fn follow(node: &Node) -> Vec<Mirror> {
         while let Some(event) = events.next().await {
             match (&event, event.member()) {
                 (Event::Snapshot(members), _) => mirror.replace(members),
-                (Event::Forgotten(id), _) => {
-                    mirror.shown.lock().unwrap().retain(|name, _| name.id() != *id)
-                }
+                (Event::Forgotten(id), _) => mirror
+                    .shown
+                    .lock()
+                    .expect("no reader has panicked")
+                    .retain(|name, _| name.id() != *id),
                 (_, Some(member)) => mirror.set(member.name(), everything(member)),
                 _ => {}
             }
@@ -154,7 +159,7 @@ async fn compare_for(seconds: u64, mirrors: &[Mirror]) {
 #[tokio::test(start_paused = true)]
 async fn readers_learn_of_changes_made_during_cuts_and_stalls() {
     for seed in 0..if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 100 } else { 3 } {
-        println!("seed {seed}");
+        eprintln!("seed {seed}");
         let (mut cluster, mirrors) = start(seed).await;
         for (round, seconds) in [2, 2, 3, 8, 2, 3].into_iter().enumerate() {
             let (changing, stalled) = (NAMES[round], NAMES[(round + 1 + seed as usize % 5) % 6]);

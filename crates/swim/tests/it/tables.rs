@@ -172,14 +172,17 @@ fn a_change_starts_a_round_in_place_of_a_burst_while_the_budget_lasts() {
 
 #[test]
 fn a_round_begins_with_a_crash_and_its_proof() {
-    let (mut watcher, now) = (engine(0, 1..100), Time::ZERO);
+    // A refused port proves a crash only to a node that has reached the port before.
+    let mut net = cluster(6, 6, &config());
+    let (now, watcher) = (net.now, net.engine(0));
     watcher.enable_wills(will(0));
     let stream = watcher.will_received(now, will(1)).expect("it is taken");
     watcher.will_stream_ended(now, stream, true);
     watcher.knock_refused(now, stream);
-    let first = poll_rounds(&mut watcher, now).remove(0);
-    let mut peer = engine(node_at(first.to), 0..100);
-    peer.receive(now, identity(0).address, &first.bytes);
+    let first = poll_rounds(watcher, now).remove(0);
+    assert_eq!(members_in(&[decode(&first)])[0], id(1));
+    let peer = net.engine(2);
+    peer.receive(now, net::address(0), &first.bytes);
     assert!(peer.member(id(1)).expect("known").is_proven_dead());
 }
 

@@ -51,10 +51,8 @@ fn load_and_uptime_are_shown_for_the_node_and_its_peers() {
 fn an_agent_warns_while_its_detector_ignores_period_max() {
     let agent = Agent::start("a", &["--period-max", "1s"]);
     assert!(problem(&agent, "setting_ignored").contains("--period-max has no effect"));
-    assert_eq!(
-        headcount(&["set", "--detector", "lifeguard", "--agent", &agent.http]).code,
-        Some(0)
-    );
+    let set = ["set", "--detector", "lifeguard", "--detection-time", "1s", "--agent", &agent.http];
+    assert_eq!(headcount(&set).code, Some(0));
     eventually("it is solved", || {
         !agent.view()["problems"].to_string().contains("setting_ignored")
     });

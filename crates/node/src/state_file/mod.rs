@@ -120,6 +120,9 @@ impl Saved {
         if self.is_of_cluster {
             engine.restore_ended_lives(now, self.ended());
         }
+        if self.generation > 0 && !self.inherited {
+            engine.restore_own_name();
+        }
         let now_ms = engine.table().unix_millis(now);
         for peer in self.members.as_ref().unwrap_or(&self.known) {
             let Ok(name) = Name::new(&peer.name) else { continue };

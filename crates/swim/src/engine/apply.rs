@@ -222,22 +222,17 @@ impl Engine {
         if is_renewed {
             self.view.renewals.keep(id, since);
         }
-        match merged.outcome {
-            Outcome::Changed(Change { kind: ChangeKind::Restarted, .. }) => {
-                self.view.replacements.forget(id);
-            }
-            Outcome::Changed(Change {
-                kind: ChangeKind::Suspected | ChangeKind::Refuted, ..
-            }) => {
-                self.view.replacements.keep_arrival(id, since);
-            }
-            _ if is_renewed => self.view.replacements.keep_arrival(id, since),
-            _ => {}
+        if matches!(merged.outcome, Outcome::Changed(_) | Outcome::Own(_)) {
+            let has_past = self.facts.members.claim(id).is_some();
+            self.view.replacements.keep_arrival(id, since, has_past);
         }
-        if merged.attributes_changed
+        if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))
             && self.shared.table.peer_address(id).is_some_and(|to| to != address)
         {
-            self.detect(now, |detector, _| detector.member_moved(id));
+            self.view.replacements.rule_out(id);
+            if merged.attributes_changed {
+                self.detect(now, |detector, _| detector.member_moved(id));
+            }
         }
     }
 

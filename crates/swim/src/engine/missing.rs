@@ -55,7 +55,19 @@ impl Engine {
         if attributes.check().is_ok() {
             let attributes = Some(Arc::new(attributes.with_digest()));
             self.facts.doubts.recalled.push(Update { attributes, age, ..Update::claim(claim) });
+            self.view.replacements.restore(claim.id, age.is_zero());
         }
+    }
+
+    /// This node had the same name in an earlier run, so it replaces no missing member. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_own_name(&mut self) {
+        self.view.replacements.rule_out(self.shared.own.id);
+    }
+
+    pub(super) fn update_replacements(&mut self, now: Time) {
+        let fact_of = |id| self.facts.members.get(now, id);
+        self.view.replacements.update(&self.shared, &self.view.strangers, &fact_of, now);
     }
 
     /// Whether the members of [`Engine::restore_member`] still have time to appear.
@@ -180,6 +192,7 @@ impl Engine {
             && self.keep_claim(now, update)
         {
             self.facts.changes += 1;
+            self.view.replacements.recheck(update.claim.id);
             self.follow_member_fact(now, update.claim.id);
         }
     }

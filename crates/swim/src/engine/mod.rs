@@ -308,7 +308,7 @@ impl Engine {
         self.view.set_timers(&mut self.shared.timers);
         self.wills.set_timers(&mut self.shared.timers);
         self.shared.session_count.update(&self.shared.table, &self.shared.lost);
-        self.view.replacements.update(&self.shared, &self.view.strangers, now);
+        self.update_replacements(now);
         self.leases.follow_members(&mut self.shared.at(now));
         let quorum = self.quorum(now);
         if self.leases.has_changed(&quorum, now) {

@@ -60,7 +60,7 @@ impl Engine {
 
     pub(super) fn report_health(&mut self, now: Time) {
         let usual_strain = self.detector.usual_strain(now, self.shared.config.detection_time);
-        self.view.replacements.update(&self.shared, &self.view.strangers, now);
+        self.update_replacements(now);
         let current = self.current_health_level(now);
         if let Some(from) = self.view.health.follow(&self.shared, now, current, usual_strain) {
             self.events.push_back(Event::HealthChanged { from, health: self.cluster_health() });

@@ -73,6 +73,7 @@ impl Engine {
 
     fn member_forgotten(&mut self, now: Time, id: MemberId) {
         self.view.accusations.drop_member(id);
+        self.view.replacements.record_dropped(id);
         self.detect(now, |detector, cx| detector.follow_report(cx, id));
         self.events.push_back(Event::Forgotten(id));
     }

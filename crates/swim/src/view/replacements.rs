@@ -1,7 +1,7 @@
 //! Finds the missing members whose places live members have taken. They do not lower the health level.
 //!
-//! A successor has the address, the zone and the tag keys of a missing member, and appeared after that member was last
-//! heard.
+//! A successor has the address, the zone and the tag keys of a missing member, and its name first appeared after that
+//! member was last heard. If this node does not know one of these times, the member is not replaced.
 //!
 //! An index of all live members by address would cost memory for each member. So a change is only tested, in O(log n),
 //! for whether it can affect a replacement. If it can, one search covers it together with the changes that follow.
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::{AttributesVersion, Evidence, MemberId, Record, Status, Time};
+use headcount_state::{AttributesVersion, Evidence, MemberId, Record, Status, Time, Update};
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
@@ -26,6 +26,12 @@ const SEARCH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
 /// Of the live members that claim one address, at most this many can be successors: those that appeared last.
 const OCCUPANTS_MAX: usize = 8;
 
+/// The arrival of a name that is older than this node can tell. Such a member replaces nobody.
+const LONG_AGO: Time = Time::ZERO;
+
+/// Looks up the last failure, leave or return of a name.
+type FactOf<'a> = &'a dyn Fn(MemberId) -> Option<Update>;
+
 /// The replaced members, and what tells whether a change affects them.
 #[derive(Debug, Default)]
 pub(crate) struct Replacements {
@@ -36,11 +42,10 @@ pub(crate) struct Replacements {
     vacated: BTreeSet<u64>,
     /// Whether the last search found a live member at one of these addresses.
     has_occupants: bool,
-    /// When a live member appeared, if a suspicion or a refutation has overwritten that time in its record.
+    /// When a name first appeared, if its record has a later time. An entry lasts as long as the record.
     appeared: BTreeMap<MemberId, Time>,
-    /// The missing members that are known only from a state file, this node's or a peer's. A record's failure may lack
-    /// an accuser too, because a member in rejoin back-off reports its own failure.
-    restored: BTreeSet<MemberId>,
+    /// The names in this node's state file that have had no record yet, and whether the file lists each as live.
+    restored: BTreeMap<MemberId, bool>,
     /// No live member appeared after this time.
     latest_arrival: Time,
     own_attributes: Option<AttributesVersion>,
@@ -72,20 +77,41 @@ impl Replacements {
         self.changes
     }
 
-    /// A member that has been live since then has a new claim.
-    pub(crate) fn keep_arrival(&mut self, id: MemberId, since: Time) {
-        self.appeared.entry(id).or_insert(since);
+    /// A new claim overwrites the time `since` in a member's record. `has_past`: the name left or failed before.
+    pub(crate) fn keep_arrival(&mut self, id: MemberId, since: Time, has_past: bool) {
+        self.appeared.entry(id).or_insert(if has_past { LONG_AGO } else { since });
+    }
+
+    /// A member has had a place of its own, at another address or in an earlier run, so it replaces nobody.
+    pub(crate) fn rule_out(&mut self, id: MemberId) {
+        self.appeared.insert(id, LONG_AGO);
+    }
+
+    /// This node's state file lists a member.
+    pub(crate) fn restore(&mut self, id: MemberId, was_live: bool) {
+        self.restored.insert(id, was_live);
+    }
+
+    pub(crate) fn record_dropped(&mut self, id: MemberId) {
+        self.appeared.remove(&id);
+    }
+
+    /// There is news about a member, which may end its replacements.
+    pub(crate) fn recheck(&mut self, id: MemberId) {
+        if self.successors.contains(&id) {
+            self.search_due = Some(Time::ZERO);
+        }
     }
 
     /// The claim or the attributes of a member have changed.
     pub(crate) fn record_changed(&mut self, config: &Config, record: Record<'_>) {
         let id = record.id();
-        if self.successors.contains(&id) {
-            self.search_due = Some(Time::ZERO);
+        self.recheck(id);
+        if self.restored.remove(&id).is_some() {
+            self.rule_out(id);
         }
-        self.restored.remove(&id);
         if record.is_live() {
-            self.latest_arrival = self.latest_arrival.max(self.arrival(&record));
+            self.latest_arrival = self.latest_arrival.max(self.arrival(&record, &|_| None));
             if self.vacated.contains(&address_key(&record.attributes.address)) {
                 self.search_due = Some(Time::ZERO);
             }
@@ -97,9 +123,7 @@ impl Replacements {
 
     /// A peer or a state file has reported a missing member.
     pub(crate) fn failure_reported(&mut self, config: &Config, member: &Member) {
-        let heard = last_heard_of(config, member);
-        self.restored.extend(heard.is_none().then_some(member.id()));
-        self.vacate(member.id(), member.address(), heard);
+        self.vacate(member.id(), member.address(), last_heard_of(config, member));
     }
 
     fn vacate(&mut self, id: MemberId, address: SocketAddr, last_heard: Option<Time>) {
@@ -111,7 +135,13 @@ impl Replacements {
     }
 
     /// Follows the changes since the last call. Takes constant time if there are none.
-    pub(crate) fn update(&mut self, shared: &SharedState, strangers: &Strangers, now: Time) {
+    pub(crate) fn update(
+        &mut self,
+        shared: &SharedState,
+        strangers: &Strangers,
+        fact_of: FactOf<'_>,
+        now: Time,
+    ) {
         let SharedState { table, lost, config, .. } = shared;
         // This node's own record changes without a merge.
         let own_attributes = Some(table.own_attributes().version);
@@ -131,7 +161,7 @@ impl Replacements {
         let has_changed = self.missing.replace(lost.len()) != Some(lost.len());
         let has_obsolete_keys = self.vacated.len() > lost.len() * 2;
         let work = if self.search_due.is_some_and(|due| due <= now) || has_obsolete_keys {
-            self.search(shared, strangers, now)
+            self.search(shared, strangers, fact_of, now)
         } else if has_changed {
             let before = self.count();
             self.successor_of.retain(|id, _| lost.lost_at(*id).is_some());
@@ -145,7 +175,13 @@ impl Replacements {
     }
 
     /// Finds all replacements. Returns the number of members that it has visited.
-    fn search(&mut self, shared: &SharedState, strangers: &Strangers, now: Time) -> usize {
+    fn search(
+        &mut self,
+        shared: &SharedState,
+        strangers: &Strangers,
+        fact_of: FactOf<'_>,
+        now: Time,
+    ) -> usize {
         let SharedState { table, lost, config, .. } = shared;
         let address = |id: MemberId| {
             let kept = lost.kept(id).map(Member::address);
@@ -153,7 +189,6 @@ impl Replacements {
         };
         let missing: Vec<_> = lost.after(None).filter_map(|id| Some((id, address(id)?))).collect();
         self.vacated = missing.iter().map(|(_, address)| address_key(address)).collect();
-        self.restored.retain(|id| lost.lost_at(*id).is_some());
         let mut occupants: BTreeMap<SocketAddr, Vec<Record<'_>>> = BTreeMap::new();
         let mut visited = missing.len();
         if !missing.is_empty() {
@@ -166,7 +201,7 @@ impl Replacements {
         }
         // Otherwise each missing member at a crowded address would be compared with each live one.
         for crowd in occupants.values_mut().filter(|it| it.len() > OCCUPANTS_MAX) {
-            crowd.sort_by_key(|record| Reverse(self.arrival(record)));
+            crowd.sort_by_key(|record| Reverse(self.arrival(record, fact_of)));
             crowd.truncate(OCCUPANTS_MAX);
         }
 
@@ -178,7 +213,14 @@ impl Replacements {
             let successor = occupants.and_then(|occupants| {
                 let recorded = || Some(Member::new(table.get(id)?, Observed::default()));
                 let member = lost.kept(id).cloned().or_else(recorded)?;
-                occupants.iter().find(|it| self.replaces(config, it, &member)).map(Record::id)
+                // When a peer's graveyard closes a failure, the record loses its time and its accuser.
+                let fact = fact_of(id)
+                    .filter(|it| it.claim.life() == member.life() && member.accuser().is_none());
+                let member = fact.and_then(|it| Member::reported(&it, now)).unwrap_or(member);
+                occupants
+                    .iter()
+                    .find(|it| self.replaces(config, it, &member, fact_of))
+                    .map(Record::id)
             });
             let successor = successor.or_else(|| self.restarting_successor(shared, id, now));
             found.extend(successor.map(|successor| (id, successor)));
@@ -204,18 +246,26 @@ impl Replacements {
     }
 
     /// Whether a live member at the address of a missing one is its successor.
-    fn replaces(&self, config: &Config, live: &Record<'_>, missing: &Member) -> bool {
-        let was_recorded = !self.restored.contains(&missing.id());
-        let last_heard = last_heard_of(config, missing)
-            .or_else(|| was_recorded.then(|| missing.since() - config.detection_time * 2));
-        let has_unknown_tags = last_heard.is_none() && missing.tags().is_empty();
-        live.attributes.zone == missing.zone()
-            && (has_unknown_tags || live.attributes.tags.keys().eq(missing.tags().keys()))
-            && last_heard < Some(self.arrival(live))
+    fn replaces(
+        &self,
+        config: &Config,
+        live: &Record<'_>,
+        missing: &Member,
+        fact_of: FactOf<'_>,
+    ) -> bool {
+        let arrival = self.arrival(live, fact_of);
+        let is_match = match last_heard_of(config, missing) {
+            Some(heard) => heard < arrival && live.attributes.tags.keys().eq(missing.tags().keys()),
+            // A state file has no tags. If it lists the member as live, it also has all names that were live beside it.
+            None => self.restored.get(&missing.id()) == Some(&true) && arrival != LONG_AGO,
+        };
+        is_match && live.attributes.zone == missing.zone()
     }
 
-    fn arrival(&self, live: &Record<'_>) -> Time {
-        self.appeared.get(&live.id()).copied().unwrap_or(live.since)
+    /// When the name of a live member first appeared.
+    fn arrival(&self, live: &Record<'_>, fact_of: FactOf<'_>) -> Time {
+        let kept = self.appeared.get(&live.id()).copied();
+        kept.unwrap_or_else(|| if fact_of(live.id()).is_some() { LONG_AGO } else { live.since })
     }
 }
 
@@ -238,10 +288,7 @@ fn last_heard(
 
 impl LifeCycle for Replacements {
     fn forget(&mut self, id: MemberId) {
-        self.appeared.remove(&id);
-        if self.successors.contains(&id) {
-            self.search_due = Some(Time::ZERO);
-        }
+        self.recheck(id);
     }
 
     fn measure(&self, size: &mut Size) {
@@ -257,7 +304,7 @@ impl LifeCycle for Replacements {
 mod tests {
     use std::sync::Arc;
 
-    use headcount_state::{Trust, Update};
+    use headcount_state::Trust;
 
     use super::*;
     use crate::shared::fixture::{self, START, attributes, claim, id};
@@ -286,14 +333,14 @@ mod tests {
         let record = shared.table.get(id(place)).expect("it was merged");
         replacements.record_changed(&shared.config, record);
         let is_due = replacements.search_due.is_some();
-        replacements.update(shared, &Strangers::default(), now);
+        replacements.update(shared, &Strangers::default(), &|_| None, now);
         is_due && replacements.search_due.is_none()
     }
 
     /// A cluster in which the members 1 to 50 have failed, without a search.
     fn after_failures() -> (SharedState, Replacements) {
         let mut state = (fixture::shared_state(MEMBERS), Replacements::default());
-        state.1.update(&state.0, &Strangers::default(), START);
+        state.1.update(&state.0, &Strangers::default(), &|_| None, START);
         for place in 1..=50 {
             assert!(!apply(&mut state, LATER, (place, place), Status::Failed));
         }
@@ -318,7 +365,7 @@ mod tests {
             apply(&mut state, LATER, (place, 9), Status::Failed);
         }
         apply(&mut state, LATER, (crowd.end, 9), Status::Alive);
-        let visited = state.1.search(&state.0, &Strangers::default(), LATER);
+        let visited = state.1.search(&state.0, &Strangers::default(), &|_| None, LATER);
         assert!(visited <= MEMBERS * (OCCUPANTS_MAX + 2), "{visited}");
         assert_eq!(state.1.count(), MEMBERS);
         assert_eq!(state.1.successor_of(id(crowd.start)), Some(id(crowd.end)));
@@ -326,16 +373,22 @@ mod tests {
 
     #[test]
     fn an_older_member_does_not_replace_one_that_has_reported_its_own_failure() {
-        let mut state = (fixture::shared_state(2), Replacements::default());
-        apply(&mut state, START, (9, 9), Status::Alive);
-        apply(&mut state, LATER, (10, 9), Status::Alive);
-        let (shared, replacements) = &mut state;
-        shared.table.merge(LATER, &Update::claim(claim(10, Status::Failed)), Trust::Accept);
-        let record = shared.table.get(id(10)).expect("it was merged");
-        replacements.record_changed(&shared.config, record);
-        shared.lost.inherit(Member::new(record, Observed::default()));
-        replacements.search(shared, &Strangers::default(), LATER);
-        assert_eq!(replacements.count(), 0);
+        for is_from_peer in [false, true] {
+            let mut state = (fixture::shared_state(2), Replacements::default());
+            apply(&mut state, START, (9, 9), Status::Alive);
+            apply(&mut state, LATER, (10, 9), Status::Alive);
+            let (shared, replacements) = &mut state;
+            shared.table.merge(LATER, &Update::claim(claim(10, Status::Failed)), Trust::Accept);
+            let record = shared.table.get(id(10)).expect("it was merged");
+            let member = Member::new(record, Observed::default());
+            match is_from_peer {
+                true => replacements.failure_reported(&shared.config, &member),
+                false => replacements.record_changed(&shared.config, record),
+            }
+            shared.lost.inherit(member);
+            replacements.search(shared, &Strangers::default(), &|_| None, LATER);
+            assert_eq!(replacements.count(), 0, "{is_from_peer}");
+        }
     }
 
     #[test]
@@ -344,7 +397,7 @@ mod tests {
         let searches =
             (1..=50).filter(|at| apply(&mut state, LATER, (MEMBERS + at, *at), Status::Alive));
         assert_eq!(searches.count(), 1);
-        state.1.update(&state.0, &Strangers::default(), LATER + Duration::from_secs(1));
+        state.1.update(&state.0, &Strangers::default(), &|_| None, LATER + Duration::from_secs(1));
         assert_eq!(state.1.count(), 50);
     }
 }

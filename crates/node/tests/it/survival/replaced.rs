@@ -170,5 +170,74 @@ async fn a_member_from_a_state_file_matches_any_tags() {
     sleep(SETTLE).await;
     let a = start(&network, 1, "a", with_file).await;
     sleep(SETTLE * 2).await;
-    assert_eq!([&a, &new].map(health), [(HealthLevel::Healthy, 1, 1); 2]);
+    assert_eq!(health(&a), (HealthLevel::Healthy, 1, 1));
+    assert_eq!(successors(&new).len(), 0, "only the file shows which names are new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_restarts_at_the_address_of_a_failed_one_replaces_nobody() {
+    for (leaves, downtime) in [(true, SECOND), (true, SETTLE * 3), (false, SETTLE)] {
+        let network = Network::new(0);
+        let [a, b, old] = three(&network, |it| it).await;
+        let _witness = start(&network, 5, "witness", |it| it).await;
+        old.shutdown().await;
+        sleep(SETTLE).await;
+        if leaves {
+            b.leave(LEAVE).await;
+        }
+        b.shutdown().await;
+        sleep(downtime).await;
+        let b = start(&network, 3, "b", |it| it).await;
+        let late = start(&network, 4, "late", |it| it).await;
+        sleep(SETTLE).await;
+        let expected = [(HealthLevel::Degraded, 1, 0); 3];
+        assert_eq!([&a, &b, &late].map(health), expected, "{leaves} {downtime:?}");
+    }
+}
+
+/// The times alone would allow the replacement.
+#[tokio::test(start_paused = true)]
+async fn a_young_member_from_another_address_replaces_nobody() {
+    let network = Network::new(0);
+    let [a, _b, old] = three(&network, |it| it).await;
+    let young = start(&network, 4, "young", |it| it).await;
+    sleep(SECOND).await;
+    old.shutdown().await;
+    young.shutdown().await;
+    let _young = start(&network, 3, "young", |it| it).await;
+    sleep(SETTLE).await;
+    assert_eq!(health(&a), (HealthLevel::Degraded, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_restarts_stays_the_successor() {
+    let network = Network::new(0);
+    let [a, _b, old] = three(&network, |it| it).await;
+    old.shutdown().await;
+    let new = start(&network, 3, "new", |it| it).await;
+    sleep(SETTLE).await;
+    new.leave(LEAVE).await;
+    let _new = start(&network, 3, "new", |it| it).await;
+    sleep(SETTLE).await;
+    assert_eq!(health(&a), (HealthLevel::Healthy, 1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_return_on_shifted_addresses_after_a_power_cut_replace_nobody() {
+    let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
+    let run = async |names: &[&str]| {
+        let mut nodes = Vec::new();
+        for (host, name) in (1..).zip(names) {
+            let file = folder.path().join(name);
+            nodes.push(start(&network, host, name, |it| it.state_file(file)).await);
+        }
+        sleep(SETTLE * 2).await;
+        nodes
+    };
+    for node in run(&["a", "b", "c", "d", "e"]).await {
+        node.shutdown().await;
+    }
+    for node in &run(&["a", "d", "e", "new"]).await {
+        assert_eq!(health(node), (HealthLevel::Critical, 2, 0), "{}", node.name());
+    }
 }

@@ -234,3 +234,106 @@ fn the_only_seed_starts_the_cluster_when_its_address_appears() {
         eventually("it is ready", || request(&agent.api(), "GET", "/readyz", "").0 == 200);
     });
 }
+
+#[test]
+fn a_subnet_prefers_the_hosts_own_address() {
+    check("a_subnet_prefers_the_hosts_own_address", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        host.shell(
+            "ip address add 10.99.0.100/32 dev lo; add() { ip address add dev eth0 nodad \"$@\"; }
+             add fd01::100/64 preferred_lft 0; add fd01::3/64; add fd01::101/128 preferred_lft 0
+             add fd02::3/64; add fd02::100/64
+             cd /proc/sys/net/ipv6/conf/eth0; echo 0 >accept_dad; echo 2 >use_tempaddr
+             add fd03::3/64 mngtmpaddr; ip address show temporary | grep fd03",
+        );
+        for (choice, address) in [
+            ("10.99.0.0/24", "10.99.0.3:7946"),
+            ("10.99.0.96/27", "10.99.0.100:7946"),
+            ("fd01::/64", "[fd01::3]:7946"),
+            ("fd01::101/128", "[fd01::101]:7946"),
+            ("fd02::/64", "[fd02::3]:7946"),
+            ("fd03::/64", "[fd03::3]:7946"),
+        ] {
+            let mut command = host.command(program());
+            command.args(["agent", "--plain", "--socket", "off", "--advertise", choice]);
+            assert_eq!(Agent::spawn("c", command).gossip, address, "{choice}");
+        }
+    });
+}
+
+#[test]
+fn an_agent_leaves_a_shared_address_when_its_own_appears() {
+    check("an_agent_leaves_a_shared_address_when_its_own_appears", |net| {
+        let site = Site::new(net, &[]);
+        site.hosts.iter().for_each(|host| host.shell("ip address add 10.99.0.100/32 dev lo"));
+        site.address("delete", OLD);
+        let agent = site.start_third(&["--advertise", "10.99.0.0/24"]);
+        assert_eq!(agent.gossip, "10.99.0.100:7946");
+        site.address("add", OLD);
+        site.await_member("c", OLD);
+    });
+}
+
+#[test]
+fn a_lost_ipv6_address_is_noticed_although_any_address_can_be_bound() {
+    check("a_lost_ipv6_address_is_noticed_although_any_address_can_be_bound", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        host.shell(
+            "echo 1 >/proc/sys/net/ipv6/ip_nonlocal_bind
+             for ip in fd00::3 fd00::100; do ip address add $ip/64 dev eth0 nodad; done",
+        );
+        let sockets = tempfile::tempdir().expect("a directory");
+        let agent = start(&host, "c", &sockets, &["--advertise", "fd00::100/120"]);
+        host.shell("ip address delete fd00::100/64 dev eth0");
+        eventually("it says so", || reports(&agent, "address_lost"));
+        host.shell("ip address add fd00::101/64 dev eth0 nodad");
+        eventually("it moves", || agent.get("/v1/members/c")["address"] == "[fd00::101]:7946");
+    });
+}
+
+#[test]
+fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
+    check("agents_move_to_the_network_of_a_seed_name_that_resolves_late", |net| {
+        let hosts = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2"), ("three", OLD)]);
+        let folder = tempfile::tempdir().expect("a directory");
+        let names = folder.path().join("hosts");
+        std::fs::write(&names, "").expect("written");
+        let agents = [0, 1, 2].map(|at| {
+            // Each host's default route leads into a private network with the same subnet, as in Docker Swarm.
+            hosts[at].shell(&format!(
+                "ip link add side type veth peer name far; ip link set side up; ip link set far up
+                 ip address add 172.18.0.1{at}/16 dev side; ip route replace default via 172.18.0.1
+                 echo 'hosts: files' >/run/nsswitch; mount --bind /run/nsswitch /etc/nsswitch.conf
+                 mount --bind {} /etc/hosts",
+                names.display()
+            ));
+            let (name, mut command) = (format!("n{at}"), hosts[at].command(program()));
+            command.args(["agent", "--plain", "--name", &name, "--period", "200ms"]);
+            command.args(["--seed", "tasks.test", "--http", "off"]).env("RESOLV_MULTI", "on");
+            command.arg("--socket").arg(folder.path().join(&name));
+            Agent::spawn(&name, command)
+        });
+        assert!(agents.iter().all(|agent| agent.gossip.starts_with("172.18.")));
+        let lines = [1, 2, 3].map(|host| format!("10.99.0.{host} tasks.test\n"));
+        std::fs::write(&names, lines.concat()).expect("written");
+        eventually("all see each other on the shared network", || {
+            let members = agents.iter().flat_map(Agent::members);
+            members.filter(|(_, status, at)| status == "alive" && at.starts_with("10.99.")).count()
+                == 9
+        });
+    });
+}
+
+#[test]
+fn a_silent_ipv6_seed_without_brackets_gets_the_other_spelling() {
+    check("a_silent_ipv6_seed_without_brackets_gets_the_other_spelling", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let agent = start(&host, "c", &sockets, &["--seed", "fd00::10:1"]);
+        eventually("the log and doctor show the brackets", || {
+            let doctor = host.headcount(&["doctor", "--agent", &agent.api()]).stdout;
+            let texts = [agent.log(), String::from_utf8_lossy(&doctor).into_owned()];
+            texts.iter().all(|text| text.contains("[fd00::10:1]"))
+        });
+    });
+}

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::discovery::advertise::{self, Origin};
 use crate::discovery::interfaces::{self, is_missing, is_routable};
+use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::{Problem, ProblemReporter};
 use crate::text::Network;
 
@@ -25,6 +26,8 @@ pub(crate) struct AddressWatch {
     /// Since when the routes to the members have led by the fallback.
     detour_since: Option<Instant>,
     seeds: Vec<SocketAddr>,
+    /// The peers of the last run.
+    remembered: Vec<SocketAddr>,
     /// The lookup of a configured name, while it runs.
     lookup: JoinSet<Option<SocketAddr>>,
     next_check: Instant,
@@ -45,6 +48,7 @@ impl AddressWatch {
             fallback: default_source(bound).filter(|ip| !is_confined && *ip != address.ip()),
             detour_since: None,
             seeds: Vec::new(),
+            remembered: Vec::new(),
             lookup: JoinSet::new(),
             next_check: Instant::now(),
             problem,
@@ -58,8 +62,9 @@ impl AddressWatch {
         matches!(self.origin, Origin::Unmatched(_))
     }
 
-    pub(crate) fn set_seeds(&mut self, seeds: &[SocketAddr]) {
-        self.seeds = seeds.iter().take(ROUTES_MAX).copied().collect();
+    pub(crate) fn set_seeds(&mut self, seeds: &ResolvedSeeds) {
+        (self.seeds, self.remembered) =
+            seeds.all.iter().partition(|seed| seeds.configured.binary_search(seed).is_ok());
     }
 
     /// Checks the address, at most once a period. Returns the address that the node must move to.
@@ -105,15 +110,25 @@ impl AddressWatch {
 
     /// A local address from which a member or a seed is reached, unless the present address is one of them.
     fn by_routes(&self, address: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
-        let members = engine.table().live().map(|record| record.attributes.address);
-        let members = members.filter(|member| member.ip() != address.ip()).take(ROUTES_MAX);
-        let seeds = self.seeds.iter().copied().filter(|seed| seed.ip() != address.ip());
-        let mut targets: Vec<SocketAddr> = members.chain(seeds).collect();
-        if targets.is_empty() {
-            targets = advertise::outside_addresses(self.bound);
+        let is_remote = |to: &SocketAddr| to.ip() != address.ip();
+        let targets = |have_answered: bool, seeds: &[SocketAddr]| -> Vec<SocketAddr> {
+            let members =
+                engine.table().live().filter(|it| engine.has_answered(it.id()) == have_answered);
+            let members = members.map(|record| record.attributes.address).filter(is_remote);
+            let seeds = seeds.iter().copied().filter(is_remote);
+            members.take(ROUTES_MAX).chain(seeds.take(ROUTES_MAX)).collect()
+        };
+        let sources_to = |targets: Vec<SocketAddr>| -> Vec<IpAddr> {
+            let sources =
+                targets.into_iter().filter_map(|to| advertise::usable_source(self.bound, to));
+            sources.filter(|source| is_routable(*source)).collect()
+        };
+        // A peer that has never answered may have chosen the same wrong network, so its route is the last resort.
+        let (trusted, mut others) = (targets(true, &self.seeds), targets(false, &self.remembered));
+        if trusted.is_empty() && others.is_empty() {
+            others = advertise::outside_addresses(self.bound);
         }
-        let sources = targets.into_iter().filter_map(|to| advertise::usable_source(self.bound, to));
-        let sources: Vec<IpAddr> = sources.filter(|source| is_routable(*source)).collect();
+        let sources = [trusted, others].into_iter().map(sources_to).find(|it| !it.is_empty())?;
         let first = sources.first().filter(|_| !sources.contains(&address.ip()))?;
         Some(SocketAddr::new(*first, address.port()))
     }
@@ -166,9 +181,10 @@ fn default_source(bound: SocketAddr) -> Option<IpAddr> {
         .find_map(|to| advertise::usable_source(bound, to))
 }
 
-/// The best address of this host in `network`, unless the node's present address is in it.
+/// The best address of this host in `network`, unless the node's present address is in it and as suitable.
 fn by_network(network: &Network, present: Option<IpAddr>) -> Option<IpAddr> {
     // The start has shown that the addresses can be listed, so an error passes, and the next check tries again.
     let found = interfaces::addresses_in(network).ok()?;
-    found.first().copied().filter(|_| present.is_none_or(|ip| !found.contains(&ip)))
+    let (best, present) = (found.first()?, found.iter().find(|it| Some(it.ip) == present));
+    present.is_none_or(|it| it.is_last_resort() && !best.is_last_resort()).then_some(best.ip)
 }

@@ -110,7 +110,7 @@ fn in_network(network: Network, bound: SocketAddr) -> Result<Chosen, String> {
         )
     })?;
     let (ip, reason) = (bound.ip().to_canonical(), format!("it matches {network}"));
-    if found.contains(&ip) {
+    if found.iter().any(|it| it.ip == ip) {
         return Ok((bound, Origin::Fixed, reason));
     }
     if !ip.is_unspecified() {
@@ -121,7 +121,7 @@ fn in_network(network: Network, bound: SocketAddr) -> Result<Chosen, String> {
         ));
     }
     Ok(match found.first() {
-        Some(ip) => (SocketAddr::new(*ip, bound.port()), Origin::Network(network), reason),
+        Some(best) => (SocketAddr::new(best.ip, bound.port()), Origin::Network(network), reason),
         None => {
             let reason = format!("it is a placeholder until an address matches {network}");
             ((Ipv4Addr::LOCALHOST, bound.port()).into(), Origin::Unmatched(network), reason)

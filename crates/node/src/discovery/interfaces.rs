@@ -1,32 +1,69 @@
 //! Finds the addresses that this host has in a subnet or on an interface.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use crate::text::Network;
 
+/// Linux lists its IPv6 addresses here with their flags, which `getifaddrs` leaves out.
+const IPV6_LIST: &str = "/proc/thread-self/net/if_inet6";
+
+/// `IFA_F_TEMPORARY` and `IFA_F_DEPRECATED`.
+const UNSTABLE_FLAGS: u32 = 0x01 | 0x20;
+
 /// An address of this host.
 #[derive(Debug)]
-struct HostAddress {
+pub(crate) struct HostAddress {
     interface: String,
-    ip: IpAddr,
+    pub(crate) ip: IpAddr,
     is_up: bool,
+    /// The address is temporary or deprecated. Floating addresses are often added as deprecated.
+    is_unstable: bool,
+}
+
+impl HostAddress {
+    /// Whether the address is likely to leave this host, or to be shared with other hosts.
+    pub(crate) fn is_last_resort(&self) -> bool {
+        self.is_on_loopback() || self.is_unstable
+    }
+
+    /// All hosts behind a direct-return load balancer have its address there.
+    fn is_on_loopback(&self) -> bool {
+        matches!(self.interface.split(':').next(), Some("lo" | "lo0"))
+    }
 }
 
 /// The usable addresses of this host in `network`, the best first.
-pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<IpAddr>> {
+pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<HostAddress>> {
+    let list = std::fs::read_to_string(IPV6_LIST).unwrap_or_default();
+    let unstable: Vec<IpAddr> = list.lines().filter_map(unstable_address).collect();
     let all = if_addrs::get_if_addrs()?.into_iter().map(|it| HostAddress {
         ip: it.ip(),
         is_up: it.is_oper_up(),
+        is_unstable: unstable.contains(&it.ip()),
         interface: it.name,
     });
-    let mut found = select(network, all.collect());
+    let mut all: Vec<HostAddress> = all.collect();
+    if cfg!(target_os = "linux") {
+        // Linux lists the oldest IPv4 address of an interface first, but the oldest IPv6 address last.
+        all.chunk_by_mut(|a, b| a.interface == b.interface && a.ip.is_ipv6() && b.ip.is_ipv6())
+            .for_each(<[HostAddress]>::reverse);
+    }
+    let mut found = select(network, all);
     // An IPv6 address is listed before duplicate address detection has released it.
-    found.retain(|ip| !is_missing(SocketAddr::new(*ip, 9)));
+    found.retain(|it| !is_missing(SocketAddr::new(it.ip, 9)));
     Ok(found)
 }
 
-fn select(network: &Network, mut addresses: Vec<HostAddress>) -> Vec<IpAddr> {
+/// The address in a line of [`IPV6_LIST`], if it is temporary or deprecated.
+fn unstable_address(line: &str) -> Option<IpAddr> {
+    let mut fields = line.split_whitespace();
+    let ip = Ipv6Addr::from_bits(u128::from_str_radix(fields.next()?, 16).ok()?);
+    let flags = u32::from_str_radix(fields.nth(3)?, 16).ok()?;
+    (flags & UNSTABLE_FLAGS != 0).then_some(ip.into())
+}
+
+fn select(network: &Network, mut addresses: Vec<HostAddress>) -> Vec<HostAddress> {
     addresses.retain(|HostAddress { interface, ip, .. }| match network {
         // A wide subnet such as 0.0.0.0/0 does not mean loopback.
         Network::Subnet(base, bits) => {
@@ -37,9 +74,11 @@ fn select(network: &Network, mut addresses: Vec<HostAddress>) -> Vec<IpAddr> {
             interface.split(':').next() == Some(name) && (is_routable(*ip) || ip.is_loopback())
         }
     });
-    // The sort is stable. The system lists the primary IPv4 address of an interface before its floating addresses.
-    addresses.sort_by_key(|it| (!it.is_up, it.ip.is_loopback(), it.ip.is_ipv6()));
-    addresses.into_iter().map(|it| it.ip).collect()
+    // The sort is stable, so the host's own address stays before the floating addresses that were added later.
+    addresses.sort_by_key(|it| {
+        (it.is_on_loopback(), !it.is_up, it.ip.is_loopback(), it.ip.is_ipv6(), it.is_unstable)
+    });
+    addresses
 }
 
 fn shares_prefix(one: IpAddr, other: IpAddr, bits: u32) -> bool {
@@ -52,11 +91,21 @@ fn shares_prefix(one: IpAddr, other: IpAddr, bits: u32) -> bool {
 
 /// Whether the host says that it does not have this address. No datagram is sent.
 pub(crate) fn is_missing(address: SocketAddr) -> bool {
-    // A host may allow binding to any address (`ip_nonlocal_bind`). It still finds no route from a foreign one.
-    let routed = UdpSocket::bind((address.ip(), 0)).and_then(|socket| socket.connect(address));
-    routed.is_err_and(|error| {
-        matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable)
-    })
+    // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no route from a foreign
+    // one. With IPv6, it chooses the destination as the source only if it has that address (RFC 6724, section 5, rule 1).
+    let ip = address.ip();
+    let from = if ip.to_canonical().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { ip };
+    let source = UdpSocket::bind((from, 0))
+        .and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    match source {
+        Ok(source) => source.ip() != ip,
+        Err(error) => matches!(
+            error.kind(),
+            ErrorKind::AddrNotAvailable
+                | ErrorKind::NetworkUnreachable
+                | ErrorKind::HostUnreachable
+        ),
+    }
 }
 
 /// A host without a DHCP lease may give itself a link-local address.
@@ -74,12 +123,13 @@ mod tests {
     use crate::text::Advertised;
 
     #[test]
-    fn matches_are_ordered_by_link_state_then_family_then_as_the_system_lists_them() {
+    fn matches_are_ordered_by_interface_then_family_then_stability() {
         let host = [
             ("lo", "127.0.0.1"),
             ("lo", "192.0.2.1"),
             ("down0", "10.1.0.1"),
             ("eth1", "fe80::1"),
+            ("eth1", "fd00::7"),
             ("eth1", "fd00::1"),
             ("eth1", "169.254.0.1"),
             ("eth1", "10.2.0.9"),
@@ -90,11 +140,12 @@ mod tests {
             ("10.2.0.0/24", "10.2.0.9 10.2.0.5"),
             ("10.2.0.77/23", "10.2.0.9 10.2.0.5 10.2.1.1"),
             ("10.2.0.5/32", "10.2.0.5"),
-            ("0.0.0.0/0", "192.0.2.1 10.2.0.9 10.2.0.5 10.2.1.1 10.1.0.1"),
-            ("::/0", "fd00::1"),
+            ("0.0.0.0/0", "10.2.0.9 10.2.0.5 10.2.1.1 10.1.0.1 192.0.2.1"),
+            ("192.0.2.0/24", "192.0.2.1"),
+            ("::/0", "fd00::1 fd00::7"),
             ("127.0.0.0/8", "127.0.0.1"),
             ("10.3.0.0/16", ""),
-            ("interface:eth1", "10.2.0.9 10.2.0.5 fd00::1"),
+            ("interface:eth1", "10.2.0.9 10.2.0.5 fd00::1 fd00::7"),
             ("interface:lo", "192.0.2.1 127.0.0.1"),
             ("interface:eth", ""),
         ] {
@@ -105,9 +156,10 @@ mod tests {
                 interface: interface.to_owned(),
                 ip: ip.parse().expect("an address"),
                 is_up: interface != "down0",
+                is_unstable: ip == "fd00::7",
             });
             let found = select(&network, addresses.into());
-            let found: Vec<String> = found.iter().map(IpAddr::to_string).collect();
+            let found: Vec<String> = found.iter().map(|it| it.ip.to_string()).collect();
             assert_eq!(found.join(" "), expected, "{setting}");
         }
     }

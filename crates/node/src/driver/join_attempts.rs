@@ -1,6 +1,6 @@
 //! Join attempts under way, one per seed address, and the callers waiting for their outcome.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use headcount_wire::RefuseCode;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
-use super::seed_search::SeedSearch;
+use super::seed_search::{NextSeeds, SeedSearch};
 use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::seeds::{SeedProblems, failing_seed, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
@@ -240,17 +240,18 @@ impl JoinAttempts {
         self.search.due()
     }
 
-    /// Begins the next attempts of the search, and returns their addresses. `members` has those of the live members.
+    /// Begins the next attempts of the search, and returns the seeds to contact. See [`SeedSearch::take`].
     pub(crate) fn begin_next(
         &mut self,
         now: Instant,
         members: impl Iterator<Item = SocketAddr>,
-    ) -> BTreeSet<SocketAddr> {
+        heard: impl Iterator<Item = (SocketAddr, SocketAddr)>,
+    ) -> NextSeeds {
         let mut last_frames = self.open.values().filter_map(|attempt| attempt.last_frame);
         let is_answered = last_frames.any(|arrival| now < arrival + STALL_TIME);
         let room = ATTEMPTS_MAX - self.extra_streams();
-        let mut seeds = self.search.take(now, room, is_answered, members);
-        seeds.retain(|seed| self.begin(*seed, None));
+        let mut seeds = self.search.take(now, room, is_answered, members, heard);
+        seeds.joins.retain(|seed| self.begin(*seed, None));
         seeds
     }
 
@@ -344,7 +345,8 @@ impl JoinAttempts {
                 if known || !room {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
                 } else if self.has_joined() {
-                    tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {error}");
+                    let problem = failing_seed(seed, error).text;
+                    tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {problem}");
                 } else {
                     // In the log, the address alone would not say what it is about.
                     failing_seed(seed, error)
@@ -388,6 +390,8 @@ fn reply(
 
 #[cfg(test)]
 mod tests {
+    use std::iter::empty;
+
     use super::*;
     use tokio::sync::mpsc::unbounded_channel;
 
@@ -411,11 +415,11 @@ mod tests {
             unresolved: Vec::new(),
             complete: true,
         });
-        let first = attempts.begin_next(Instant::now(), std::iter::empty());
+        let first = attempts.begin_next(Instant::now(), empty(), empty()).joins;
         attempts.open.values_mut().for_each(|attempt| attempt.last_frame = Some(Instant::now()));
         let after = |millis| Instant::now() + Duration::from_millis(millis);
-        let later =
-            [250, 500].map(|millis| attempts.begin_next(after(millis), std::iter::empty()).len());
+        let later = [250, 500]
+            .map(|millis| attempts.begin_next(after(millis), empty(), empty()).joins.len());
         assert_eq!((first.len(), later), (3, [0, 12]));
     }
 

@@ -334,7 +334,7 @@ impl<T: Transport> Driver<T> {
             self.join_attempts.check_seeds(&resolved.configured);
         }
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
-        self.address_watch.set_seeds(&resolved.all);
+        self.address_watch.set_seeds(&resolved);
         self.engine.set_seeds(resolved.all.clone());
         self.engine.set_configured_seeds(&resolved.configured);
         if self.publisher.is_ready() {
@@ -349,7 +349,12 @@ impl<T: Transport> Driver<T> {
             return;
         }
         let members = self.engine.table().live().map(|record| record.attributes.address);
-        for seed in self.join_attempts.begin_next(instant, members) {
+        let next = self.join_attempts.begin_next(instant, members, self.engine.seeds_of_peers());
+        for seed in next.pings {
+            self.engine.ping_seed(now, seed);
+            self.transmit(now);
+        }
+        for seed in next.joins {
             self.engine.join(now, seed);
         }
         self.open_streams(now);

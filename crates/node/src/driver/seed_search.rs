@@ -4,7 +4,7 @@
 //! in waves. Once a seed has admitted the node, the search skips the addresses of members, which normally ends it. It
 //! still tries the other addresses, because nodes that start together may have formed separate clusters there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -24,8 +24,19 @@ const WAVE_GROWTH: usize = 4;
 const WAVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An alias is a seed address that admits the node, but that no member advertises. Behind NAT, or with two IP families,
-/// all addresses may be aliases of one cluster. So the search ends after this many.
+/// all addresses may be aliases of one cluster. So after this many, the search pings an address before it tries a join,
+/// and skips the address if a known member answers.
 const ALIASES_MAX: usize = 3;
+
+/// The most pings of a wave. Their answers must fit into the socket's buffer.
+const PINGS_MAX: usize = 128;
+
+/// The seed addresses to contact now.
+#[derive(Debug, Default)]
+pub(crate) struct NextSeeds {
+    pub(crate) joins: BTreeSet<SocketAddr>,
+    pub(crate) pings: Vec<SocketAddr>,
+}
 
 #[derive(Debug)]
 pub(super) struct SeedSearch {
@@ -37,6 +48,11 @@ pub(super) struct SeedSearch {
     is_resolving: bool,
     /// The addresses that have admitted this node during this search.
     admitting: BTreeSet<SocketAddr>,
+    /// The addresses of the members whose clusters this node has joined.
+    known: BTreeSet<SocketAddr>,
+    pinged: BTreeSet<SocketAddr>,
+    /// This wave consists of pings. No attempt begins before their answers are due.
+    awaits_acks: bool,
     wave: usize,
     wave_end: Instant,
     /// The attempts that may begin before `wave_end`.
@@ -51,6 +67,9 @@ impl SeedSearch {
             remembered: BTreeSet::new(),
             is_resolving: false,
             admitting: BTreeSet::new(),
+            known: BTreeSet::new(),
+            pinged: BTreeSet::new(),
+            awaits_acks: false,
             wave: FIRST_WAVE,
             wave_end: Instant::now(),
             allowance: 0,
@@ -64,11 +83,14 @@ impl SeedSearch {
             (self.wave, self.allowance) = (FIRST_WAVE, FIRST_WAVE);
             self.wave_end = now + WAVE_INTERVAL;
             self.admitting.clear();
+            self.pinged.clear();
+            self.awaits_acks = false;
         }
         let waiting = self.configured.iter().chain(&self.remembered).chain(&seeds.fresh);
         (self.configured, self.remembered) = waiting
             .filter(|address| seeds.all.binary_search(address).is_ok())
             .partition(|address| seeds.configured.binary_search(address).is_ok());
+        self.pinged.retain(|it| self.configured.contains(it) || self.remembered.contains(it));
         self.is_resolving = !seeds.complete;
     }
 
@@ -84,27 +106,48 @@ impl SeedSearch {
         }
     }
 
-    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed is answering an open attempt.
+    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed is answering an open attempt. `members` has
+    /// the advertised addresses of the live members, and `heard` maps the seeds that have answered to these addresses.
     pub(super) fn take(
         &mut self,
         now: Instant,
         room: usize,
         is_answered: bool,
         members: impl Iterator<Item = SocketAddr>,
-    ) -> BTreeSet<SocketAddr> {
+        heard: impl Iterator<Item = (SocketAddr, SocketAddr)>,
+    ) -> NextSeeds {
         if now >= self.wave_end {
             self.wave_end = now + WAVE_INTERVAL;
-            if !is_answered {
+            if !std::mem::take(&mut self.awaits_acks) && !is_answered {
                 self.wave = self.wave.saturating_mul(WAVE_GROWTH).min(usize::from(u16::MAX));
                 self.allowance = self.wave;
             }
         }
+        if self.awaits_acks {
+            return NextSeeds::default();
+        }
         let (count, mut taken) = (self.allowance.min(room), BTreeSet::new());
         if count > 0 && !self.admitting.is_empty() {
-            let members: BTreeSet<SocketAddr> = members.collect();
-            let is_over = self.admitting.difference(&members).count() >= ALIASES_MAX;
+            let heard: BTreeMap<SocketAddr, SocketAddr> = heard.collect();
+            // A stranger that answers a ping becomes a member, but only a join brings the rest of its cluster at once.
+            let mut admitters = self.admitting.iter().filter_map(|seed| heard.get(seed));
+            if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {
+                self.known = members.collect();
+            }
+            let has_aliases = self.admitting.difference(&self.known).count() >= ALIASES_MAX;
             for waiting in [&mut self.configured, &mut self.remembered] {
-                waiting.retain(|address| !is_over && !members.contains(address));
+                waiting.retain(|seed| {
+                    let member = heard.get(seed).filter(|_| self.pinged.contains(seed));
+                    !self.known.contains(member.unwrap_or(seed))
+                });
+            }
+            let waiting = self.configured.iter().chain(&self.remembered).copied();
+            let unpinged = waiting.filter(|address| has_aliases && !self.pinged.contains(address));
+            let pings: Vec<SocketAddr> = unpinged.take(PINGS_MAX).collect();
+            if !pings.is_empty() {
+                self.pinged.extend(&pings);
+                (self.awaits_acks, self.wave_end) = (true, now + WAVE_INTERVAL);
+                return NextSeeds { pings, ..NextSeeds::default() };
             }
         }
         let awaits_names = self.is_resolving && self.wave == FIRST_WAVE;
@@ -116,7 +159,7 @@ impl SeedSearch {
             }
         }
         self.allowance -= taken.len();
-        taken
+        NextSeeds { joins: taken, pings: Vec::new() }
     }
 }
 
@@ -147,7 +190,10 @@ mod tests {
     fn waves_grow_until_a_seed_answers() {
         let (mut search, now) = begin(0, &seeds(300, 300, true));
         let mut wave = |number: u32, is_answered| {
-            search.take(now + WAVE_INTERVAL * number, 100, is_answered, empty()).len()
+            search
+                .take(now + WAVE_INTERVAL * number, 100, is_answered, empty(), empty())
+                .joins
+                .len()
         };
         let sizes = [wave(0, false), wave(1, false), wave(2, true), wave(3, false), wave(4, false)];
         assert_eq!(sizes, [3, 12, 0, 48, 100]);
@@ -157,7 +203,7 @@ mod tests {
     fn nodes_begin_with_different_configured_seeds() {
         let first = |random_seed| {
             let (mut search, now) = begin(random_seed, &seeds(300, 20, true));
-            search.take(now, 100, false, empty())
+            search.take(now, 100, false, empty(), empty()).joins
         };
         let tried: BTreeSet<SocketAddr> = (0..100).flat_map(first).collect();
         assert_eq!(Vec::from_iter(tried), ports(0..20));
@@ -166,20 +212,26 @@ mod tests {
     #[test]
     fn remembered_peers_wait_for_names_for_one_wave() {
         let (mut search, now) = begin(0, &seeds(5, 0, false));
-        assert_eq!(search.take(now, 100, false, empty()).len(), 0);
-        assert_eq!(search.take(now + WAVE_INTERVAL, 100, false, empty()).len(), 5);
+        assert_eq!(search.take(now, 100, false, empty(), empty()).joins.len(), 0);
+        assert_eq!(search.take(now + WAVE_INTERVAL, 100, false, empty(), empty()).joins.len(), 5);
     }
 
     #[test]
-    fn addresses_that_admit_the_node_and_belong_to_no_member_end_the_search() {
-        let (mut search, now) = begin(0, &seeds(300, 300, true));
-        let (mut open, mut attempts) = (BTreeSet::new(), 0);
-        open.extend(search.take(now, 100, false, empty()));
-        while let Some(seed) = open.pop_first() {
-            attempts += 1;
-            search.attempt_ended(seed, true);
-            open.extend(search.take(now, 100, true, empty()));
+    fn among_aliases_only_the_addresses_that_answer_no_ping_get_an_attempt() {
+        let (mut search, mut now) = begin(0, &seeds(300, 300, true));
+        let (mut heard, mut tried) = (Vec::new(), Vec::new());
+        let member = SocketAddr::from(([10, 0, 0, 2], 1));
+        for _ in 0..6 {
+            let answers = heard.iter().map(|seed| (*seed, member));
+            let next = search.take(now, 100, false, [member].into_iter(), answers);
+            heard.extend(next.pings.into_iter().filter(|seed| seed.port() != 7));
+            next.joins.iter().for_each(|seed| search.attempt_ended(*seed, true));
+            tried.extend(next.joins);
+            now += WAVE_INTERVAL;
         }
-        assert_eq!((attempts, search.due()), (5, None));
+        assert_eq!(
+            (&tried[FIRST_WAVE..], heard.len(), search.due()),
+            (&ports(7..8)[..], 296, None)
+        );
     }
 }

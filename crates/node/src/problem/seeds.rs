@@ -1,12 +1,13 @@
 //! Why a node cannot join its cluster, and what to do about it.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 
 use headcount_swim::SeedError;
 use headcount_wire::RefuseCode;
 
 use crate::problem::Problem;
+use crate::text::DEFAULT_PORT;
 use crate::transport::connection::{CLOSED_EARLY, KeyMismatch, NOT_FINISHED, SENT_NOTHING};
 
 /// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
@@ -62,7 +63,19 @@ pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
     if problem.remedy.is_none() {
         problem = problem.with_remedy(remedy(error));
     }
+    if let (Some(ip), Some(remedy)) = (other_reading(seed), &problem.remedy)
+        && matches!(kind, "seed_refused" | "seed_silent" | "seed_foreign")
+    {
+        let remedy = format!("{remedy}; if you meant the host {ip}, write it in brackets: [{ip}]");
+        problem = problem.with_remedy(remedy);
+    }
     problem.without_secrets().about(seed)
+}
+
+/// The IPv6 address whose last group may have been taken for the port of this seed. The seed's original text is not
+/// available, because tickets and flags store the parsed form.
+fn other_reading(seed: SocketAddr) -> Option<Ipv6Addr> {
+    format!("{}:{}", seed.ip(), seed.port()).parse().ok().filter(|_| seed.port() != DEFAULT_PORT)
 }
 
 /// The remedy for an error whose text has none.
@@ -152,6 +165,20 @@ fn too_few_members((seen, expected): (usize, usize)) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_seed_with_two_readings_gets_advice_on_brackets() {
+        for (seed, is_advised) in [
+            ("[fd00::10]:1", true),
+            ("[fd00::10]:7946", false),
+            ("[fd00::10]:31000", false),
+            ("[1:2:3:4:5:6:7:8]:1", false),
+            ("10.0.0.1:1", false),
+        ] {
+            let problem = failing_seed(seed.parse().expect("an address"), &SeedError::Refused);
+            assert_eq!(problem.text.contains("brackets"), is_advised, "{seed}");
+        }
+    }
 
     /// tests/it/failed_joins.rs has the failures that two nodes of this release can cause.
     #[test]

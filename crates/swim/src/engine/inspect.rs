@@ -156,6 +156,13 @@ impl Engine {
         self.detector.is_unreached()
     }
 
+    /// Whether a live member is known to have answered a ping at its present address.
+    #[doc(hidden)]
+    pub fn has_answered(&self, id: MemberId) -> bool {
+        let verified = self.shared.routes.verified_address(id);
+        verified.is_some() && verified == self.shared.table.peer_address(id)
+    }
+
     /// Whether large datagrams of this node get lost, and small ones arrive.
     pub fn loses_large_datagrams(&self) -> bool {
         self.spread.loses_large_datagrams()

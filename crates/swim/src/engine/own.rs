@@ -168,6 +168,20 @@ impl Engine {
         self.reconnect.set_configured(configured);
     }
 
+    /// Pings a seed, which introduces the two nodes to each other. See [`Engine::seeds_of_peers`].
+    #[doc(hidden)]
+    pub fn ping_seed(&mut self, now: Time, seed: SocketAddr) {
+        self.wake(now);
+        crate::reconnect::ping_address(&mut self.shared.at(now), None, seed);
+    }
+
+    /// The seed addresses from which a live member has answered, each with the address that the member advertises.
+    #[doc(hidden)]
+    pub fn seeds_of_peers(&self) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
+        let answered = self.reconnect.answered();
+        answered.filter_map(|(seed, id)| Some((seed, self.shared.table.peer_address(id)?)))
+    }
+
     /// Leaves the cluster. [`Event::Departed`] follows when enough peers have acknowledged it. The
     /// driver decides how long to wait.
     pub fn leave(&mut self, now: Time) {

@@ -259,7 +259,7 @@ fn is_missing(cx: &Context<'_>, seed: &Seed) -> bool {
 }
 
 /// Pings the process at an address, with this node's own record.
-fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAddr) {
+pub(crate) fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAddr) {
     let ping = Body::Ping { nonce: cx.rng.random(), target: None };
     let own = own_record(cx.table).map(|record| record.id());
     cx.send(Outgoing::new(address, peer, ping).with_news(own.into_iter().collect()));

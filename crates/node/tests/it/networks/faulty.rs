@@ -26,6 +26,11 @@ const fn address(node: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, node + 1)), PORT)
 }
 
+/// The address from which the translated messages of a node come.
+pub(super) fn translated(node: u8) -> SocketAddr {
+    SocketAddr::new(address(node).ip(), TRANSLATED_PORT)
+}
+
 #[derive(Default)]
 pub(super) struct Faults {
     /// A longer datagram is lost. A longer write is lost with all that follows it on its stream.
@@ -33,6 +38,8 @@ pub(super) struct Faults {
     pub(super) drops_streams: bool,
     /// Messages arrive from another port than their sender's. Only datagrams get back there.
     pub(super) translates: bool,
+    /// Streams to a translated address reach its node.
+    pub(super) forwards_streams: bool,
     /// The nodes that the load balancer picks, in turn.
     pub(super) picks: VecDeque<u8>,
 }
@@ -117,6 +124,7 @@ impl Transport for Faulty {
 
     fn connect(&self, to: SocketAddr) -> impl Future<Output = io::Result<Stream>> + Send + 'static {
         let (network, mut faults) = (self.network.clone(), self.network.faults());
+        let to = if faults.forwards_streams { SocketAddr::new(to.ip(), PORT) } else { to };
         let pick = faults.picks.front().copied().filter(|_| to == BALANCER);
         faults.picks.rotate_left(usize::from(pick.is_some()));
         let (is_dropped, connect) =

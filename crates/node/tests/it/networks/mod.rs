@@ -1,5 +1,6 @@
 //! Nodes behind proxies, address translation and load balancers, and on networks that carry only some messages.
 
+mod aliases;
 mod faulty;
 #[cfg(target_os = "linux")]
 mod sidecars;

@@ -43,8 +43,9 @@ pub(crate) struct TicketArgs {
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
 
-    /// Address of a member to join through; may be repeated. Include the first member
-    #[arg(long, value_name = "HOST:PORT", required_unless_present = "from", value_delimiter = ',', value_parser = input::host_port)]
+    /// Address of a member to join through; may be repeated. Include the first member. Optional with --key-file,
+    /// for agents that have another source of seeds
+    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["from", "key_file"], value_delimiter = ',', value_parser = input::host_port)]
     seed: Vec<String>,
 
     /// Name of the cluster. Default: headcount
@@ -102,9 +103,15 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
         None => earlier.keys,
     };
     let seeds = if seed.is_empty() { earlier.seeds } else { seed };
-    let first = seeds.first().cloned().unwrap_or_default();
+    let first = seeds.first().cloned();
     let ticket = Ticket { cluster: cluster.unwrap_or(earlier.cluster), seeds, keys }.to_text();
     output::line(&ticket)?;
+    let Some(first) = first else {
+        output::note(
+            "This ticket names no seed, so give each agent --seed-command, --seed-file or --seed.",
+        );
+        return Ok(());
+    };
     if stdout().is_terminal() {
         output::note(&format!(
             "\nStart every member with it, the one at {first} included:\n\n  \

@@ -1,6 +1,7 @@
-//! `headcount ticket --from`, and the key rotation of the manual.
+//! `headcount ticket --from`, and the recipes of the manual that make tickets.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use crate::support::{Agent, assert_refused, eventually, headcount};
@@ -14,14 +15,18 @@ fn commands(page: &str, texts: &[&str]) -> String {
     commands.flat_map(|command| [command, "\n"]).collect()
 }
 
+fn run_script(script: &str, folder: &Path) {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("headcount() {{ \"$0\" \"$@\"; }}\n{script}")]);
+    let status = shell.arg(env!("CARGO_BIN_EXE_headcount")).current_dir(folder).status();
+    assert!(status.expect("a shell").success(), "{script}");
+}
+
 #[test]
 fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
     let folder = tempfile::tempdir().expect("a folder");
     let script = commands("run.md", &["ticket --new"]) + &commands("security.md", &[".key"]);
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", &format!("headcount() {{ \"$0\" \"$@\"; }}\n{script}")]);
-    let status = shell.arg(env!("CARGO_BIN_EXE_headcount")).current_dir(&folder).status();
-    assert!(status.expect("a shell").success(), "{script}");
+    run_script(&script, folder.path());
 
     let path = |name: &str| format!("{}/{name}", folder.path().display());
     let contents = |name| headcount(&["ticket", "--from", &path(name)]).stdout;
@@ -39,4 +44,22 @@ fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
         eventually("it joins", || a.members().len() == 2);
     }
     assert_refused(&["ticket", "--from", &path("old.key")], &["is not a ticket"]);
+}
+
+/// The agents get the flags of the systemd unit.
+#[test]
+fn a_fleet_without_fixed_hosts_starts_with_the_ticket_of_the_manual() {
+    let folder = tempfile::tempdir().expect("a folder");
+    run_script(&commands("networking.md", &["headcount"]), folder.path());
+    let [ticket, config, seeds] =
+        ["ticket", "agent.toml", "seeds"].map(|name| format!("{}/{name}", folder.path().display()));
+    fs::write(&config, format!("bootstrap_expect = 1\nseed_command = 'cat {seeds}'"))
+        .expect("written");
+    let flags = ["--config", &config, "--ticket-file", &ticket];
+    let a = Agent::start("a", &flags);
+    fs::write(seeds, &a.gossip).expect("written");
+    eventually("it starts the cluster", || a.request("GET", "/readyz", "").0 == 200);
+    let _b = Agent::start("b", &flags);
+    eventually("it joins", || a.members().len() == 2);
+    assert_refused(&["ticket", "--new"], &["--seed"]);
 }

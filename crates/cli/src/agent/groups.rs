@@ -104,8 +104,14 @@ impl GroupView {
 fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
     match status.leader.as_deref() {
         leader if status.is_paused => {
-            let (leader, word) = (leader.unwrap_or("nobody"), shell_word(group));
-            let message = format!("{group} is PAUSED: {leader} leads, and nothing fails over");
+            let who = match leader {
+                Some(leader) if status.unconfirmed.iter().any(|it| it == leader) => format!(
+                    "{leader} leads as far as the voters know (`headcount lead` there does not confirm it)"
+                ),
+                leader => format!("{} leads", leader.unwrap_or("nobody")),
+            };
+            let message = format!("{group} is PAUSED: {who}, and nothing fails over");
+            let word = shell_word(group);
             let remedy = format!("end that with `headcount resume {word}`");
             Some(Problem::custom(PAUSED, message).with_remedy(remedy).without_secrets())
         }

@@ -95,7 +95,7 @@ impl Endpoint {
         let metrics = Arc::new(Metrics::of(&node, &sessions, &serving));
         let stop = watch::Sender::new(false);
         let app = Arc::new(App::new(node.clone(), sessions, contest, serving, stop.clone()));
-        let probes = probes::routes(node.clone(), metrics, app.leases.clone());
+        let probes = probes::routes(app.clone(), metrics);
         let control_routes =
             handlers::routes(&app).merge(page::routes(app.clone())).merge(probes.clone());
         let mut servers = Vec::new();
@@ -165,7 +165,7 @@ pub(crate) fn routes_of(
     let serving = ServingControl::without_checks(node);
     let metrics = Arc::new(Metrics::of(node, &sessions, &serving));
     let app = Arc::new(App::new(node.clone(), sessions, contest, serving, stop));
-    let probes = probes::routes(node.clone(), metrics, app.leases.clone());
+    let probes = probes::routes(app.clone(), metrics);
     handlers::routes(&app).merge(page::routes(app)).merge(probes)
 }
 

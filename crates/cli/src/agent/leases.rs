@@ -16,6 +16,8 @@ struct Passed {
     lease: Option<Lease>,
     /// The last one. Only `headcount lead` reports.
     report: Option<Report>,
+    /// The voters have said that this member leads the paused group.
+    is_confirmed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -46,13 +48,26 @@ impl Leases {
     /// During a pause no lease ends, and `headcount lead` need not run. Then the seat counts while it `is_kept`.
     pub(crate) fn leads(&self, now: Time, group: &str, is_kept: impl Fn(Token) -> bool) -> bool {
         let groups = self.groups();
-        let Some(Passed { lease, report }) = groups.get(group) else { return false };
+        let Some(Passed { lease, report, .. }) = groups.get(group) else { return false };
         let is_promoted = |lease: Lease| {
             report.as_ref().is_none_or(|it| it.term != lease.term || it.leads == Some(lease.token))
         };
         let paused = report.as_ref().filter(|it| it.is_paused).and_then(|it| it.leads);
         lease.is_some_and(|lease| now < lease.until && is_promoted(lease))
             || paused.is_some_and(is_kept)
+    }
+
+    /// Whether a lease or a report has passed since this agent started. Otherwise only the voters know who leads.
+    pub(crate) fn knows(&self, group: &str) -> bool {
+        self.groups().get(group).is_some_and(|it| it.lease.is_some() || it.report.is_some())
+    }
+
+    pub(crate) fn confirm(&self, group: &str) {
+        self.groups().entry(group.to_owned()).or_default().is_confirmed = true;
+    }
+
+    pub(crate) fn is_confirmed(&self, group: &str) -> bool {
+        self.groups().get(group).is_some_and(|it| it.is_confirmed)
     }
 
     fn groups(&self) -> MutexGuard<'_, BTreeMap<String, Passed>> {

@@ -1,6 +1,7 @@
 //! What probes, load balancers and scrapers ask. Nothing here changes the node, or names a member.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -9,20 +10,25 @@ use axum::response::Response;
 use axum::routing::get;
 use headcount::Node;
 use headcount::health::{Condition, Standing};
+use headcount_lead::ledger::{Keeper, Order};
 use headcount_lead::{leader, time_since_boot};
+use tokio::time::timeout;
 
-use crate::agent::leases::Leases;
+use crate::agent::handlers::App;
 use crate::agent::metrics::Metrics;
 use crate::api::groups::GroupView;
 
-pub(crate) fn routes(node: Node, metrics: Arc<Metrics>, leases: Leases) -> Router {
+/// How long `/leads` waits for the voters, if it must ask them.
+const VOTERS_DEADLINE: Duration = Duration::from_secs(1);
+
+pub(crate) fn routes(app: Arc<App>, metrics: Arc<Metrics>) -> Router {
     // HAProxy asks with OPTIONS unless it is told otherwise.
     let health = Router::new()
         .route("/healthz", get(healthz).options(healthz))
         .route("/readyz", get(readyz).options(readyz))
-        .with_state(node.clone())
+        .with_state(app.node.clone())
         .route("/leads/{group}", get(leads).options(leads))
-        .with_state((node, leases));
+        .with_state(app);
     Router::new().route("/metrics", get(scrape)).with_state(metrics).merge(health)
 }
 
@@ -66,18 +72,39 @@ async fn readyz(State(node): State<Node>) -> (StatusCode, &'static str) {
 }
 
 async fn leads(
-    State((node, leases)): State<(Node, Leases)>,
+    State(app): State<Arc<App>>,
     Path(group): Path<String>,
 ) -> (StatusCode, &'static str) {
+    let (node, leases) = (&app.node, &app.leases);
     let is_kept = |token| {
-        leader(&node, &group).is_none_or(|leader| leader.token <= token)
-            && GroupView::of(&node, &group)
+        leader(node, &group).is_none_or(|leader| leader.token <= token)
+            && GroupView::of(node, &group)
                 .is_none_or(|it| it.leader.as_deref() == Some(node.name()))
     };
-    match leases.leads(time_since_boot(), &group, is_kept) {
+    let leads = match leases.knows(&group) {
+        true => leases.leads(time_since_boot(), &group, is_kept),
+        false => leads_paused_group(&app, &group).await,
+    };
+    match leads {
         true => (StatusCode::OK, "leads\n"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "does not lead\n"),
     }
+}
+
+/// For an agent that has restarted during a pause, while `headcount lead` is stopped.
+async fn leads_paused_group(app: &App, group: &str) -> bool {
+    let is_own = |leader: &Option<String>| leader.as_deref() == Some(app.node.name());
+    if !GroupView::of(&app.node, group).is_some_and(|it| it.paused && is_own(&it.leader)) {
+        return false;
+    }
+    // Gossip alone is not enough: a voter that has missed `resume --force` publishes its old log at first.
+    if !app.leases.is_confirmed(group) {
+        let status = timeout(VOTERS_DEADLINE, app.contest.order(group, &Order::Look)).await;
+        if matches!(status, Ok(Ok(status)) if status.is_paused && is_own(&status.leader)) {
+            app.leases.confirm(group);
+        }
+    }
+    app.leases.is_confirmed(group)
 }
 
 async fn scrape(State(metrics): State<Arc<Metrics>>, headers: HeaderMap) -> Response {

@@ -170,8 +170,10 @@ pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
             list(&status.unconfirmed)
         )));
     }
-    let word = shell_word(group);
-    output::line(&format!("{group} is PAUSED: nothing fails over until `headcount resume {word}`"))
+    let (leader, word) = (status.leader.as_deref().unwrap_or("nobody"), shell_word(group));
+    output::line(&format!(
+        "{group} is PAUSED: {leader} leads, and nothing fails over until `headcount resume {word}`"
+    ))
 }
 
 #[derive(clap::Args)]
@@ -210,7 +212,7 @@ pub(crate) async fn resume(ResumeArgs { of, force, forget }: ResumeArgs) -> Resu
     of.order(if force { Order::ForceResume } else { Order::Resume }).await?;
     let status = of.wait(|it| !it.is_paused && (force || it.unconfirmed.is_empty())).await?;
     if status.is_paused {
-        let leader = status.leader.as_deref().unwrap_or("its leader");
+        let leader = status.leader.unwrap_or_else(|| list(&status.unconfirmed));
         return Err(Failure::Unmet(format!(
             "{group} stays paused until {leader} answers, which may still be primary; start `headcount lead` there, \
              or make sure that its service is down and add --force"

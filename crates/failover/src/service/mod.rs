@@ -137,6 +137,8 @@ pub struct Service {
     /// The last lease, from its grant until the service is demoted. It may outlast `role`. The next watchdog reads it
     /// to continue the leadership or the demotion; `is_promoted` in it is cleared as soon as a demotion begins.
     seat: Option<Record>,
+    /// The token of the last leadership that has ended. Its release may have been lost, or never sent.
+    ended: Option<Token>,
     /// A release is unanswered. The exit waits for it until this time, when the lease expires anyway.
     releasing: Option<Time>,
     /// After the present or last leadership, the service does not compete for [`LEASES_OFF`] leases.
@@ -229,6 +231,7 @@ impl Service {
             demotion: Demotion::default(),
             was_demoted_late: false,
             seat,
+            ended: None,
             releasing: None,
             failed_checks: if leads { 0 } else { CHECKS_FAILED },
             check_at: now,
@@ -391,6 +394,7 @@ impl Service {
                 }
             }
             Role::Demoting { token, free_at } => {
+                self.ended = Some(token);
                 let fence_at = free_at - self.rules.lease / FENCE;
                 if self.rules.fences
                     && !self.demotion.is_done

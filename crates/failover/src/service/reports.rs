@@ -112,6 +112,7 @@ impl Service {
         self.told.remove("report");
         self.reports.at = now + advice.report_in;
         self.change_duty(now, asked, &advice);
+        self.release_unused_seat(now, &advice);
         if has_positions {
             // Gossip may name an earlier leader, which a sealed service must never follow.
             let leader = match &advice.outlook {
@@ -146,6 +147,18 @@ impl Service {
         }
     }
 
+    /// No lease expires during a pause, so the voters' log would name a demoted service as the leader until the end.
+    fn release_unused_seat(&mut self, now: Time, advice: &Advice) {
+        let Outlook::Own(token) = advice.outlook else { return };
+        // Another process of this member may hold the seat. `is_next` means that it was granted to this term.
+        let is_own = self.ended == Some(token) || advice.is_next;
+        let is_unused = self.duty == Duty::Paused(None) && self.demotion.is_done;
+        if is_own && is_unused && self.releasing.is_none() {
+            self.releasing = Some(now + self.rules.lease);
+            self.next.push_back(Action::Release(token));
+        }
+    }
+
     fn resume(&mut self, now: Time, asked: Time, advice: &Advice) {
         self.told.remove("pause");
         self.next.push_back(Action::Say("the pause is over".to_owned()));
@@ -168,6 +181,8 @@ impl Service {
             // Anything may have been done to the service.
             _ => {
                 self.withdraw(now);
+                // The seat of the old term may have been released during the pause.
+                self.claim.candidate.term = self.claim.candidate.term.wrapping_add(1);
                 self.campaign = Campaign::new(self.claim.clone());
                 self.role = Role::Candidate { stands_at: now };
                 (self.demotion, self.followed) = (Demotion::default(), Token(0));

@@ -251,7 +251,11 @@ impl World {
                     self.hosts[at].advice = self.ask(at, |world| world.report(&report));
                 }
                 Action::Withdraw => self.hosts[at].answer = None,
-                Action::Release(token) => _ = self.account.seat.take_if(|it| it.token == token),
+                Action::Release(token) => {
+                    let arrives = self.hosts[at].cut_until <= now;
+                    self.account.seat.take_if(|it| arrives && it.token == token);
+                    service.released();
+                }
                 Action::Say(_) | Action::Exit => {}
             }
         }
@@ -286,6 +290,12 @@ impl World {
             _ => {}
         }
         Some(String::new())
+    }
+
+    /// The hosts that the voters name as the leader.
+    fn named(&self) -> Vec<usize> {
+        let leader = self.clerk.status(self.now, "g", &self.account).leader;
+        (0..3).filter(|at| leader.as_deref() == Some(MEMBERS[*at])).collect()
     }
 
     fn acknowledges(&self) -> bool {
@@ -399,6 +409,39 @@ fn a_leader_that_dies_during_a_pause_is_replaced_only_by_force() {
     world.run(200);
     assert_eq!(world.primaries(), [0]);
     assert!(world.acknowledges() && !world.has_lost);
+}
+
+#[test]
+fn a_pause_at_any_moment_of_a_failover_names_the_primary_or_nobody() {
+    let mut vacancies = 0;
+    for delay_ms in (0..1200).step_by(20) {
+        let mut world = World::new(delay_ms);
+        // The leader demotes its service, and its release is lost.
+        world.hosts[2].cut_until = world.now + LEASE;
+        world.run(delay_ms);
+        world.order(&Order::Pause);
+        world.run(2500);
+        assert_eq!(world.named(), world.primaries(), "after {delay_ms} ms");
+        world.clerk = Clerk::new(world.now);
+        assert_eq!(world.named(), world.primaries(), "after {delay_ms} ms, by the log alone");
+        vacancies += u32::from(world.primaries().is_empty());
+        world.order(&Order::Resume);
+        world.run(2500);
+        assert!(world.acknowledges() && !world.has_lost && !world.had_two_primaries);
+    }
+    assert!((1..60).contains(&vacancies), "{vacancies}");
+}
+
+#[test]
+fn a_leader_that_boots_into_a_pause_as_a_replica_is_not_named() {
+    let mut world = World::new(0);
+    world.restart(2, world.now + LEASE);
+    world.order(&Order::Pause);
+    world.run(2500);
+    assert_eq!((world.named(), world.primaries()), (vec![], vec![]));
+    world.hosts[2].frozen_until = Time::MAX;
+    world.run(5000);
+    assert!(world.named().is_empty(), "its last report still counts");
 }
 
 /// The primary of an asynchronous group resigns while the first `behind` replicas lag. Returns the next primary.

@@ -302,8 +302,13 @@ impl Clerk {
     pub fn status(&self, now: Time, group: &str, account: &Account) -> Status {
         let (Account { seat, ledger }, nobody) = (account, Hosts::default());
         let hosts = self.groups.get(group).unwrap_or(&nobody);
-        let leader = seat.as_ref().map(|seat| seat.holder.name.clone());
-        let mut unconfirmed: BTreeSet<_> = leader.iter().cloned().collect();
+        // A pause keeps the seat even for a holder whose service is demoted, or was never promoted.
+        let leads = |seat: &&Seat| {
+            let report = hosts.last_report(&seat.holder.name);
+            ledger.pause == Pause::Off || report.is_none_or(|it| it.leads == Some(seat.token))
+        };
+        let leader = seat.as_ref().filter(leads).map(|seat| seat.holder.name.clone());
+        let mut unconfirmed: BTreeSet<_> = seat.iter().map(|it| it.holder.name.clone()).collect();
         for report in hosts.reports(now) {
             match report.pause_id == ledger.pause_id {
                 true => unconfirmed.remove(&report.member),

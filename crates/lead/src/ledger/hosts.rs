@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use super::{Account, Lag, Ledger, Member, Obstacle, Position, Report, Rule};
+use super::{Account, Lag, Ledger, Member, Obstacle, Pause, Position, Report, Rule};
 use crate::arbiter::Claim;
 
 /// Candidates report at least this often.
@@ -51,9 +51,13 @@ pub(super) struct Hosts {
 
 impl Hosts {
     pub(super) fn hear(&mut self, now: Time, report: &Report, account: &Account) {
-        let Account { ledger, .. } = account;
+        let Account { seat, ledger } = account;
         let is_named = |name| ledger.rule.as_ref().is_some_and(|rule| rule.hosts.contains(&name));
-        self.heard.retain(|name, heard| now.since(heard.at) < FRESH || is_named(name.clone()));
+        // During a pause, the holder's last report stays true after its `headcount lead` has stopped.
+        let holder = seat.as_ref().filter(|_| ledger.pause != Pause::Off).map(|it| &it.holder.name);
+        self.heard.retain(|name, heard| {
+            now.since(heard.at) < FRESH || is_named(name.clone()) || holder == Some(name)
+        });
         let measured = report.position.map(|position| (now - report.age, position));
         if let Some((at, position)) = measured
             && report.leads.is_some_and(|token| Some(token) == account.token())
@@ -90,6 +94,11 @@ impl Hosts {
     /// The last reports of the candidates that run.
     pub(super) fn reports(&self, now: Time) -> impl Iterator<Item = &Report> {
         self.heard.values().filter(move |it| now.since(it.at) < FRESH).map(|it| &it.report)
+    }
+
+    /// The last report of a member, however old.
+    pub(super) fn last_report(&self, member: &str) -> Option<&Report> {
+        self.heard.get(member).map(|it| &it.report)
     }
 
     /// When the first host was sealed in the present round.

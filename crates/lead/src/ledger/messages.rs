@@ -148,7 +148,7 @@ pub enum Order {
 pub struct Status {
     /// A later ledger has a higher one.
     pub version: u64,
-    /// The holder of the seat.
+    /// The holder of the seat. `None` during a pause if the holder reports that its service is not promoted.
     pub leader: Option<String>,
     /// What orders have set.
     pub values: BTreeMap<String, String>,

@@ -47,7 +47,7 @@ const CATCH_UP_MS: [u64; 4] = [10, 40, 150, 300];
 pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) sessions: Sessions,
-    contest: Contest<AgentArbiter>,
+    pub(crate) contest: Contest<AgentArbiter>,
     serving: ServingControl,
     pub(crate) leases: Leases,
     /// True once the agent is to stop.

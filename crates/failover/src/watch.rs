@@ -12,11 +12,14 @@ const SILENCE: Duration = Duration::from_millis(100);
 /// The silence may take this part of a lease longer.
 const PATIENCE: u32 = 10;
 
+/// After a guard has run for this many leases, the stalls of earlier guards are forgotten.
+const CALM_LEASES: u32 = 100;
+
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Wait,
-    /// The guard stands still, and somebody must demote the service. Another guard does, once this one is dead.
+    /// The guard is stalled. Kill it and call [`Watch::killed`]. The next guard renews the lease or demotes the service.
     Kill,
     /// The time to stop is over. The guard goes on alone.
     Leave,
@@ -28,16 +31,23 @@ pub struct Watch {
     command_timeout: Duration,
     /// When the present guard was started.
     started: Time,
+    /// The guards that were killed lately. Each doubles the patience, because a new guard does not help a slow host.
+    stalls: u32,
     stop_by: Option<Time>,
 }
 
 impl Watch {
     pub fn new(lease: Duration, command_timeout: Duration) -> Watch {
-        Watch { lease, command_timeout, started: Time::ZERO, stop_by: None }
+        Watch { lease, command_timeout, started: Time::ZERO, stalls: 0, stop_by: None }
     }
 
     pub fn started(&mut self, now: Time) {
         self.started = now;
+    }
+
+    /// The present guard was killed after [`Step::Kill`].
+    pub fn killed(&mut self, now: Time) {
+        self.stalls = self.recent_stalls(now).saturating_add(1);
     }
 
     /// The program ends when the service is demoted, but within this time in any case.
@@ -50,11 +60,26 @@ impl Watch {
         if self.stop_by.is_some_and(|by| by <= now) {
             return Step::Leave;
         }
-        let patience = SILENCE + self.lease / PATIENCE;
-        // A guard that has just started may wait for an earlier one, which wrote this.
-        let is_silent = written.is_some_and(|Written { at, record }| {
-            at >= self.started && now >= record.until.max(at + patience)
-        });
-        if is_silent { Step::Kill } else { Step::Wait }
+        let is_stalled = written.is_some_and(|written| now >= self.deadline(now, written));
+        if is_stalled { Step::Kill } else { Step::Wait }
+    }
+
+    /// When the guard counts as stalled, unless it writes again.
+    fn deadline(&self, now: Time, Written { at, record }: Written) -> Time {
+        let least = SILENCE + self.lease / PATIENCE;
+        let patience = least.saturating_mul(2_u32.saturating_pow(self.recent_stalls(now)));
+        // A new guard needs time for its start, too.
+        let silent_since = if at < self.started { self.started + least } else { at };
+        // A guard that starts later than this may not renew the lease in time.
+        let last_chance = record.until - least;
+        if silent_since + least <= last_chance {
+            last_chance.min(silent_since + patience)
+        } else {
+            silent_since + patience
+        }
+    }
+
+    fn recent_stalls(&self, now: Time) -> u32 {
+        if now.since(self.started) < self.lease * CALM_LEASES { self.stalls } else { 0 }
     }
 }

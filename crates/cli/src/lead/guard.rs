@@ -85,7 +85,9 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let paths = Paths::new(&agent.key(), &commands.group);
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
-    let Some(lock) = wait_for_lock(&paths, &commands.group, &mut orders).await? else {
+    // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
+    let least_wait = if resumes { lease } else { Duration::ZERO };
+    let Some(lock) = wait_for_lock(&paths, &commands.group, least_wait, &mut orders).await? else {
         return Ok(());
     };
     let survivors = unfinished::kill(&paths.hook);
@@ -362,9 +364,10 @@ impl Guard {
 async fn wait_for_lock(
     paths: &Paths,
     group: &str,
+    least_wait: Duration,
     orders: &mut Lines<BufReader<Stdin>>,
 ) -> Result<Option<Lock>, Failure> {
-    let mut told = false;
+    let (mut told, may_stop_at) = (false, time_since_boot() + least_wait);
     loop {
         let path = &paths.commands;
         let lock = Lock::take(path).map_err(|error| Failure::input(path.display(), error))?;
@@ -374,7 +377,9 @@ async fn wait_for_lock(
         if !std::mem::replace(&mut told, true) {
             say(group, "waits for the watchdog of an earlier `headcount lead`");
         }
-        if timeout(LOCK_INTERVAL, stop(orders)).await.is_ok() {
+        if time_since_boot() < may_stop_at {
+            sleep(LOCK_INTERVAL).await;
+        } else if timeout(LOCK_INTERVAL, stop(orders)).await.is_ok() {
             return Ok(None);
         }
     }

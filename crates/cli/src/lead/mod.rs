@@ -157,6 +157,7 @@ impl Supervisor<'_> {
         mut orders: ChildStdin,
     ) -> Result<ExitStatus, Failure> {
         let group = self.group;
+        let mut is_killed = false;
         let status = loop {
             tokio::select! {
                 status = process.wait() => break status,
@@ -166,10 +167,13 @@ impl Supervisor<'_> {
                     // A dead guard is noticed above.
                     let _ = orders.write_all(format!("{signal}\n").as_bytes()).await;
                 }
-                () = sleep(LOOK_INTERVAL) => {
+                () = next_look() => {
                     match self.watch.look(time_since_boot(), lock::read(&self.paths.commands)) {
                         Step::Wait => {}
+                        Step::Kill if is_killed => {}
                         Step::Kill => {
+                            is_killed = true;
+                            self.watch.killed(time_since_boot());
                             say(group, "the watchdog is stalled");
                             // Fails only if it has exited.
                             let _ = process.start_kill();
@@ -202,6 +206,16 @@ impl Supervisor<'_> {
     fn stop(&mut self, signal: &'static str) {
         self.watch.stop(time_since_boot());
         self.stops = Some(signal);
+    }
+}
+
+/// Waits until the guard is to be watched again.
+async fn next_look() {
+    let begun = time_since_boot();
+    sleep(LOOK_INTERVAL).await;
+    // If the whole host has stalled, the guard needs a moment to show that it runs.
+    if time_since_boot().since(begun) > 2 * LOOK_INTERVAL {
+        sleep(LOOK_INTERVAL).await;
     }
 }
 

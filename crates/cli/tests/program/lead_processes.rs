@@ -38,13 +38,25 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
+    leads_on_after("KILL");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_stalled_guard_is_replaced_and_its_service_goes_on_to_lead() {
+    leads_on_after("STOP");
+}
+
+#[cfg(target_os = "linux")]
+fn leads_on_after(signal_to_guard: &str) {
     let voter = Voter::start();
     let check = "echo checked $HEADCOUNT_TOKEN >> checks";
     let candidate = voter.candidate_with(&["--check", check]);
     let token = leads(&voter);
     let log = voter.written("log");
+    eventually("the promotion is over", || voter.written("checks").contains(&token.to_string()));
     let killed = guard(&candidate).expect("it has a guard");
-    assert!(signal("KILL", killed));
+    assert!(signal(signal_to_guard, killed));
     eventually("it has another guard", || guard(&candidate).is_some_and(|id| id != killed));
     // Four of them take a lease. Without renewals, the seat would be free by then.
     let checks = || voter.written("checks").matches(&format!("checked {token}\n")).count();
@@ -56,11 +68,12 @@ fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_guard_that_stands_still_is_replaced_and_the_service_is_demoted() {
+fn a_program_that_stops_while_its_guard_is_stalled_demotes_the_service() {
     let voter = Voter::start();
     let mut candidate = voter.candidate();
     leads(&voter);
     assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
+    assert!(signal("TERM", candidate.id()));
     candidate.says("the watchdog is stalled");
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
@@ -125,6 +138,7 @@ fn a_full_log_does_not_delay_the_replacement_of_a_stalled_guard() {
     let candidate = voter.candidate_logging_to(log, &[]);
     leads(&voter);
     assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
+    voter.write("sick", "");
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
 
@@ -137,6 +151,7 @@ fn a_state_file_that_cannot_be_written_does_not_prevent_a_demotion() {
     leads(&voter);
     create_dir(format!("{state}.new")).expect("a folder in the place of the temporary file");
     assert!(signal("STOP", guard(&candidate).expect("it has a guard")));
+    voter.write("sick", "");
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
 

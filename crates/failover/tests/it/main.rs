@@ -2,6 +2,7 @@
 
 mod processes;
 mod replicas;
+mod watch;
 
 use std::time::Duration;
 

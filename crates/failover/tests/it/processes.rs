@@ -277,6 +277,7 @@ impl World {
                 release: None,
             });
         } else if step == Step::Kill {
+            program.watch.killed(now);
             host.guards.retain(|guard| guard.id != program.guard);
         }
     }

@@ -1,0 +1,53 @@
+//! When `headcount lead` replaces its guard.
+
+use headcount_failover::{Record, Step, Watch, Written};
+use headcount_lead::Token;
+use headcount_state::Time;
+
+use crate::{LEASE, STEP, TIMEOUT, ms};
+
+/// What a leader's guard writes just before it renews the lease, when the least time is left.
+fn written(at: Time) -> Written {
+    let (until, free_at) = (at + ms(550), at + ms(750));
+    Written { at, record: Record { term: 1, token: Token(1), until, free_at, is_promoted: true } }
+}
+
+/// Replaces a guard that writes nothing more before `end`. Returns when.
+fn replace(watch: &mut Watch, written: Written, end: Time) -> Option<Time> {
+    let mut times = (0..).map(|steps| written.at + STEP * steps).take_while(|now| *now < end);
+    let now = times.find(|now| watch.look(*now, Some(written)) == Step::Kill)?;
+    watch.killed(now);
+    watch.started(now);
+    Some(now)
+}
+
+#[test]
+fn a_stalled_guard_is_always_replaced_in_time_to_renew_the_lease() {
+    let mut watch = Watch::new(LEASE, TIMEOUT);
+    let delays = [1, 2, 3, 4, 200].map(|leases| {
+        let at = Time::ZERO + LEASE * leases;
+        replace(&mut watch, written(at), at + LEASE).map(|now| now.since(at).as_millis())
+    });
+    assert_eq!(delays, [200, 350, 350, 350, 200].map(Some));
+}
+
+#[test]
+fn a_guard_that_stalls_before_its_first_write_is_replaced() {
+    let (mut watch, last) = (Watch::new(LEASE, TIMEOUT), written(Time::ZERO));
+    watch.started(last.at + STEP);
+    assert!(replace(&mut watch, last, last.record.until).is_some());
+}
+
+#[test]
+fn a_slow_host_gets_into_no_loop_of_replacements() {
+    // With a valid lease, and during a demotion that outlasts it.
+    for (is_renewed, silence, expected) in [(true, ms(300), 1), (false, ms(1500), 3)] {
+        let mut watch = Watch::new(LEASE, TIMEOUT);
+        let replaced = (1..50).filter_map(|round| {
+            let at = Time::ZERO + silence * round;
+            let record = written(if is_renewed { at } else { Time::ZERO }).record;
+            replace(&mut watch, Written { at, record }, at + silence)
+        });
+        assert_eq!(replaced.count(), expected);
+    }
+}

@@ -22,6 +22,8 @@ pub(super) struct Paths {
     /// Locked by the processes that run commands. Says which seat the service may still use. Other users must not
     /// write that, so each has a file.
     pub(super) commands: PathBuf,
+    /// Names the member that the agent has last been.
+    pub(super) member: PathBuf,
     /// Identifies the processes of the running hook.
     pub(super) hook: PathBuf,
     /// The default of `--state`. It outlasts a restart of the host.
@@ -37,6 +39,7 @@ impl Paths {
         Paths {
             program: folder.join(format!("headcount-lead-{key:032x}")),
             commands: folder.join(format!("headcount-lead-{key:032x}-{user}")),
+            member: folder.join(format!("headcount-member-{key:032x}-{user}")),
             hook: folder.join(format!("headcount-hook-{key:032x}-{user}")),
             state: format!("/var/tmp/headcount-lead-{key:032x}-{user}").into(),
         }
@@ -76,6 +79,10 @@ impl Lock {
     /// Writes down which seat the service may still use.
     pub(super) fn write(&self, at: Time, record: Option<Record>) -> io::Result<()> {
         let text = record.map(|record| Written { at, record }.to_string()).unwrap_or_default();
+        self.write_text(&text)
+    }
+
+    pub(super) fn write_text(&self, text: &str) -> io::Result<()> {
         self.file.write_all_at(text.as_bytes(), 0)?;
         self.file.set_len(text.len() as u64)
     }
@@ -87,8 +94,13 @@ impl Lock {
     }
 }
 
-/// What a process of this user has written into its locked file. The process may write at the same time.
+/// What [`Lock::write`] has written.
 pub(super) fn read(path: &Path) -> Option<Written> {
+    read_text(path)?.parse().ok()
+}
+
+/// What a process of this user has written into its locked file. The process may write at the same time.
+pub(super) fn read_text(path: &Path) -> Option<String> {
     // Others may create files in that folder, too.
     if fs::symlink_metadata(path).ok()?.uid() != rustix::process::geteuid().as_raw() {
         return None;
@@ -97,7 +109,7 @@ pub(super) fn read(path: &Path) -> Option<Written> {
     loop {
         let text = fs::read_to_string(path).ok()?;
         if text == last {
-            return text.parse().ok();
+            return Some(text);
         }
         last = text;
     }

@@ -8,6 +8,7 @@ mod duty;
 mod guard;
 mod hook;
 mod lock;
+mod member_lock;
 mod saver;
 mod seats;
 mod unfinished;
@@ -35,6 +36,7 @@ use command::Commands;
 pub(crate) use guard::guard;
 pub(crate) use hook::run_command;
 use lock::{Lock, Paths};
+use member_lock::MemberLock;
 
 /// How often the guard is watched.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
@@ -46,6 +48,9 @@ const RESTART_INTERVAL: Duration = Duration::from_millis(200);
 const RESUME: &str = "resume";
 /// The first line to a guard: the service is demoted at first, whatever it was.
 const BEGIN: &str = "begin";
+
+/// Why a program stops that finds the lock of its member taken after its start.
+const DUPLICATE: &str = "another `headcount lead` runs";
 
 /// The exit code of a process that has panicked.
 const PANIC: i32 = 101;
@@ -100,7 +105,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
         watch.stop(time_since_boot());
     }
-    let mut supervisor = Supervisor { group, paths: &paths, signals, watch, stops: None };
+    let member = MemberLock::take(&agent, group, &paths, lease).await?;
+    let mut supervisor = Supervisor { group, paths: &paths, member, signals, watch, stops: None };
     let mut order = BEGIN;
     loop {
         supervisor.watch.started(time_since_boot());
@@ -117,7 +123,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         order = RESUME;
         let status = supervisor.wait_for(process, orders).await?;
         match status.code() {
+            Some(0) if supervisor.stops == Some(DUPLICATE) => return Err(already_led(group)),
             Some(0) => {
+                supervisor.member.remove();
                 locks.into_iter().for_each(Lock::remove);
                 return Ok(());
             }
@@ -135,17 +143,22 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 fn lock_program(agent: &str, group: &str) -> Result<Lock, Failure> {
     let path = Paths::new(agent, group).program;
     let lock = Lock::take(&path).map_err(|error| Failure::input(path.display(), error))?;
+    lock.ok_or_else(|| already_led(group))
+}
+
+fn already_led(group: &str) -> Failure {
     let problem = "another `headcount lead` has this group at this agent; stop it first, or choose another group";
-    lock.ok_or_else(|| Failure::input(format!("group {group}"), problem))
+    Failure::input(format!("group {group}"), problem)
 }
 
 /// Waits for guards and for signals.
 struct Supervisor<'a> {
     group: &'a str,
     paths: &'a Paths,
+    member: MemberLock,
     signals: Signals,
     watch: Watch,
-    /// The signal that has told the program to stop.
+    /// Why the program stops: a signal, or [`DUPLICATE`].
     stops: Option<&'static str>,
 }
 
@@ -161,11 +174,9 @@ impl Supervisor<'_> {
         let status = loop {
             tokio::select! {
                 status = process.wait() => break status,
-                signal = self.signals.next() => {
-                    say(group, &format!("{signal}: stops"));
-                    self.stop(signal);
-                    // A dead guard is noticed above.
-                    let _ = orders.write_all(format!("{signal}\n").as_bytes()).await;
+                signal = self.signals.next() => self.stop_guard(signal, &mut orders).await,
+                () = self.member.refused(), if self.stops.is_none() => {
+                    self.stop_guard(DUPLICATE, &mut orders).await;
                 }
                 () = next_look() => {
                     match self.watch.look(time_since_boot(), lock::read(&self.paths.commands)) {
@@ -203,9 +214,16 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    fn stop(&mut self, signal: &'static str) {
+    async fn stop_guard(&mut self, why: &'static str, orders: &mut ChildStdin) {
+        say(self.group, &format!("{why}: stops"));
+        self.stop(why);
+        // The caller notices a dead guard.
+        let _ = orders.write_all(format!("{why}\n").as_bytes()).await;
+    }
+
+    fn stop(&mut self, why: &'static str) {
         self.watch.stop(time_since_boot());
-        self.stops = Some(signal);
+        self.stops = Some(why);
     }
 }
 

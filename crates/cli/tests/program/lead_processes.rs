@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use crate::lead::Voter;
-use crate::support::{Running, assert_refused, eventually, signal};
+use crate::support::{Agent, Running, assert_refused, eventually, signal, spawn};
 
 /// The guard of a `headcount lead`.
 #[cfg(target_os = "linux")]
@@ -165,4 +165,22 @@ fn a_second_program_is_refused_however_it_spells_the_address_of_the_agent() {
     for other in others.map(|(from, to)| address.replace(from, to)) {
         assert_refused(&["lead", "--group=g", "--agent", &other], &["another `headcount lead`"]);
     }
+}
+
+#[test]
+fn a_second_program_at_the_port_is_refused_beside_one_at_the_socket_even_without_the_agent() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().display();
+    let agent = Agent::start("a", &["--socket", &format!("{path}/socket")]);
+    let lead = |address: &str, file: &str| {
+        let hook = format!("--on-demote=touch {path}/{file} || true");
+        spawn(&[], &["lead", "--group=g", "--lease=1m", "--agent", address, &hook])
+    };
+    let _first = lead(&format!("unix:{path}/socket"), "first");
+    eventually("the first has begun", || folder.path().join("first").exists());
+    let port = agent.http.clone();
+    assert_eq!(lead(&port, "second").wait(), Some(2));
+    agent.kill();
+    assert_eq!(lead(&port, "second").wait(), Some(2));
+    assert!(!folder.path().join("second").exists());
 }

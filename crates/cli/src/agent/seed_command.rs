@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use headcount::discovery::{Discovery, Schedule};
 use headcount::text;
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tracing::{Level, event};
 
-use crate::child::Child;
+use crate::child::{Child, Killer};
 
 const SHELL: &str = "/bin/sh";
 
@@ -39,25 +39,28 @@ const HIDDEN_VARIABLES: [&str; 4] =
 #[derive(Clone, Debug)]
 pub(super) struct SeedCommand {
     line: String,
-    /// The process group of the current run.
-    group: Arc<Mutex<Option<Pid>>>,
+    /// Kills the current run.
+    killer: Arc<Mutex<Killer>>,
 }
 
 /// Kills the current run of a command, with all processes that it has started.
 pub(super) struct KillOnDrop<'a>(&'a SeedCommand);
 
+/// Kills a run from another thread, because the search for its processes must not stall the node.
+struct KillInBackground(Killer);
+
 impl SeedCommand {
     pub(super) fn new(line: &str) -> SeedCommand {
-        SeedCommand { line: line.to_owned(), group: Arc::default() }
+        SeedCommand { line: line.to_owned(), killer: Arc::default() }
     }
 
-    /// The agent holds such a guard too, because its process may exit before the node's tasks are dropped.
+    /// The agent holds this guard, because its process may exit before the node's tasks are dropped.
     pub(super) fn kill_on_drop(&self) -> KillOnDrop<'_> {
         KillOnDrop(self)
     }
 
-    fn group(&self) -> MutexGuard<'_, Option<Pid>> {
-        self.group.lock().unwrap_or_else(PoisonError::into_inner)
+    fn killer(&self) -> MutexGuard<'_, Killer> {
+        self.killer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn command(&self) -> Command {
@@ -84,8 +87,8 @@ impl SeedCommand {
         };
         let mut child = Child::start(&mut self.command(), on_stdout, |_| {})
             .map_err(|error| format!("cannot start, because {SHELL} does not run: {error}"))?;
-        *self.group() = child.group();
-        let _guard = self.kill_on_drop();
+        *self.killer() = child.killer();
+        let _guard = KillInBackground(child.killer());
         let mut output = Vec::new();
         let exit = {
             let mut reading = pin!(read_all(&mut chunks, &mut output));
@@ -145,10 +148,23 @@ impl Discovery for SeedCommand {
 
 impl Drop for KillOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(group) = self.0.group().take() {
-            // Fails only if all its processes have exited.
-            let _ = kill_process_group(group, Signal::KILL);
+        kill(&self.0.killer());
+    }
+}
+
+impl Drop for KillInBackground {
+    fn drop(&mut self) {
+        let killer = self.0.clone();
+        if std::thread::Builder::new().spawn(move || kill(&killer)).is_err() {
+            kill(&self.0);
         }
+    }
+}
+
+fn kill(killer: &Killer) {
+    if let Some(warning) = killer.kill().warning() {
+        // This concerns one run. A command that keeps hanging is reported as the problem `seed_source`.
+        event!(Level::WARN, "--seed-command: {warning}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! A command of the user, in a process group of its own.
 
 mod descendants;
+mod killer;
 mod process;
 
 use std::hash::{BuildHasher, RandomState};
@@ -10,13 +11,14 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Pid;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{ChildStdin, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 pub(crate) use descendants::{Descendants, MARK, Survivors};
+pub(crate) use killer::Killer;
 
 /// At most this many bytes of the output are kept, from its end.
 const OUTPUT_BYTES: usize = 1_000;
@@ -28,10 +30,7 @@ const OUTPUT_TIME: Duration = Duration::from_millis(20);
 /// A running command.
 pub(crate) struct Child {
     process: tokio::process::Child,
-    /// `None` once it has been killed.
-    group: Option<Pid>,
-    /// `None` without `/proc`, and once they have been killed.
-    descendants: Option<Descendants>,
+    killer: Killer,
     survivors: Survivors,
     stdout: Output,
     stderr: Output,
@@ -62,12 +61,13 @@ impl Child {
         let descendants = process.id().and_then(|id| Descendants::of(id, mark, &pipes));
         let stdout = Output::read(process.stdout.take(), on_stdout);
         let stderr = Output::read(process.stderr.take(), on_stderr);
-        Ok(Child { process, group, descendants, survivors: Survivors::default(), stdout, stderr })
+        let killer = Killer::new(group, descendants);
+        Ok(Child { process, killer, survivors: Survivors::default(), stdout, stderr })
     }
 
-    /// The process group of the command.
-    pub(crate) fn group(&self) -> Option<Pid> {
-        self.group
+    /// Kills the command from another task or thread.
+    pub(crate) fn killer(&self) -> Killer {
+        self.killer.clone()
     }
 
     /// The standard input, if it is a pipe.
@@ -103,17 +103,9 @@ impl Child {
         std::mem::take(&mut self.survivors)
     }
 
-    /// Kills its [`Descendants`] even if the command has exited. Do not call it long after [`Child::ended`], which frees
-    /// the id of the group.
+    /// Calls [`Killer::kill`] even if the command has exited.
     pub(crate) fn kill_all(&mut self) {
-        // The search comes first, because it follows the links between parents and children.
-        if let Some(descendants) = self.descendants.take() {
-            self.survivors = descendants.kill();
-        }
-        if let Some(group) = self.group.take() {
-            // Fails only if all have exited.
-            let _ = kill_process_group(group, Signal::KILL);
-        }
+        self.survivors.extend(self.killer.kill());
     }
 }
 

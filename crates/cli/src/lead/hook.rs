@@ -19,13 +19,13 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, getppid, kill_current_process_group};
+use rustix::process::{Pid, getpgrp, getppid};
 use tokio::process::Command;
 
 use super::lock::Lock;
 use super::unfinished;
 use super::warnings::{self, Warnings};
-use crate::child::{Child, Descendants, MARK, Survivors};
+use crate::child::{Child, Descendants, Killer, MARK, Survivors};
 use crate::log_queue;
 
 /// An error message has at most this many lines of the output.
@@ -122,11 +122,7 @@ pub(crate) fn run_command(command: &str, record: Option<&Path>) -> io::Result<u8
         }
         let _outcome = OUTCOME.lock();
         // The file stays, so the next guard reports the survivors.
-        if let Some(descendants) = descendants {
-            descendants.kill();
-        }
-        // It fails for no process.
-        let _ = kill_current_process_group(Signal::KILL);
+        Killer::new(Some(getpgrp()), descendants).kill();
     });
     let mut kill_switch = start_kill_switch()?;
     let status = shell(command).stdin(Stdio::null()).status();

@@ -7,7 +7,7 @@ use headcount_skip::skip;
 
 use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Running, eventually, headcount, runs, signal};
+use crate::support::{Agent, Running, eventually, headcount, runs, signal};
 
 /// `sh work NAME` records its process id in the file NAME, and hangs.
 const WORK: &str = "echo $$ > $1; exec sleep 600";
@@ -162,6 +162,17 @@ fn a_command_of_watch_ends_with_its_descendants() {
     let mut watcher = wrapped(&voter, &["env"], &["watch", "--", "sh", "hook"]);
     await_hook(&voter);
     assert!(signal("TERM", watcher.id()) && watcher.wait() == Some(0));
+    assert_only_services_survive(&voter);
+}
+
+#[test]
+fn a_seed_command_ends_with_its_descendants() {
+    let Some(voter) = voter() else { return };
+    let mut agent =
+        Agent::start("b", &["--seed-command", &format!("cd {}; sh hook", voter.path())]);
+    await_hook(&voter);
+    agent.signal("TERM");
+    assert_eq!(agent.process.wait(), Some(0));
     assert_only_services_survive(&voter);
 }
 

@@ -1,6 +1,6 @@
-//! Three hosts with a service that has one primary, and random faults: killed programs, guards and agents, and commands
-//! that fail, hang, come late or write for ever. There must never be two primaries, and soon after the last fault there
-//! must be one.
+//! Three hosts with a service that has one primary, and random faults: killed or stalled programs, guards and agents,
+//! pauses, and commands that fail, hang, come late or write for ever. There must never be two primaries, and soon after
+//! the last fault there must be one. A paused group must name its primary, or nobody if it has none.
 //!
 //! ```sh
 //! HEADCOUNT_FAILOVER=300 cargo test -p headcount-tests --test it failover -- --nocapture
@@ -21,7 +21,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use headcount_tests::{Agent, program, request};
+use headcount_tests::{Agent, program};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -167,6 +167,15 @@ struct Host {
     agent_at: u64,
     lead: Option<Child>,
     lead_at: u64,
+    /// The stalled process, and the step at which it continues.
+    stall: Option<(Process, u64)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Process {
+    Agent,
+    Lead,
+    Guard,
 }
 
 impl Host {
@@ -174,7 +183,16 @@ impl Host {
         let folder = root.path().join(name);
         fs::create_dir(&folder).expect("a folder");
         fs::write(folder.join("role"), "replica\n").expect("a file");
-        Host { name, folder, agent: None, starting: None, agent_at: 0, lead: None, lead_at: 0 }
+        Host {
+            name,
+            folder,
+            agent: None,
+            starting: None,
+            agent_at: 0,
+            lead: None,
+            lead_at: 0,
+            stall: None,
+        }
     }
 
     fn api(&self) -> String {
@@ -200,7 +218,7 @@ impl Host {
         let log = File::options().create(true).append(true).open(self.folder.join("lead.log"));
         let mut lead = Command::new(program());
         lead.args(["lead", "--group", "g", "--lease", "1s", "--command-timeout", "1s"]);
-        lead.args(["--agent", &self.api()]);
+        lead.args(["--agent", &self.api(), "--state", &format!("{folder}/state")]);
         for (option, name) in [
             ("--check", "check"),
             ("--on-promote", "promote"),
@@ -228,6 +246,33 @@ impl Host {
         };
         let children = String::from_utf8(children).ok()?;
         children.split_whitespace().next()?.parse().ok()
+    }
+
+    fn signal(&self, name: &str, process: Process) {
+        match process {
+            Process::Agent => self.agent.iter().for_each(|agent| agent.signal(name)),
+            Process::Lead => self.lead.iter().for_each(|lead| signal(name, lead.id())),
+            Process::Guard => self.guard().into_iter().for_each(|id| signal(name, id)),
+        }
+    }
+
+    fn stall(&mut self, process: Process, until: u64) -> String {
+        self.signal("STOP", process);
+        self.stall = Some((process, until));
+        format!("{process:?} stalls until {until}")
+    }
+
+    fn end_stall(&mut self, step: u64) {
+        if let Some((process, _)) = self.stall.take_if(|(_, until)| *until <= step) {
+            self.signal("CONT", process);
+        }
+    }
+
+    /// Starts a command of the operator. Waiting for it would delay the restarts of `headcount lead`.
+    fn order(&self, verb: &str) -> Child {
+        let mut command = Command::new(program());
+        command.args([verb, "g", "--agent", &self.api()]);
+        command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the program runs")
     }
 
     fn set_faults(&self, command: &str, fault: Option<&str>) {
@@ -261,6 +306,9 @@ struct Trials {
     hosts: Vec<Host>,
     step: u64,
     pace: Pace,
+    /// The running commands of the operator.
+    orders: Vec<Child>,
+    may_be_paused: bool,
 }
 
 impl Trials {
@@ -272,6 +320,8 @@ impl Trials {
             _root: root,
             step: 0,
             pace: Pace::watch(),
+            orders: Vec::new(),
+            may_be_paused: false,
         };
         while trials.primaries() == 0 {
             assert!(trials.step < HANG_STEPS, "no service is ever the primary");
@@ -287,7 +337,9 @@ impl Trials {
         let seeds = self.hosts.iter().filter_map(|host| Some(host.agent.as_ref()?.gossip.clone()));
         let seeds: Vec<String> = seeds.collect();
         let is_first = seeds.is_empty() && self.hosts.iter().any(|host| host.starting.is_some());
+        self.orders.retain_mut(|order| order.try_wait().expect("a child").is_none());
         for host in &mut self.hosts {
+            host.end_stall(self.step);
             if let Some(agent) = host.starting.take_if(|it| it.is_finished()) {
                 host.agent = Some(agent.join().expect("the agent starts"));
             }
@@ -323,7 +375,8 @@ impl Trials {
     }
 
     fn fault(&mut self, random: &mut Xoshiro256PlusPlus) -> String {
-        let (at, kind) = (random.random_range(0..self.hosts.len()), random.random_range(0..10));
+        let (at, kind) =
+            (random.random_range(0..self.hosts.len()), random.random_range(0..14_usize));
         let pause = random.random_range(20..150);
         let command = *COMMANDS.choose(random).expect("some");
         let fault = *FAULTS.choose(random).expect("some");
@@ -332,6 +385,8 @@ impl Trials {
         let (lead, guard) = (host.lead.as_ref().map(Child::id), host.guard());
         let kill = |process: Option<u32>| process.into_iter().for_each(|id| signal("KILL", id));
         let what = match kind {
+            // Nothing is promised while both `headcount lead` and its guard are out of action.
+            0..=6 if host.stall.is_some() => "nothing, because a process is stalled".to_owned(),
             0 | 1 => {
                 kill(lead);
                 "lead is killed".to_owned()
@@ -350,9 +405,13 @@ impl Trials {
                 host.agent_at = self.step + pause;
                 "the agent is killed".to_owned()
             }
-            5 if host.agent.is_some() => {
-                request(&host.api(), "POST", "/v1/leaders/g/resign", "");
-                "somebody asks the leader to resign".to_owned()
+            5 => host.stall(Process::Agent, self.step + pause),
+            6 => host.stall(Process::Lead, self.step + pause),
+            7..=9 => {
+                let verb = ["resign", "pause", "resume"][kind - 7];
+                self.orders.push(host.order(verb));
+                self.may_be_paused |= verb == "pause";
+                format!("headcount {verb}")
             }
             _ => {
                 host.set_faults(command, Some(fault));
@@ -362,10 +421,48 @@ impl Trials {
         format!("{} {}: {what}", self.step, host.name)
     }
 
+    fn step_until(
+        &mut self,
+        what: &str,
+        outcome: &mut Outcome,
+        mut is_done: impl FnMut(&Trials) -> bool,
+    ) {
+        let begun = self.step;
+        while !is_done(self) {
+            assert!(self.step < begun + HANG_STEPS, "never: {what}\n{outcome:#?}\n{}", self.logs());
+            self.next_step();
+            self.count_primaries(outcome);
+        }
+    }
+
+    fn end_pause(&mut self, outcome: &mut Outcome) {
+        self.step_until("a paused group names its primary", outcome, |trials| {
+            let primary = trials.hosts.iter().find(|host| host.is_primary()).map(|host| host.name);
+            trials.hosts.iter().flat_map(|host| &host.agent).all(|agent| {
+                let group = &agent.get("/v1/groups")[0];
+                group["paused"] != true || group["leader"].as_str() == primary
+            })
+        });
+        let mut resume = None;
+        self.step_until("the pause ends", outcome, |trials| {
+            let order = resume.get_or_insert_with(|| trials.hosts[0].order("resume"));
+            let Some(status) = order.try_wait().expect("a child") else { return false };
+            resume = None;
+            status.success()
+        });
+    }
+
     fn run(&mut self, seed: u64) -> Outcome {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
         let (mut outcome, begun) = (Outcome::default(), self.step);
         let mut next_fault = begun + random.random_range(0..100);
+        // Only as the first fault: no replacement is in time for a guard that stalls just before its fence is due.
+        if random.random_bool(0.5)
+            && let Some(host) = self.hosts.iter_mut().find(|host| host.is_primary())
+        {
+            let what = host.stall(Process::Guard, begun + 150);
+            outcome.faults.push(format!("{begun} {}: {what}", host.name));
+        }
         while self.step < begun + FAULT_STEPS {
             self.next_step();
             self.count_primaries(&mut outcome);
@@ -377,10 +474,13 @@ impl Trials {
         for host in &mut self.hosts {
             COMMANDS.iter().for_each(|command| host.set_faults(command, None));
             host.agent_at = self.step;
+            host.end_stall(u64::MAX);
         }
-        while self.hosts.iter().any(|host| host.agent.is_none()) {
-            self.next_step();
-            self.count_primaries(&mut outcome);
+        self.step_until("all agents run, and all orders have ended", &mut outcome, |trials| {
+            trials.orders.is_empty() && trials.hosts.iter().all(|host| host.agent.is_some())
+        });
+        if std::mem::take(&mut self.may_be_paused) {
+            self.end_pause(&mut outcome);
         }
         outcome.faults.push(format!("{} the faults end", self.step));
         let mut voters =
@@ -413,6 +513,7 @@ impl Trials {
 
 impl Drop for Trials {
     fn drop(&mut self) {
+        self.hosts.iter_mut().for_each(|host| host.end_stall(u64::MAX));
         for lead in self.hosts.iter_mut().filter_map(|host| host.lead.as_mut()) {
             signal("TERM", lead.id());
             let _ = lead.wait();

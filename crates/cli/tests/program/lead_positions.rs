@@ -105,6 +105,28 @@ fn a_replica_founds_a_group_only_by_order_and_is_given_back_as_it_is() {
 }
 
 #[test]
+fn a_paused_leader_is_found_after_its_agent_has_restarted_without_lead() {
+    let voter = Voter::start();
+    let start = || Agent::start("b", &["--seed", &voter.agent.gossip, "--voter", "a"]);
+    let mut agent = start();
+    until(&agent, "value g id 7", "7");
+    voter.write("b", "1 70 primary");
+    let mut lead = candidate(&voter, &agent, "b");
+    eventually("it leads", || leads(&agent) == [200; 2]);
+    until(&agent, "pause g", "PAUSED: b leads");
+    assert!(signal("TERM", lead.id()) && lead.wait() == Some(0));
+    agent.signal("TERM");
+    agent.process.wait();
+
+    let agent = start();
+    eventually("it still leads", || leads(&agent) == [200; 2]);
+    assert_eq!(leads(&voter.agent), [503; 2]);
+    until(&agent, "leaders", "b leads as far as the voters know");
+    until(&agent, "resume g --force", "not paused");
+    eventually("it leads no more", || leads(&agent) == [503; 2]);
+}
+
+#[test]
 fn an_order_waits_for_an_agent_that_restarts() {
     let voter = Voter::start();
     let socket = format!("{}/socket", voter.path());

@@ -77,7 +77,7 @@ impl<L: Listener> Listener for Connections<L> {
         let permit = self.make_room().await;
         let (idle, activity) = (Box::pin(sleep(IDLE_TIMEOUT)), SharedActivity::new());
         self.open.push(activity.clone());
-        (Connection { stream, idle, activity, _permit: permit }, peer)
+        (Connection { stream, idle, is_overdue: false, activity, _permit: permit }, peer)
     }
 
     fn local_addr(&self) -> io::Result<L::Addr> {
@@ -144,6 +144,8 @@ pub(crate) async fn track_requests(
 pub(crate) struct Connection<S> {
     stream: S,
     idle: Pin<Box<Sleep>>,
+    /// The idle timeout of a stream has passed.
+    is_overdue: bool,
     activity: SharedActivity,
     _permit: OwnedSemaphorePermit,
 }
@@ -159,9 +161,16 @@ impl<S> Connection<S> {
         if result.is_ready() {
             activity.last_io = Instant::now();
             self.idle.as_mut().reset(activity.last_io + IDLE_TIMEOUT);
+            self.is_overdue = false;
             return result;
         }
         while self.idle.as_mut().poll(context).is_ready() {
+            // After a pause of this process, a stream needs a moment to send its next comment.
+            if activity.phase == Phase::Streaming && !std::mem::replace(&mut self.is_overdue, true)
+            {
+                self.idle.as_mut().reset(Instant::now() + GRACE);
+                continue;
+            }
             activity.closed |= activity.phase != Phase::Answering;
             self.idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
         }

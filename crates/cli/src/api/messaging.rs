@@ -103,11 +103,16 @@ pub(crate) enum TopicEvent {
     Skipped {
         /// The publisher.
         member: String,
-        /// The number of messages.
+        /// The number of messages. Those that the publisher has already dropped may belong to other topics.
         count: u64,
     },
-    /// Only from `headcount subscribe`: it has reconnected, and has lost the messages of the meantime, if there were any.
-    Gap,
+    /// Messages may be lost, and their number is unknown.
+    Gap {
+        /// The members that have failed, or have left or restarted while they were out of reach. Absent if `headcount
+        /// subscribe` has reconnected to its agent.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        members: BTreeSet<String>,
+    },
 }
 
 /// What the handler of a service gets.

@@ -12,8 +12,10 @@ use crate::client::{Agent, DEADLINE, RequestError};
 use crate::failure::Failure;
 use crate::output;
 
-/// The agent sends at least a comment every 5 s.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The agent sends at least a comment every 5 s. A stream ends after this many waits in a row without data. One long
+/// wait would also expire during a pause of the whole host, before the agent can send again.
+const SILENT_WAITS: u32 = 5;
+const WAIT: Duration = Duration::from_secs(3);
 
 /// How long to wait for an agent that restarts.
 const RETRY_FOR: Duration = Duration::from_secs(30);
@@ -117,15 +119,21 @@ impl Stream {
 
     /// The next event. `None` once the connection has ended, or has been silent for too long.
     pub(crate) async fn next(&mut self) -> Option<Event> {
-        loop {
+        let mut silent_waits = 0;
+        while silent_waits < SILENT_WAITS {
             if let Some(event) = self.buffer.take_event() {
                 return Some(event);
             }
-            let frame = timeout(SILENCE_MAX, self.body.frame()).await.ok()??.ok()?;
-            if let Some(data) = frame.data_ref() {
+            let Ok(frame) = timeout(WAIT, self.body.frame()).await else {
+                silent_waits += 1;
+                continue;
+            };
+            silent_waits = 0;
+            if let Some(data) = frame?.ok()?.data_ref() {
                 self.buffer.bytes.extend_from_slice(data);
             }
         }
+        None
     }
 }
 

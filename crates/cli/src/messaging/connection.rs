@@ -1,4 +1,4 @@
-//! The connection of a subscriber or a handler to its agent, which outlasts restarts of the agent.
+//! The connection of a subscriber or a handler to its agent, which waits for the agent and outlasts its restarts.
 
 use std::time::Duration;
 
@@ -19,19 +19,13 @@ pub(super) struct Connection {
     agent: Agent,
     method: Method,
     path: String,
-    /// `None` while it reconnects.
+    /// `None` while it connects.
     stream: Option<Stream>,
 }
 
 impl Connection {
-    /// The first attempt is not repeated, so that the user sees a mistake at once.
-    pub(super) async fn open(
-        agent: Agent,
-        method: Method,
-        path: String,
-    ) -> Result<Connection, Failure> {
-        let stream = Stream::request(&agent, method.clone(), &path, Bytes::new()).await?;
-        Ok(Connection { agent, method, path, stream: Some(stream) })
+    pub(super) fn new(agent: Agent, method: Method, path: String) -> Connection {
+        Connection { agent, method, path, stream: None }
     }
 
     /// The next event. After a reconnection, that is the first event of a new stream. Not cancel safe.
@@ -45,21 +39,32 @@ impl Connection {
             {
                 return Ok(event);
             }
-            say("the connection to the agent has ended; reconnecting");
             // An agent that was only stalled frees the served name when the old connection closes.
-            self.stream = None;
-            let mut problem = Condition::default();
-            self.stream = loop {
+            let is_first = self.stream.take().is_none();
+            if !is_first {
+                say("the connection to the agent has ended; reconnecting");
                 sleep(RECONNECT_INTERVAL).await;
-                match Stream::request(&self.agent, self.method.clone(), &self.path, Bytes::new())
-                    .await
-                {
-                    Ok(stream) => break Some(stream),
-                    Err(error) if error.code == Some(Code::Unencrypted) => return Err(error.into()),
-                    Err(error) => problem
-                        .report(Failure::from(error).message().unwrap_or_default().to_owned()),
-                }
+            }
+            self.stream = Some(self.connect(is_first).await?);
+        }
+    }
+
+    async fn connect(&mut self, is_first: bool) -> Result<Stream, Failure> {
+        let mut problem = Condition::default();
+        loop {
+            let request =
+                Stream::request(&self.agent, self.method.clone(), &self.path, Bytes::new());
+            let failure = match request.await {
+                Ok(stream) => return Ok(stream),
+                Err(error) if error.code == Some(Code::Unencrypted) => return Err(error.into()),
+                Err(error) => Failure::from(error),
             };
+            // The user must see a mistake at once, such as a name that is taken.
+            if is_first && !matches!(failure, Failure::NoAnswer(_)) {
+                return Err(failure);
+            }
+            problem.report(format!("waiting: {}", failure.message().unwrap_or_default()));
+            sleep(RECONNECT_INTERVAL).await;
         }
     }
 }

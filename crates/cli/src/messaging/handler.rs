@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use crate::client::Agent;
 use crate::runner::serf;
+
+/// After SIGINT or SIGTERM, running commands have this time to finish. A second signal ends it.
+pub(super) const STOP_TIME: Duration = Duration::from_secs(30);
 
 /// The flags that `subscribe` and `serve` share.
 #[derive(clap::Args)]

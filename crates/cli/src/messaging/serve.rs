@@ -9,16 +9,17 @@ use futures_util::stream::unfold;
 use hyper::Method;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::connection::Connection;
-use super::handler::{Format, Handler, HandlerArgs, Subject, Trigger};
+use super::handler::{Format, Handler, HandlerArgs, STOP_TIME, Subject, Trigger};
 use crate::api::messaging::{self, ANSWER_BYTES, HandlerEvent, IncomingCall};
 use crate::client::{Agent, escape};
 use crate::failure::Failure;
 use crate::log_queue;
 use crate::runner::log::say;
 use crate::runner::{self, Command};
+use crate::show::format::plural;
 use crate::signals::Signals;
 
 const AFTER_HELP: &str = "\
@@ -75,7 +76,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let command = if format == Format::Serf { command.merging_output() } else { command };
     let path =
         format!("/v1/services/{}/serve?require_encryption={}", escape(&args.name), !allow_plain);
-    let connection = Connection::open(agent.clone(), Method::POST, path).await?;
+    let connection = Connection::new(agent.clone(), Method::POST, path);
     let mut signals = Signals::listen()?;
     log_queue::start(log_queue::Format::Text)?;
     let server = Arc::new(Server {
@@ -88,7 +89,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let mut events = Box::pin(unfold(connection, |mut it| async { Some((it.next().await, it)) }));
     // The node limits the calls in flight, and each task ends with the time of its call.
     let (mut calls, mut own, mut number) = (JoinSet::new(), String::new(), 0);
+    // The connection stays open during the stop, because the agent fails all calls when it closes.
+    let mut stop_by = None;
     let result = loop {
+        if stop_by.is_some() && calls.is_empty() {
+            break Ok(());
+        }
         tokio::select! {
             Some(event) = events.next() => match event {
                 Ok(HandlerEvent::Serving { member }) => {
@@ -107,11 +113,18 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
                 }
             }
             signal = signals.next() => {
+                if stop_by.replace(Instant::now() + STOP_TIME).is_some() {
+                    break Ok(());
+                }
                 say(&format!("{signal}: stopping"));
-                break Ok(());
+                server.turns.close();
             }
+            () = sleep_until(stop_by.unwrap_or_else(Instant::now)), if stop_by.is_some() => break Ok(()),
         }
     };
+    if !calls.is_empty() {
+        say(&format!("killed the commands of {}", plural(calls.len() as u64, "unanswered call")));
+    }
     // This kills the running commands.
     calls.shutdown().await;
     result
@@ -147,6 +160,9 @@ impl Server {
             Duration::from_millis(deadline_ms).saturating_sub(now)
         };
         let turn = timeout(time_left(), self.turns.acquire()).await;
+        if matches!(turn, Ok(Err(_))) {
+            return Err("the call was dropped, because the handler is stopping".to_owned());
+        }
         let (variables, input) = self.handler.prepare(trigger).await;
         let time_left = time_left();
         if turn.is_err() || time_left.is_zero() {

@@ -1,15 +1,17 @@
 //! `headcount subscribe`: prints the events of a topic, or runs a command for each.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::pin::pin;
 use std::time::Duration;
 
 use hyper::Method;
 use tokio::sync::broadcast::{self, error::RecvError};
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::connection::Connection;
-use super::handler::{Handler, HandlerArgs, Subject, Trigger};
+use super::handler::{Handler, HandlerArgs, STOP_TIME, Subject, Trigger};
 use super::payload;
 use crate::api::messaging::{self, TopicEvent};
 use crate::client::{Agent, escape};
@@ -17,10 +19,14 @@ use crate::failure::Failure;
 use crate::log_queue;
 use crate::runner::log::say;
 use crate::runner::{self, Command};
+use crate::show::format::{list, plural};
 use crate::signals::Signals;
 
 /// At most this many events wait for the command or the standard output. Then the oldest are dropped and counted.
 const QUEUE_MAX: usize = 256;
+
+/// How long the exit waits for the standard output, or for the kill of a command.
+const EXIT_TIME: Duration = Duration::from_secs(1);
 
 const AFTER_HELP: &str = "\
 The command gets the message on its standard input, and HEADCOUNT_TOPIC and HEADCOUNT_SENDER. One
@@ -64,118 +70,176 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let command = Command::new(&args.command, args.command_timeout.unwrap_or(Duration::MAX))?;
     let is_strict = command.is_some() && !args.handler.allow_plain;
     let path = format!("/v1/topics/{}?require_encryption={is_strict}", escape(&args.topic));
-    let connection = Connection::open(agent.clone(), Method::GET, path).await?;
+    let connection = Connection::new(agent.clone(), Method::GET, path);
     let mut signals = Signals::listen()?;
     log_queue::start(log_queue::Format::Text)?;
+    let (stop_time, unfinished) = match command {
+        Some(_) => (STOP_TIME, "killed the running command"),
+        None => (EXIT_TIME, "dropped the waiting messages, because the standard output is blocked"),
+    };
     let subscriber = Subscriber {
         command: command.map(Command::escaping_output),
         handler: Handler::new(agent, args.handler.format, Subject::Topic(args.topic.clone())),
-        topic: args.topic,
         json: args.json,
-        member: String::new(),
         handled: 0,
     };
+    let ((queue, events), (stop, stopped)) = (broadcast::channel(QUEUE_MAX), oneshot::channel());
+    let receiver = tokio::spawn(receive(connection, queue, args.topic, args.json));
     // In a task of its own, so that a blocked standard output cannot delay the exit.
-    let mut work = tokio::spawn(subscriber.run(connection));
+    let mut work = tokio::spawn(subscriber.run(events, stopped));
     tokio::select! {
-        result = &mut work => result.map_err(|error| Failure::Unmet(error.to_string()))?,
-        signal = signals.next() => {
-            say(&format!("{signal}: stopping"));
-            // This kills a running command.
-            work.abort();
-            let _ = timeout(Duration::from_secs(1), work).await;
-            Ok(())
+        result = &mut work => {
+            result.map_err(|error| Failure::Unmet(error.to_string()))??;
+            return receiver.await.unwrap_or(Err(Failure::Reported));
+        }
+        signal = signals.next() => say(&format!("{signal}: stopping")),
+    }
+    receiver.abort();
+    drop(stop);
+    let has_finished = tokio::select! {
+        finished = timeout(stop_time, &mut work) => finished.is_ok(),
+        _ = signals.next() => false,
+    };
+    if !has_finished {
+        // This kills a running command.
+        work.abort();
+        let _ = timeout(EXIT_TIME, work).await;
+        say(unfinished);
+    }
+    Ok(())
+}
+
+/// An event, with the member of the agent that has sent it.
+type Queued = (TopicEvent, String);
+
+/// Keeps reading while a command runs, because the agent closes a connection that is not read. Notices for the log
+/// bypass the queue, where they could be dropped or take the room of messages.
+async fn receive(
+    mut connection: Connection,
+    queue: broadcast::Sender<Queued>,
+    topic: String,
+    json: bool,
+) -> Result<(), Failure> {
+    let mut own = None;
+    loop {
+        let event = connection.next().await?;
+        let has_reconnected = match &event {
+            TopicEvent::Subscribed { member } => own.replace(member.clone()).is_some(),
+            _ => false,
+        };
+        let gap = has_reconnected.then(|| TopicEvent::Gap { members: BTreeSet::new() });
+        for event in gap.into_iter().chain([event]) {
+            match notice(&event, &topic) {
+                Some(text) if !json => say(&text),
+                // Sending fails only during the exit.
+                _ => drop(queue.send((event, own.clone().unwrap_or_default()))),
+            }
         }
     }
 }
 
-/// Keeps reading while a command runs, because the agent closes a connection that is not read.
-async fn receive(
-    mut connection: Connection,
-    queue: broadcast::Sender<TopicEvent>,
-) -> Result<(), Failure> {
-    let mut was_subscribed = false;
-    loop {
-        let event = connection.next().await?;
-        // Sending fails only during the exit.
-        if matches!(event, TopicEvent::Subscribed { .. })
-            && std::mem::replace(&mut was_subscribed, true)
-        {
-            let _ = queue.send(TopicEvent::Gap);
+/// The line in the log for an event that is not a message.
+fn notice(event: &TopicEvent, topic: &str) -> Option<String> {
+    Some(match event {
+        TopicEvent::Message { .. } => return None,
+        TopicEvent::Subscribed { member } => format!("subscribed to {topic} at {member}"),
+        TopicEvent::Missed { member, count } => {
+            format!("missed {count} messages of {}, on this or other topics", member.as_ref()?)
         }
-        let _ = queue.send(event);
-    }
+        TopicEvent::Skipped { member, count } => {
+            format!("skipped {count} messages of {member} that may be older than this subscription")
+        }
+        TopicEvent::Gap { members } if members.is_empty() => {
+            "possible gap: messages from the time without a connection are lost".to_owned()
+        }
+        TopicEvent::Gap { members } => format!(
+            "possible gap: the last messages of {} may be lost, after a failure, or a leave or restart out of reach",
+            list(&Vec::from_iter(members.iter().cloned()))
+        ),
+    })
 }
 
 struct Subscriber {
-    topic: String,
     json: bool,
     command: Option<Command>,
     handler: Handler,
-    /// The member of the agent.
-    member: String,
     handled: u64,
 }
 
 impl Subscriber {
-    async fn run(mut self, connection: Connection) -> Result<(), Failure> {
-        let (queue, mut events) = broadcast::channel(QUEUE_MAX);
-        let mut receiver = JoinSet::new();
-        receiver.spawn(receive(connection, queue));
+    /// Handles events until the queue closes. No command starts once the sender of `stopped` is dropped.
+    async fn run(
+        mut self,
+        mut events: broadcast::Receiver<Queued>,
+        mut stopped: oneshot::Receiver<()>,
+    ) -> Result<(), Failure> {
+        let has_command = self.command.is_some();
         loop {
-            match events.recv().await {
-                Ok(event) => self.handle(event).await?,
-                Err(RecvError::Lagged(count)) => {
-                    self.handle(TopicEvent::Missed { member: None, count }).await?
+            let received = tokio::select! {
+                biased;
+                _ = &mut stopped, if has_command => {
+                    report_dropped(events.len());
+                    return Ok(());
                 }
-                Err(RecvError::Closed) => break,
+                received = events.recv() => received,
+            };
+            let (event, own) = match received {
+                Ok(queued) => queued,
+                Err(RecvError::Lagged(count)) => {
+                    (TopicEvent::Missed { member: None, count }, String::new())
+                }
+                Err(RecvError::Closed) => return Ok(()),
+            };
+            let mut handling = pin!(self.handle(event, own));
+            tokio::select! {
+                biased;
+                handled = &mut handling => handled?,
+                _ = &mut stopped, if has_command => {
+                    // Before the wait, which a supervisor may cut short.
+                    report_dropped(events.len());
+                    say(&format!("the running command has {STOP_TIME:?} to finish, or until a second signal"));
+                    return handling.await;
+                }
             }
         }
-        receiver.join_next().await.and_then(Result::ok).unwrap_or(Err(Failure::Reported))
     }
 
-    async fn handle(&mut self, event: TopicEvent) -> Result<(), Failure> {
-        if self.json {
-            return payload::print_json(&event);
-        }
+    async fn handle(&mut self, event: TopicEvent, receiver: String) -> Result<(), Failure> {
         match event {
-            TopicEvent::Subscribed { member } => {
-                say(&format!("subscribed to {} at {member}", self.topic));
-                self.member = member;
-            }
+            event if self.json => payload::print_json(&event)?,
             TopicEvent::Message { member, payload } => {
-                self.deliver(member, payload.into_bytes()).await?
+                self.deliver(member, receiver, payload.into_bytes()).await?
             }
-            TopicEvent::Missed { member: Some(member), count } => {
-                say(&format!("missed {count} messages of {member}, on this or other topics"));
-            }
-            TopicEvent::Missed { member: None, count } => {
+            TopicEvent::Missed { count, .. } => {
                 say(&format!(
                     "missed {count} messages, because more than {QUEUE_MAX} were waiting"
                 ));
             }
-            TopicEvent::Skipped { member, count } => {
-                say(&format!(
-                    "skipped {count} messages of {member} that may be older than this subscription"
-                ));
-            }
-            TopicEvent::Gap => {
-                say("possible gap: messages from the time without a connection are lost")
-            }
+            _ => {}
         }
         Ok(())
     }
 
-    async fn deliver(&mut self, sender: String, payload: Vec<u8>) -> Result<(), Failure> {
+    async fn deliver(
+        &mut self,
+        sender: String,
+        receiver: String,
+        payload: Vec<u8>,
+    ) -> Result<(), Failure> {
         let Some(command) = &self.command else { return payload::print(&sender, &payload) };
         self.handled += 1;
-        let trigger =
-            Trigger { number: self.handled, receiver: self.member.clone(), sender, payload };
+        let trigger = Trigger { number: self.handled, receiver, sender, payload };
         let (variables, input) = self.handler.prepare(trigger).await;
         if let Err(problem) = command.run(variables, input).await {
             say(&problem);
         }
         runner::reap_orphans();
         Ok(())
+    }
+}
+
+fn report_dropped(count: usize) {
+    if count > 0 {
+        say(&format!("dropped {}", plural(count as u64, "waiting message")));
     }
 }

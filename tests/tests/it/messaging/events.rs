@@ -168,6 +168,7 @@ fn a_stuck_command_delays_no_other_subscriber_and_its_losses_are_counted() {
         site.read("id") != first && site.read("id").ends_with('\n')
     });
     assert_eq!(stuck.terminate(), Some(0));
+    site.wait_for("stuck.log", "killed the running command");
     eventually("the command ends with its subscriber", || has_ended(&site.read("id")));
 }
 

@@ -3,6 +3,7 @@
 mod access;
 mod embedded;
 mod events;
+mod lifecycle;
 #[cfg(feature = "system-tests")]
 mod networks;
 mod queries;
@@ -16,6 +17,7 @@ use std::process::{Child, Command, Stdio};
 
 use headcount::Node;
 use headcount_tests::{Agent, eventually, program};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -146,9 +148,14 @@ impl Running {
         self.0.wait().expect("it has ended").code()
     }
 
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).expect("it runs");
+    }
+
+    /// Sends two signals, so that the process does not wait for its commands.
     fn terminate(&mut self) -> Option<i32> {
-        let id = rustix::process::Pid::from_child(&self.0);
-        rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("it runs");
+        self.signal(Signal::TERM);
+        self.signal(Signal::INT);
         self.wait()
     }
 }

@@ -67,17 +67,22 @@ fn events_and_queries_never_fall_back_to_the_default_port() {
     in_namespace("events_and_queries_never_fall_back_to_the_default_port", |net| {
         net.empty_run_directory();
         let _a = Agent::start_with("a", &[], &["--http", "127.0.0.1:7947", "--socket", "off"]);
-        let run = |words: &str| {
+        let command = |words: &str| {
             let mut command = Command::new(program());
             command
                 .args(words.split(' '))
                 .env_remove("HEADCOUNT_AGENT")
                 .env_remove("XDG_RUNTIME_DIR");
-            finish(&mut command, b"")
+            command
         };
-        run("members").assert(0, "");
-        for words in ["publish t x", "subscribe t", "call q", "serve q -- true"] {
-            run(words).assert(3, "no agent answers on a Unix socket");
+        finish(&mut command("members"), b"").assert(0, "");
+        let (site, refusal) = (Site::new(), "no agent answers on a Unix socket");
+        for words in ["publish t x", "call q"] {
+            finish(&mut command(words), b"").assert(3, refusal);
+        }
+        for words in ["subscribe t", "serve q -- true"] {
+            let _waiting = site.spawn("handler", &mut command(words));
+            site.wait_for("handler.log", refusal);
         }
     });
 }

@@ -1,6 +1,7 @@
 //! Events and queries. Their subscribers and handlers run commands, so only the Unix socket serves these routes.
 
 mod calls;
+mod departures;
 mod services;
 mod subscription;
 mod topics;

@@ -12,10 +12,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use headcount::store::{Changes, Published};
 use headcount::{Member, Members, Name, Node};
+use headcount_state::Time;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::departures::{CHECK_INTERVAL, Departures};
 use super::services::handler_time;
 use crate::agent::handlers::feed::unix_ms;
 use crate::api::messaging::{Payload, TopicEvent};
@@ -36,7 +38,10 @@ pub(super) struct Subscription {
     node: Node,
     messages: Changes<Published>,
     members: watch::Receiver<Members>,
-    started_ms: u64,
+    departures: Departures,
+    /// When departures are reported next. A partition causes many at once.
+    report_at: Instant,
+    started: Time,
     /// `None` once the subscriber has been told of the start.
     start_deadline: Option<Instant>,
     /// The members whose further messages are new.
@@ -50,11 +55,15 @@ pub(super) struct Subscription {
 
 impl Subscription {
     pub(super) fn new(node: &Node, topic: &str) -> Subscription {
+        let members = node.watch();
+        let departures = Departures::new(node, members.borrow().clone());
         let mut subscription = Subscription {
             node: node.clone(),
             messages: node.store().subscribe(topic),
-            members: node.watch(),
-            started_ms: unix_ms(),
+            members,
+            departures,
+            report_at: Instant::now(),
+            started: node.now(),
             start_deadline: Some(Instant::now() + START_DEADLINE),
             current: Name::new(node.name()).into_iter().collect(),
             fetching: BTreeSet::new(),
@@ -89,6 +98,7 @@ impl Subscription {
                         self.follow_members();
                     }
                 }
+                () = sleep_until(self.report_at) => self.report_departures(),
                 changed = self.members.changed() => {
                     changed.ok()?;
                     self.follow_members();
@@ -99,9 +109,19 @@ impl Subscription {
         }
     }
 
+    fn report_departures(&mut self) {
+        self.report_at = Instant::now() + CHECK_INTERVAL;
+        let members = self.departures.take();
+        if !members.is_empty() {
+            self.read(None);
+            self.ready.push_back(TopicEvent::Gap { members });
+        }
+    }
+
     /// Starts to fetch from the live members that are not current.
     fn follow_members(&mut self) {
         let members = self.members.borrow_and_update().clone();
+        self.departures.follow(&members);
         // Unread messages of a member that is gone are still new.
         if self.current.len() > 2 * members.len() {
             self.read(None);
@@ -123,12 +143,21 @@ impl Subscription {
 
     /// A generation begins as the start time of the process in Unix milliseconds, and each refutation adds only one.
     fn has_started_later(&self, member: &Member) -> bool {
-        (self.started_ms..unix_ms() + CLOCK_SKEW_MS).contains(&member.life().generation)
+        // The wall clock may have been corrected since the start.
+        let age_ms = self.node.now().as_millis().saturating_sub(self.started.as_millis());
+        let now_ms = unix_ms();
+        let since_start = now_ms.saturating_sub(age_ms)..now_ms + CLOCK_SKEW_MS;
+        // The age of the member's record depends on no wall clock, but begins anew with each refutation.
+        since_start.contains(&member.life().generation) && member.since() >= self.started
     }
 
     /// Reads all messages that have arrived, beginning with `first`.
     fn read(&mut self, mut first: Option<Published>) {
         let mut skipped: BTreeMap<Name, u64> = BTreeMap::new();
+        let mut skip = |member, count| {
+            let total = skipped.entry(member).or_default();
+            *total = total.saturating_add(count);
+        };
         while let Some(item) = first.take().or_else(|| self.messages.next().now_or_never()?) {
             let (Published::Message { member, .. } | Published::Missed { member, .. }) = &item;
             // The keys of a new member can arrive before the next snapshot of the members.
@@ -143,8 +172,8 @@ impl Subscription {
                     let member = Some(member.to_string());
                     self.ready.push_back(TopicEvent::Missed { member, count });
                 }
-                Published::Message { member, .. } => *skipped.entry(member).or_default() += 1,
-                Published::Missed { .. } => {}
+                Published::Message { member, .. } => skip(member, 1),
+                Published::Missed { member, count } => skip(member, count),
             }
         }
         let report = |(member, count): (Name, u64)| TopicEvent::Skipped {

@@ -151,6 +151,12 @@ pub(crate) enum CallEvent {
         members: BTreeSet<String>,
         /// Failed members that have the wanted tags and zone, and are not asked.
         down: Vec<String>,
+        /// Members that are not asked only because they are unreachable or recovering. Absent if there are none.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        left_out: Vec<String>,
+        /// Why the agent's list of members may be out of date, such as its isolation. For people.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        warning: Option<String>,
     },
     /// A member has answered.
     Answer {

@@ -59,21 +59,23 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         parameters.map(|(name, value)| format!("{name}={}", escape(&value))).collect();
     let path = format!("/v1/services/{}/call?{}", escape(&args.name), query.join("&"));
     let mut stream = Stream::request(&agent, Method::POST, &path, request).await?;
-    let mut summary = Summary::default();
+    let (mut summary, mut printed) = (Summary::default(), Ok(()));
     while let Some(event) = stream.next_json::<CallEvent>().await {
         summary.record(&event);
-        match event {
-            event if args.json => payload::print_json(&event)?,
-            CallEvent::Answer { member, payload } => {
-                payload::print(&member, &payload.into_bytes())?
-            }
-            _ => {}
-        }
+        // The exit code needs all results, even if the reader has gone, as `head` does.
+        printed = printed.and_then(|()| match event {
+            event if args.json => payload::print_json(&event),
+            CallEvent::Answer { member, payload } => payload::print(&member, &payload.into_bytes()),
+            _ => Ok(()),
+        });
     }
     if !args.json {
         summary.lines().for_each(|line| output::note(&escape_controls(&line)));
     }
-    summary.result()
+    match printed {
+        Ok(()) | Err(Failure::Closed) => summary.result(),
+        failure => failure,
+    }
 }
 
 #[derive(Default)]
@@ -86,14 +88,17 @@ struct Summary {
     timed_out: Vec<String>,
     no_handler: Vec<String>,
     down: Vec<String>,
+    left_out: Vec<String>,
+    warning: Option<String>,
 }
 
 impl Summary {
     fn record(&mut self, event: &CallEvent) {
         let member = match event {
-            CallEvent::Asked { members, down } => {
+            CallEvent::Asked { members, down, left_out, warning } => {
                 self.asked = Some(members.len());
                 (self.waiting, self.down) = (members.clone(), down.clone());
+                (self.left_out, self.warning) = (left_out.clone(), warning.clone());
                 return;
             }
             CallEvent::Answer { member, .. } => {
@@ -121,6 +126,7 @@ impl Summary {
             ("timed out", &self.timed_out),
             ("no such handler", &self.no_handler),
             ("down, and not asked", &self.down),
+            ("unreachable or recovering, and not asked", &self.left_out),
         ];
         let lists =
             lists.into_iter().filter(|(_, names)| !names.is_empty()).map(|(title, names)| {
@@ -129,7 +135,7 @@ impl Summary {
             });
         let total = self.asked.filter(|asked| *asked > 0);
         let total = total.map(|asked| format!("{} of {asked} answered", self.answered));
-        self.failed.iter().cloned().chain(lists).chain(total)
+        self.failed.iter().cloned().chain(lists).chain(self.warning.clone()).chain(total)
     }
 
     fn result(&self) -> Result<(), Failure> {

@@ -25,6 +25,10 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
         let call = site.run("b", "call q --timeout 2s --status up --status suspect --status down");
         assert_eq!((call.code, call.stdout.as_str()), (Some(1), "b: here\n"), "{}", call.stderr);
         site.run("b", "publish other x").assert(1, "no peer has the message yet");
+        eventually("the call names the isolation and the members that it leaves out", || {
+            let summary = site.run("b", "call q --serving --timeout 1s").stderr;
+            summary.contains("recovering, and not asked: a, rust\nISOLATED: b has no contact")
+        });
         site.run("a", "publish t during");
         eventually("the oldest message is replaced", || node.store().publish("t", "last").is_ok());
 

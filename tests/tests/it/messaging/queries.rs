@@ -30,6 +30,10 @@ fn a_call_prints_the_answers_and_then_who_has_not_answered() {
     let east = json_lines(&site.run("a", "call q --zone east --status up --json").stdout);
     assert_eq!(east[0], json!({"event": "asked", "members": ["c"], "down": []}));
     assert_eq!((east.len(), &east[1]["event"]), (2, &json!("failed")));
+    for (words, code) in [("call q", 1), ("call q --json", 1), ("call q --tag role=web", 0)] {
+        let (_, closed) = std::io::pipe().unwrap();
+        finish(site.command("a", words, "").stdout(closed), b"").assert(code, "");
+    }
     site.run("a", "call q --tag role=db").assert(1, "no member is selected");
     assert_eq!(request(&site.socket("a"), "POST", "/v1/services/q/call?tga=role", "").0, 400);
 

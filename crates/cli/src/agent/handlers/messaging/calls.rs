@@ -9,7 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
-use headcount::view::View;
+use headcount::view::MemberView;
 use headcount::{CallError, CallFailure, NodeError};
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ use crate::agent::handlers::error::Refusal;
 use crate::api::messaging::{self, CallEvent, Payload};
 use crate::filter::Filter;
 use crate::show::state::State as MemberState;
+use crate::show::verdict::Doubt;
 
 /// Calls a service of the selected members. Their results arrive as server-sent events. Only on the Unix socket
 #[utoipa::path(
@@ -61,8 +62,11 @@ pub(super) async fn call(
         return Err(not_joined());
     }
     let permit = app.messaging.admit()?;
-    let (mut selected, mut down) = (Vec::new(), Vec::new());
-    for view in View::recent(&app.node, Duration::MAX).members {
+    let cluster = app.fresh_view(Duration::MAX).await;
+    let warning =
+        Doubt::of(&cluster).map(|it| format!("{}: {}", it.title(), it.sentence(&cluster)));
+    let (mut selected, mut down, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
+    for view in cluster.members {
         let state = MemberState::of(&view);
         let is_wanted = filter.matches(&view) && (filter.has_status() || state.is_live());
         match app.node.member(&view.name).filter(|_| is_wanted) {
@@ -70,7 +74,11 @@ pub(super) async fn call(
             None if state == MemberState::Down && filter.matches_tags_and_zone(&view) => {
                 down.push(view.name)
             }
-            None => {}
+            None => {
+                let healthy = MemberView { unreachable: false, recovering: false, ..view };
+                left_out
+                    .extend((state.is_live() && filter.matches(&healthy)).then_some(healthy.name));
+            }
         }
     }
     let members: BTreeSet<_> = selected.iter().map(|it| it.name().to_string()).collect();
@@ -78,7 +86,8 @@ pub(super) async fn call(
     let results = app.node.call_each(&selected, &service, payload, deadline);
     let results =
         results.map(move |(member, result)| describe(member.to_string(), result, late_at));
-    Ok(stream(&app, permit, iter([CallEvent::Asked { members, down }]).chain(results)))
+    let asked = CallEvent::Asked { members, down, left_out, warning };
+    Ok(stream(&app, permit, iter([asked]).chain(results)))
 }
 
 fn describe(member: String, result: Result<Bytes, CallError>, late_at: Instant) -> CallEvent {

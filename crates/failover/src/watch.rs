@@ -72,10 +72,13 @@ impl Watch {
         let silent_since = if at < self.started { self.started + least } else { at };
         // A guard that starts later than this may not renew the lease in time.
         let last_chance = record.until - least;
-        if silent_since + least <= last_chance {
+        if silent_since + least > last_chance {
+            silent_since + patience
+        } else if record.is_promoted {
             last_chance.min(silent_since + patience)
         } else {
-            silent_since + patience
+            // A replacement would kill the running promotion or demotion, which may still succeed.
+            last_chance
         }
     }
 

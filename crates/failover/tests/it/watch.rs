@@ -32,6 +32,13 @@ fn a_stalled_guard_is_always_replaced_in_time_to_renew_the_lease() {
 }
 
 #[test]
+fn a_short_stall_does_not_abort_a_promotion() {
+    let (mut watch, mut last) = (Watch::new(LEASE, TIMEOUT), written(Time::ZERO));
+    last.record.is_promoted = false;
+    assert_eq!(replace(&mut watch, last, last.record.until), Some(last.at + ms(350)));
+}
+
+#[test]
 fn a_guard_that_stalls_before_its_first_write_is_replaced() {
     let (mut watch, last) = (Watch::new(LEASE, TIMEOUT), written(Time::ZERO));
     watch.started(last.at + STEP);

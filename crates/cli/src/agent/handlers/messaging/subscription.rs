@@ -203,3 +203,82 @@ async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
     }
     (name, false)
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount::testing::Cluster;
+
+    use super::*;
+    use crate::api::LEAVE_DEADLINE;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The events of a subscription within half a minute, after `subscribed`.
+    async fn collect(mut subscription: Subscription) -> Vec<TopicEvent> {
+        let mut events = Vec::new();
+        let read = async {
+            while let Some(event) = subscription.next().await {
+                events.push(event);
+            }
+        };
+        let _ = timeout(30 * SECOND, read).await;
+        events.split_off(1)
+    }
+
+    /// What n0 gets if it is cut off for `outage`, while n3 publishes a message and leaves.
+    async fn after_leave(outage: Duration, restarts: bool) -> Vec<TopicEvent> {
+        let mut cluster = Cluster::start(4).await;
+        let events = tokio::spawn(collect(Subscription::new(cluster.node("n0"), "t")));
+        sleep(5 * SECOND).await;
+        let heals_at = Instant::now() + outage;
+        if !outage.is_zero() {
+            cluster.cut(["n0"], ["n1", "n2", "n3"]);
+        }
+        cluster.node("n3").store().publish("t", "x").unwrap();
+        cluster.node("n3").leave(LEAVE_DEADLINE).await;
+        cluster.kill("n3").await;
+        if restarts {
+            sleep(SECOND / 10).await;
+            cluster.add("n3", |builder| builder).await;
+        }
+        sleep_until(heals_at).await;
+        cluster.heal();
+        events.await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leave_or_a_restart_causes_a_gap_only_during_an_outage() {
+        for restarts in [false, true] {
+            let events = after_leave(Duration::ZERO, restarts).await;
+            assert!(matches!(events[..], [TopicEvent::Message { .. }]), "{events:?}");
+            for seconds in [3, 8, 15] {
+                let events = after_leave(seconds * SECOND, restarts).await;
+                let is_gap = |it: &TopicEvent| matches!(it, TopicEvent::Gap { members } if members.contains("n3"));
+                assert!(events.iter().any(is_gap), "{seconds} s, {restarts}: {events:?}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_crash_causes_one_gap() {
+        let mut cluster = Cluster::start(3).await;
+        let subscription = Subscription::new(cluster.node("n0"), "t");
+        cluster.kill("n2").await;
+        let events = collect(subscription).await;
+        assert!(matches!(events[..], [TopicEvent::Gap { .. }]), "{events:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_that_are_gone_before_their_publisher_is_reached_are_counted() {
+        let cluster = Cluster::start(3).await;
+        cluster.cut(["n0"], ["n1", "n2"]);
+        let events = tokio::spawn(collect(Subscription::new(cluster.node("n0"), "t")));
+        let store = cluster.node("n1").store();
+        store.publish("t", "x").unwrap();
+        sleep(6 * SECOND).await;
+        (0..64).for_each(|_| store.publish("other", "x").unwrap());
+        cluster.heal();
+        let events = events.await.unwrap();
+        assert!(matches!(events[..], [TopicEvent::Skipped { count: 1, .. }]), "{events:?}");
+    }
+}

@@ -12,6 +12,9 @@ const SILENCE: Duration = Duration::from_millis(100);
 /// The silence may take this part of a lease longer.
 const PATIENCE: u32 = 10;
 
+/// The start of a guard may take this many times as long as a silence.
+const START_FACTOR: u32 = 4;
+
 /// After a guard has run for this many leases, the stalls of earlier guards are forgotten.
 const CALM_LEASES: u32 = 100;
 
@@ -68,14 +71,16 @@ impl Watch {
     fn deadline(&self, now: Time, Written { at, record }: Written) -> Time {
         let least = SILENCE + self.lease / PATIENCE;
         let patience = least.saturating_mul(2_u32.saturating_pow(self.recent_stalls(now)));
-        // A new guard needs time for its start, too.
-        let silent_since = if at < self.started { self.started + least } else { at };
+        if at < self.started {
+            // The guard may only be slow to start, and the next one would be as slow.
+            return record.until.max(self.started + patience.saturating_mul(START_FACTOR));
+        }
         // A guard that starts later than this may not renew the lease in time.
         let last_chance = record.until - least;
-        if silent_since + least > last_chance {
-            silent_since + patience
+        if at + least > last_chance {
+            at + patience
         } else if record.is_promoted {
-            last_chance.min(silent_since + patience)
+            last_chance.min(at + patience)
         } else {
             // A replacement would kill the running promotion or demotion, which may still succeed.
             last_chance

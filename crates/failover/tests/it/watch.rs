@@ -42,7 +42,8 @@ fn a_short_stall_does_not_abort_a_promotion() {
 fn a_guard_that_stalls_before_its_first_write_is_replaced() {
     let (mut watch, last) = (Watch::new(LEASE, TIMEOUT), written(Time::ZERO));
     watch.started(last.at + STEP);
-    assert!(replace(&mut watch, last, last.record.until).is_some());
+    assert_eq!(replace(&mut watch, last, last.record.until), None, "it could still renew");
+    assert!(replace(&mut watch, last, last.at + LEASE).is_some());
 }
 
 #[test]

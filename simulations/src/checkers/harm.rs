@@ -9,7 +9,8 @@ use headcount_state::{Reason, Time};
 use crate::ground_truth::GroundTruth;
 use crate::network::Bursts;
 use crate::scenario::{
-    Direction, ExtraFault, Fault, FreezeFault, Protocol, Scenario, SlowFault, StreamTrouble,
+    Direction, ExtraFault, ExtraFaultKind, Fault, FreezeFault, Protocol, Scenario, SlowFault,
+    StreamTrouble,
 };
 
 /// A member that loses this share of its pings, counting both directions, may be declared failed.
@@ -68,7 +69,12 @@ impl Harm {
     }
 
     fn of_extra(fault: &ExtraFault) -> Harm {
-        if fault.kind.is_firewall() { Harm::filter(fault.protocol, true) } else { Harm::default() }
+        match fault.kind {
+            // A full queue may drop any ping.
+            ExtraFaultKind::Bandwidth => Harm { is_silent: true, ..Harm::default() },
+            kind if kind.is_firewall() => Harm::filter(fault.protocol, true),
+            _ => Harm::default(),
+        }
     }
 
     fn lossy(rate: f64, ways: u32) -> Harm {

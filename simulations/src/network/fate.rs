@@ -42,7 +42,7 @@ pub enum DropReason {
     Mtu,
     /// No process listens at the address.
     NobodyThere,
-    /// The queue of a slow process is full.
+    /// The queue of a slow process or of a limited link is full.
     Overrun,
 }
 
@@ -65,6 +65,11 @@ impl Fate {
     /// It arrives once, late and unchanged.
     pub fn after(delay: Duration) -> Fate {
         Fate::Deliver(Delivery { after: delay, ..Delivery::default() })
+    }
+
+    /// Adds the fate at a later hop, which a dropped packet does not reach.
+    pub(crate) fn and_then(self, next: impl FnOnce() -> Fate) -> Fate {
+        if matches!(self, Fate::Drop(_)) { self } else { self.and(next()) }
     }
 
     /// Combines two fates. The first drop wins, delays add up, and a copy or a flipped bit in

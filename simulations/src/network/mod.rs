@@ -4,6 +4,7 @@
 //! delays add up. All random numbers are drawn for every datagram, whichever rules are in force. So
 //! removing a fault from a scenario changes nothing for datagrams that it did not affect.
 
+mod bottlenecks;
 mod fate;
 mod firewalls;
 mod latency;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use crate::checkers::link_history::LinkState;
 use crate::util::random::{Random, derive, fraction};
 
+use bottlenecks::Bottlenecks;
 pub(crate) use fate::flip;
 pub use fate::{Delivery, DropReason, Fate};
 pub(crate) use firewalls::{Firewall, Firewalls};
@@ -42,6 +44,8 @@ pub(crate) struct Network {
     rules: BTreeMap<RuleKey, Rule>,
     /// They act on packets that the rules have let through.
     pub(crate) firewalls: Firewalls,
+    /// Packets that the rules have let through wait in these queues.
+    pub(crate) bottlenecks: Bottlenecks,
     /// Number of datagrams and segments that each fault affected.
     affected: BTreeMap<usize, u64>,
     random: Random,
@@ -116,6 +120,7 @@ impl Network {
             partition_fault: None,
             rules: BTreeMap::new(),
             firewalls: Firewalls::default(),
+            bottlenecks: Bottlenecks::default(),
             affected: BTreeMap::new(),
             random: Random::new(seed, "network"),
         }
@@ -140,7 +145,9 @@ impl Network {
 
     /// Number of datagrams and segments that a fault affected.
     pub(crate) fn affected_by(&self, fault: usize) -> u64 {
-        self.affected.get(&fault).copied().unwrap_or_default() + self.firewalls.rejected_by(fault)
+        self.affected.get(&fault).copied().unwrap_or_default()
+            + self.firewalls.rejected_by(fault)
+            + self.bottlenecks.offered_to(fault).messages
     }
 
     pub(crate) fn datagram_fate(&mut self, from: usize, to: usize, bytes: usize) -> Fate {
@@ -266,7 +273,8 @@ impl Network {
             | Effect::RefuseStreams => LinkState::Sound,
             _ => LinkState::Poor,
         };
-        let calm = if self.loss > 0.0 { LinkState::Poor } else { LinkState::Sound };
+        let may_lose = self.loss > 0.0 || self.bottlenecks.lies_between(from, to);
+        let calm = if may_lose { LinkState::Poor } else { LinkState::Sound };
         // Streams that the host opens carry answers past its firewall.
         let firewall = self.datagrams_past_firewall(to).min(LinkState::Poor);
         here.map(|rule| bad(&rule.effect)).fold(calm.max(firewall), LinkState::max)

@@ -21,7 +21,8 @@ impl Network {
         if self.sides.as_ref().is_some_and(|sides| sides.separate(a, b)) {
             return Path { udp: Cut, tcp: Cut };
         }
-        let (mut udp, mut tcp) = (Sound, Sound);
+        let best = if self.bottlenecks.lies_between(a, b) { Poor } else { Sound };
+        let (mut udp, mut tcp) = (best, best);
         let (mut added, mut held_back) = (Duration::ZERO, Duration::ZERO);
         for (from, to) in [(a, b), (b, a)] {
             for rule in self.rules.values().filter(|rule| rule.scope.covers(from, to)) {

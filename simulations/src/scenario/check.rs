@@ -159,7 +159,19 @@ impl Scenario {
         if fault.until.is_some() && fault.kind == ExtraFaultKind::AddressChange {
             return unused("until");
         }
-        Ok(())
+        let missing = |what| Err(wrong("kind", format!("`bandwidth` needs {what}")));
+        match (fault.kind == ExtraFaultKind::Bandwidth, fault.kbit_per_s, fault.queue) {
+            (false, None, None) => Ok(()),
+            (false, Some(_), _) => unused("kbit_per_s"),
+            (false, _, Some(_)) => unused("queue"),
+            (true, None, _) => missing("a rate, such as `kbit_per_s = 64`"),
+            (true, _, None) => missing("the length of its queue, such as `queue = \"500ms\"`"),
+            _ if fault.affects_all() => missing("the hosts behind the link in `nodes` or `random`"),
+            (true, Some(rate), Some(queue)) => {
+                within(path("kbit_per_s"), rate, 1, u32::MAX)?;
+                within_time(path("queue"), queue, Duration::ZERO, LONGEST)
+            }
+        }
     }
 
     fn validate_times(

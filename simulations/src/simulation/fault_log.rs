@@ -123,6 +123,12 @@ impl FaultLog {
         for (index, fault, messages) in self.extra_faults(world) {
             let name = format!("extra_fault_{index}_{}_messages", fault.kind.as_str());
             metrics.insert(name, messages as f64);
+            if fault.kind == ExtraFaultKind::Bandwidth {
+                let offered =
+                    world.network.bottlenecks.offered_to(world.scenario.faults.len() + index);
+                metrics
+                    .insert(format!("extra_fault_{index}_bandwidth_bytes"), offered.bytes as f64);
+            }
         }
     }
 

@@ -136,7 +136,7 @@ pub(crate) fn follow_all_members(world: &mut World, node: usize) {
 /// Carries a request or a reply to its node, unless that takes too long.
 fn carry(world: &mut World, from: usize, segments: &[SegmentKind], bytes: usize, call: Call) {
     world.checkers.sent(world.now, from, PacketKind::Call, bytes);
-    if let Some(after) = world.transit(from, call.at, segments) {
+    if let Some(after) = world.transfer(from, call.at, segments, bytes) {
         world.queue.push(world.now + after, Action::Call(Box::new(call)));
     }
 }

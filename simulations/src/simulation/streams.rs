@@ -307,7 +307,11 @@ impl Streams {
                 self.cut_stream(world, stream);
                 return;
             }
-            let delay = match world.network.segment_fate(from, to, kind, FIRST_RETRY) {
+            let bytes = if let Segment::Frame(frame) = &segment { frame.len() } else { 0 };
+            let fate = world.network.segment_fate(from, to, kind, FIRST_RETRY).and_then(|| {
+                world.network.bottlenecks.segment_fate(world.now, (from, to), bytes, self.deadline)
+            });
+            let delay = match fate {
                 Fate::Drop(_) => {
                     end.outbox.push_front(segment);
                     end.retry_armed = true;

@@ -111,6 +111,17 @@ impl World {
         to: usize,
         segments: &[SegmentKind],
     ) -> Option<Duration> {
+        self.transfer(from, to, segments, 0)
+    }
+
+    /// The same for segments that carry this many bytes.
+    pub(crate) fn transfer(
+        &mut self,
+        from: usize,
+        to: usize,
+        segments: &[SegmentKind],
+        bytes: usize,
+    ) -> Option<Duration> {
         let mut after = Duration::ZERO;
         for kind in segments {
             let mut retry = FIRST_RETRY;
@@ -126,6 +137,9 @@ impl World {
                 }
                 retry *= 2;
             }
+        }
+        if let Some(left) = DEADLINE.checked_sub(after) {
+            after += self.network.bottlenecks.transfer_time(self.now, (from, to), bytes, left);
         }
         (after < DEADLINE && !self.network.breaks_stream(from, to)).then_some(after)
     }

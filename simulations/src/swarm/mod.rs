@@ -4,8 +4,9 @@
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
 //! within bounds. Every third seed has a liveness phase instead of equal views: its network faults never end, and
 //! then a member crashes. Every sixth seed ends with repeated outages of one node or several, and every twelfth with a partition
-//! that heals for one protocol only.
+//! that heals for one protocol only. Every 24th seed has a link with a limited rate.
 
+mod bandwidth;
 mod dice;
 mod faults;
 mod liveness;
@@ -99,6 +100,9 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     // A node that finds nobody has no majority.
     if !misled {
         choose_electorate(&mut scenario, electorate);
+    }
+    if bandwidth::is_drawn_by(seed) {
+        bandwidth::add(&mut scenario, &mut extra_dice);
     }
     bound_traffic(&mut scenario);
     // Keys and leaders need a network that heals.
@@ -281,7 +285,7 @@ mod tests {
         assert_eq!(kinds.len(), 24, "{kinds:?}");
         let extra_faults = drawn.iter().flat_map(|scenario| &scenario.extra_faults);
         let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
-        assert_eq!(kinds.len(), 7, "{kinds:?}");
+        assert_eq!(kinds.len(), 8, "{kinds:?}");
         let large = drawn.iter().filter(|scenario| scenario.nodes > 33).count();
         assert!((170..=230).contains(&large), "{large}");
     }

@@ -34,6 +34,14 @@ fn errors_name_the_line_and_the_field() {
             "protocol: does not apply to `sidecar`",
         ),
         ("{ kind = 'address_change', at = '1s', until = '2s' }", "until: does not apply"),
+        ("{ kind = 'reject', at = '0s', queue = '1s' }", "queue: does not apply to `reject`"),
+        ("{ kind = 'bandwidth', at = '0s', random = 1, queue = '1s' }", "needs a rate"),
+        ("{ kind = 'bandwidth', at = '0s', random = 1, kbit_per_s = 9 }", "length of its queue"),
+        ("{ kind = 'bandwidth', at = '0s', kbit_per_s = 9, queue = '1s' }", "needs the hosts"),
+        (
+            "{ kind = 'bandwidth', at = '0s', random = 1, kbit_per_s = 0, queue = '1s' }",
+            "extra_faults[0].kbit_per_s: ",
+        ),
         ("{ kind = 'nat', at = '0s' }", "`port_mapping`"),
     ] {
         let error = read(fault).unwrap_err();

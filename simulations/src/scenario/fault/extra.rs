@@ -44,6 +44,12 @@ pub struct ExtraFault {
     #[serde(default, skip_serializing_if = "is_default")]
     #[serde(deserialize_with = "crate::util::named::optional_variant")]
     pub protocol: Option<Protocol>,
+    /// The rate of a limited link in each direction, including packet headers. At least 1.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kbit_per_s: Option<u32>,
+    /// The longest time that a packet waits at a limited link. The link drops packets that would wait longer.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    pub queue: Option<Duration>,
 }
 
 /// The kind of an [`ExtraFault`].
@@ -69,13 +75,25 @@ pub enum ExtraFaultKind {
     /// The only seed of all nodes is a virtual address in front of the affected nodes. Each stream and each flow of
     /// datagrams goes to a random one that runs, which may be the sender.
     LoadBalancer,
+    /// The affected hosts reach all other hosts through one shared link with a limited rate. Requires targets,
+    /// [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`].
+    Bandwidth,
 }
 
 impl ExtraFault {
     /// A fault from `at` to the end of the scenario.
     pub fn new(kind: ExtraFaultKind, at: Duration, targets: Targets) -> ExtraFault {
         let Targets { nodes, random } = targets;
-        ExtraFault { kind, at, until: None, nodes, random, protocol: None }
+        ExtraFault {
+            kind,
+            at,
+            until: None,
+            nodes,
+            random,
+            protocol: None,
+            kbit_per_s: None,
+            queue: None,
+        }
     }
 
     /// Sets when it ends.
@@ -89,7 +107,7 @@ impl ExtraFault {
 }
 
 impl ExtraFaultKind {
-    const ALL: [ExtraFaultKind; 7] = [
+    const ALL: [ExtraFaultKind; 8] = [
         ExtraFaultKind::PortMapping,
         ExtraFaultKind::SecondAddress,
         ExtraFaultKind::Sidecar,
@@ -97,6 +115,7 @@ impl ExtraFaultKind {
         ExtraFaultKind::Reject,
         ExtraFaultKind::RejectNewFlows,
         ExtraFaultKind::LoadBalancer,
+        ExtraFaultKind::Bandwidth,
     ];
 
     /// The kind as scenario files write it.
@@ -109,6 +128,7 @@ impl ExtraFaultKind {
             ExtraFaultKind::Reject => "reject",
             ExtraFaultKind::RejectNewFlows => "reject_new_flows",
             ExtraFaultKind::LoadBalancer => "load_balancer",
+            ExtraFaultKind::Bandwidth => "bandwidth",
         }
     }
 

@@ -157,7 +157,11 @@ impl Simulation {
         let fate =
             self.world.network.datagram_fate(node, owner.unwrap_or(usize::MAX), sealed.len());
         let nobody = Fate::Drop(DropReason::NobodyThere);
-        let fate = owner.map_or(nobody, |owner| self.pass_firewalls(node, owner, fate));
+        let fate = owner.map_or(nobody, |owner| {
+            let (now, links) = (self.world.now, &mut self.world.network.bottlenecks);
+            let fate = fate.and_then(|| links.datagram_fate(now, node, owner, sealed.len()));
+            self.pass_firewalls(node, owner, fate)
+        });
         self.world.recorder.datagram_sent(self.world.now, node, owner, &bytes, fate);
         let (Some(from), Some(to), Some(owner)) = (numbers.0, numbers.1, owner) else {
             self.counters.dropped(DropReason::NobodyThere);

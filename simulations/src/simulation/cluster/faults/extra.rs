@@ -1,4 +1,4 @@
-//! Applies the extra faults of a scenario: address translation, address changes and firewalls.
+//! Applies the extra faults of a scenario: address translation, address changes, firewalls and limited links.
 
 use std::time::Duration;
 
@@ -24,6 +24,16 @@ impl Simulation {
                 let stateful = fault.kind == ExtraFaultKind::RejectNewFlows;
                 let firewall = Firewall { hosts, protocol: fault.protocol, stateful };
                 self.world.network.firewalls.add(number, firewall);
+            }
+            ExtraFaultKind::Bandwidth => {
+                self.apply_to(number, &chosen, |_, _| true);
+                // A full queue harms the hosts at both ends of the link.
+                let all: Vec<usize> =
+                    (0..self.world.scenario.most_nodes().max(self.world.nodes.len())).collect();
+                self.world.ground_truth.trouble_begins(now, number as u64, &all);
+                if let Some((rate, queue)) = fault.kbit_per_s.zip(fault.queue) {
+                    self.world.network.bottlenecks.add(number, &chosen, rate, queue);
+                }
             }
             ExtraFaultKind::AddressChange => {
                 let all = || (0..self.world.nodes.len()).collect();
@@ -53,8 +63,10 @@ impl Simulation {
 
     pub(super) fn end_extra_fault(&mut self, number: usize, index: usize, kind: ExtraFaultKind) {
         self.world.network.firewalls.remove(number);
+        self.world.network.bottlenecks.remove(number);
         self.world.translations.remove(number);
-        let impaired = self.world.ground_truth.trouble_ends(self.world.now, number as u64);
+        let mut impaired = self.world.ground_truth.trouble_ends(self.world.now, number as u64);
+        impaired.retain(|node| *node < self.world.nodes.len());
         self.world.recorder.fault_ends(self.world.now, index, kind.as_str(), &impaired);
     }
 

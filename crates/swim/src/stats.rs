@@ -92,6 +92,8 @@ pub struct Stats {
     /// Replies from which this node omitted member records, because it had not verified the requester's address.
     /// Anti-entropy delivers the records later.
     pub records_withheld: u64,
+    /// Replies to outdated gossip that this node did not send, because the sender had reached its rate limit.
+    pub corrections_withheld: u64,
     /// Datagrams that this node sent over TCP, because the recipient could not be reached by UDP.
     pub datagrams_tunneled: u64,
     /// Datagrams that could not be tunneled over TCP, because no connection was available in time.

@@ -66,7 +66,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 42] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 43] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -101,6 +101,11 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 42] {
             p.records_withheld,
         ),
         ("table_rounds", "Rounds in which this node gossiped its whole table", p.table_rounds),
+        (
+            "corrections_withheld",
+            "Answers to outdated gossip not sent because of the rate limit for each peer",
+            p.corrections_withheld,
+        ),
         ("probes", "Probes started", p.probes),
         ("probes_failed", "Probes without any ack", p.probes_failed),
         ("probes_indirect", "Probes that asked relays for help (ping-req)", p.probes_indirect),

@@ -114,8 +114,15 @@ impl Engine {
         let dead = answers
             && self.is_dead_here(&heartbeat)
             && self.spread.may_send_death_claim(now, sender);
-        if answers && (compares || !outdated.is_empty() || dead) {
+        let has_answer = answers && (compares || dead || !outdated.is_empty());
+        if !has_answer {
+            return;
+        }
+        // A comparison is never an answer itself, so answering it cannot start a loop.
+        if compares || dead || self.spread.may_correct(now, sender) {
             self.shared.at(now).send_news(from, sender, outdated);
+        } else {
+            self.shared.stats.corrections_withheld += 1;
         }
     }
 

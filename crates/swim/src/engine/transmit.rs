@@ -169,6 +169,11 @@ impl Engine {
                 self.shared.table.get(recipient).map(|record| record.bare_update(now))
             }
             _ if self.shared.config.as_memberlist() => None,
+            // The graveyard holds a banned member as closed. The member would refute that on every round trip.
+            Status::Closed if self.facts.settings.is_banned(recipient) => {
+                let closed = self.shared.table.answer(recipient, now)?;
+                Some(Update { claim: closed.claim.with_status(Status::Evicted), ..closed })
+            }
             _ => self.shared.table.answer(recipient, now),
         }
     }

@@ -266,6 +266,11 @@ impl Spread {
         self.limiter.may_send_death_claim(now, sender)
     }
 
+    /// Whether to answer outdated claims of `sender` with an extra datagram.
+    pub(crate) fn may_correct(&mut self, now: Time, sender: MemberId) -> bool {
+        self.limiter.may_correct(now, sender)
+    }
+
     /// Packs the whole table. False if it does not fit.
     pub(crate) fn pack_table(
         &mut self,

@@ -52,6 +52,8 @@ pub(crate) struct ExchangeLimiter {
     table_answers: Cooldowns,
     /// Peers that got news in answer to their gossip.
     news_answers: Cooldowns,
+    /// Senders whose outdated claims were answered, each until its budget for such answers is whole again.
+    corrections: Cooldowns,
     /// Senders that are dead in this table, and got the claim that says so.
     death_claims: Cooldowns,
     /// When tombstones were last sent to a peer, and their hash.
@@ -74,6 +76,7 @@ impl ExchangeLimiter {
             stream_failures: Cooldowns::default(),
             table_answers: Cooldowns::default(),
             news_answers: Cooldowns::default(),
+            corrections: Cooldowns::default(),
             death_claims: Cooldowns::default(),
             sent_tombstones: None,
             table_cursor: u64::MAX,
@@ -148,6 +151,18 @@ impl ExchangeLimiter {
     /// would otherwise answer each other without a pause.
     pub(crate) fn may_answer_with_news(&mut self, now: Time, peer: MemberId) -> bool {
         self.news_answers.start(now, peer, self.exchange_delay / NEWS_COOLDOWN_FRACTION)
+    }
+
+    /// Whether to answer outdated claims of `sender`. The answer may be outdated when it arrives, and get an answer too.
+    /// The rate is that of [`Self::may_answer_with_news`], but a burst may use up the answers of an exchange delay.
+    pub(crate) fn may_correct(&mut self, now: Time, sender: MemberId) -> bool {
+        let whole_at = self.corrections.get(sender).map_or(now, |at| at.max(now));
+        let spent_until = whole_at + self.exchange_delay / NEWS_COOLDOWN_FRACTION;
+        let is_allowed = spent_until <= now + self.exchange_delay;
+        if is_allowed {
+            self.corrections.insert(sender, spent_until);
+        }
+        is_allowed
     }
 
     /// Whether to send `sender` the claim that it is dead.

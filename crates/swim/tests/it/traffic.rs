@@ -150,3 +150,37 @@ fn a_census_counts_members_that_agreed_when_asked_and_members_that_joined_too_la
     assert_eq!((census.agree, census.differ, census.silent), (4, 0, 1), "{census:?}");
     assert!(!census.is_unanimous());
 }
+
+#[test]
+fn copies_of_an_outdated_claim_get_a_bounded_number_of_answers() {
+    let mut net = Net::converged(2, &config());
+    let now = net.now;
+    net.engine(0).bootstrap_with(now, &[update("x", (5, 9), Status::Alive, 0)]);
+    net.pump(0);
+    let (gossip, old) = (Body::Gossip { table: None }, update("x", (1, 9), Status::Alive, 0));
+    let datagram = net::datagram(net.engine(1), config().cluster, &gossip, &[old]);
+    let engine = net.engine(0);
+    (0..100).for_each(|_| engine.receive(now, address(1), &datagram));
+    let answers = std::iter::from_fn(|| engine.poll_transmit(now)).count();
+    assert!((1..=10).contains(&answers), "{answers}");
+    assert!(engine.stats().corrections_withheld >= 90);
+}
+
+#[test]
+fn a_member_that_missed_its_ban_does_not_refute_on_every_round_trip() {
+    let mut config = config();
+    config.limits.tombstone_ttl = Duration::from_secs(6);
+    let mut net = Net::converged(3, &config);
+    (net.streams_hang, net.passes) = (true, Box::new(|from, to| from != 2 && to != 2));
+    let (now, name) = (net.now, net.engine(2).table().own_attributes().name.clone());
+    net.engine(0).evict(now, name, Duration::from_secs(3_600), String::new()).expect("a ban");
+    net.run(Duration::from_secs(15));
+    // Without streams, the member cannot fetch its ban.
+    (net.streams, net.passes) = (false, Box::new(|_, _| true));
+    let before = net.engine(2).table().own_life().generation;
+    net.log.clear();
+    net.run(Duration::from_secs(20));
+    let generations = net.engine(2).table().own_life().generation - before;
+    assert!(generations <= 5 && net.log.len() < 400, "{generations}, {} datagrams", net.log.len());
+    assert!(!net.engine(0).table().is_peer(id(2)));
+}

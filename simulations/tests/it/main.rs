@@ -1,6 +1,7 @@
 //! Tests of the simulator, and of whole clusters in it.
 
 mod common;
+mod congestion;
 mod experiments;
 mod extra_faults;
 mod faults;

@@ -14,7 +14,7 @@
 
 use std::collections::VecDeque;
 
-use headcount_state::{Serving, Time, Update};
+use headcount_state::{Serving, Time, Update, Version};
 
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
 use crate::detector::{Conclusion, FailureDetector};
@@ -25,6 +25,8 @@ use crate::shared::context::Context;
 pub(crate) struct Damping {
     /// When the latest ones were counted, the latest first.
     outages: VecDeque<Time>,
+    /// The latest verdict that counted as an outage.
+    verdict: Option<Version>,
     until: Option<Time>,
     /// When the latest damping ends, or would have ended if the pool could spare this node.
     pub(in crate::detector) flaps_until: Time,
@@ -57,9 +59,14 @@ impl FailureDetector {
         let Some((begun, ended)) = self.own.gap(cx.now, &self.timing) else { return };
         // The member was suspected for at least this long before the verdict.
         let suspected = cx.now - verdict.age - self.timing.refutable();
-        let is_counted = self.damping.outages.front().is_some_and(|at| *at > begun);
+        // Behind a full queue no ack arrives in time, but refutations still get through. So one gap can hold many
+        // outages, each with a verdict on a newer version.
+        let has_returned = self.damping.verdict.is_some_and(|it| it < verdict.claim.version);
+        let since = if has_returned { suspected } else { begun };
+        let is_counted = self.damping.outages.front().is_some_and(|at| *at > since);
         if (begun..=ended).contains(&suspected) && !is_counted && !self.own.has_failure_since(begun)
         {
+            self.damping.verdict = Some(verdict.claim.version);
             self.count_outage(cx);
         }
     }

@@ -47,6 +47,7 @@ impl Counters {
             ("outbox_dropped", stats.outbox_dropped),
             ("dissemination_dropped", stats.dissemination_dropped),
             ("streams_refused", stats.streams_refused),
+            ("corrections_withheld", stats.corrections_withheld),
             ("relays_dropped", stats.relays_dropped),
         ] {
             *self.engines.entry(name).or_default() += count;

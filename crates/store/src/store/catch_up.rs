@@ -94,7 +94,7 @@ impl Store {
         let symbols = self.symbols(SYMBOLS);
         self.exchange.tell(peer, Message { symbols, confirm: true, ..Message::default() });
         if self.are_all_new(now) && waited >= ALL_NEW_AFTER + TRANSFER_AFTER {
-            self.pull_as_proof(peer);
+            self.pull_as_proof(now, peer);
         }
     }
 
@@ -110,7 +110,7 @@ impl Store {
             if lacks_nothing {
                 self.set_complete();
             } else if self.catch_up.since_join(now) >= TRANSFER_AFTER {
-                self.pull_as_proof(peer);
+                self.pull_as_proof(now, peer);
             }
         } else if message.confirm && lacks_nothing && !self.exchange.pulls.has_range() {
             self.catch_up.is_done = self.are_all_new(now);

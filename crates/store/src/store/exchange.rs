@@ -65,6 +65,7 @@ impl Exchange {
     }
 
     pub(super) fn set_peer(&mut self, id: MemberId, is_live: bool) {
+        self.pulls.sources.forget_failures(id);
         if is_live {
             self.peers.insert(id, &mut self.random);
         } else {

@@ -50,9 +50,20 @@ impl HandOver {
 
     /// The next request, given the reply to the previous one. `None` once the peer has been given everything.
     pub fn next_request(&mut self, store: &Store, reply: Option<&Message>) -> Option<Message> {
+        self.next_page(store, reply, REPLY_BYTES)
+    }
+
+    /// As [`HandOver::next_request`], with about `bytes` of entries at most.
+    #[doc(hidden)]
+    pub fn next_page(
+        &mut self,
+        store: &Store,
+        reply: Option<&Message>,
+        bytes: usize,
+    ) -> Option<Message> {
         let named = reply.into_iter().flat_map(|reply| &reply.held).map(|held| held.item);
         self.lacked.extend(named.filter(|item| matches!(item, Item::Entry(_))).map(Item::id));
-        let mut request = Builder::new(REPLY_BYTES);
+        let mut request = Builder::new(bytes.clamp(1, REPLY_BYTES));
         while let Some(id) = self.lacked.last() {
             let entry = store.shared.get(*id).cloned();
             if entry.is_some_and(|entry| !request.push_any(Update::Entry(entry))) {

@@ -9,6 +9,7 @@ mod maps;
 mod own;
 mod pull;
 mod refresh;
+mod sources;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,9 +10,11 @@ use headcount_state::{MemberId, Time};
 use crate::item::{Held, Item};
 use crate::message::{Message, Output, Update};
 use crate::news::Builder;
+use crate::store::sources::Sources;
 use crate::store::{Received, Store};
 
-/// A reply has about this many bytes at most. The caller asks again for the rest.
+/// A reply has about this many bytes at most. The caller asks again for the rest. Each request costs a handshake
+/// and a list of items, so smaller replies would slow down distant members.
 pub(super) const REPLY_BYTES: usize = 1 << 20;
 
 /// At most this many requests wait for a reply.
@@ -26,6 +28,9 @@ const PULL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An item that has been wanted for this long comes before newer announcements.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+
+/// After a transfer has taken this long, other peers get a chance to be faster.
+const LONG_TRANSFER: Duration = Duration::from_secs(5);
 
 /// Up to this many items, a list of all is shorter than a sketch.
 const SHORT_LIST: usize = 400;
@@ -41,6 +46,7 @@ pub(super) const SYMBOLS_MAX: usize = 1_024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pulls {
     waiting: BTreeMap<MemberId, Pull>,
+    pub(super) sources: Sources,
     /// The earliest time of the next request for single items.
     next: Time,
     /// The earliest time of the next request for everything. It is separate, so that steady news cannot starve a newcomer.
@@ -63,16 +69,16 @@ struct Wanted {
     is_news: bool,
 }
 
-/// What was asked for.
+/// What was asked for. `began` is the time of the request for the first page.
 #[derive(Clone, Debug)]
 enum Pull {
     /// The items with these ids.
-    Items { ids: BTreeSet<u64>, is_news: bool },
+    Items { ids: BTreeSet<u64>, is_news: bool, began: Time },
     /// Which items differ, with this many symbols.
     Differences(usize),
     /// All items with ids in a range, which ends at `asked` for now. `is_proof`: this member has caught up
     /// once it has received them all.
-    Range { range: RangeInclusive<u64>, asked: u64, is_proof: bool },
+    Range { range: RangeInclusive<u64>, asked: u64, is_proof: bool, began: Time },
 }
 
 impl Pulls {
@@ -81,8 +87,20 @@ impl Pulls {
         (self.may_resume && !self.wanted.is_empty()).then_some(self.next)
     }
 
-    fn has_room_for(&self, peer: MemberId) -> bool {
-        self.waiting.len() < PULLS_MAX && !self.waiting.contains_key(&peer)
+    fn has_room_for(&self, now: Time, peer: MemberId) -> bool {
+        self.waiting.len() < PULLS_MAX && self.may_ask(now, peer)
+    }
+
+    fn may_ask(&self, now: Time, peer: MemberId) -> bool {
+        !self.waiting.contains_key(&peer) && self.sources.may_ask(now, peer)
+    }
+
+    /// When a range was first requested that has been in transfer for long.
+    fn long_range(&self, now: Time) -> Option<Time> {
+        self.waiting.values().find_map(|pull| match pull {
+            Pull::Range { began, .. } if now.since(*began) >= LONG_TRANSFER => Some(*began),
+            _ => None,
+        })
     }
 
     fn includes(&self, id: u64) -> bool {
@@ -129,7 +147,7 @@ impl Store {
         let unasked: Vec<Wanted> =
             wanted.values().filter(|it| !pulls.includes(it.held.item.id())).copied().collect();
         pulls.wanted = wanted;
-        let possible = unasked.iter().filter(|it| pulls.has_room_for(it.announcer));
+        let possible = unasked.iter().filter(|it| pulls.has_room_for(now, it.announcer));
         let urgency = |it: &&Wanted| (now.since(it.since).saturating_sub(OVERDUE_AFTER), it.since);
         let Some(peer) = possible.max_by_key(urgency).map(|it| it.announcer) else {
             pulls.may_resume = false;
@@ -140,13 +158,17 @@ impl Store {
         pulls.wanted.retain(|id, it| it.announcer != peer || !ids.contains(id));
         let is_news = unasked.iter().any(|it| it.is_news && it.announcer == peer);
         let held = unasked.iter().map(|it| it.held).collect();
-        self.ask(peer, Pull::Items { ids, is_news }, Message { held, ..Message::default() });
+        self.ask(
+            peer,
+            Pull::Items { ids, is_news, began: now },
+            Message { held, ..Message::default() },
+        );
     }
 
     /// Asks for everything that this member lacks. A newcomer asks many members for a part each, because all have
     /// what it lacks.
     pub(super) fn pull_all(&mut self, now: Time, peer: MemberId) {
-        if now < self.exchange.pulls.next_full || !self.exchange.pulls.has_room_for(peer) {
+        if now < self.exchange.pulls.next_full || !self.exchange.pulls.has_room_for(now, peer) {
             return;
         }
         self.exchange.pulls.next_full = now + PULL_INTERVAL;
@@ -157,21 +179,26 @@ impl Store {
             let mut first = 0;
             while let Some(source) = sources.pop() {
                 let last = if sources.is_empty() { u64::MAX } else { first + width };
-                self.pull_range(source, first..=last, false);
+                self.pull_range(source, first..=last, false, now);
                 first = last.wrapping_add(1);
             }
+        } else if let Some(began) = self.exchange.pulls.long_range(now) {
+            let Pulls { sources, waiting, .. } = &mut self.exchange.pulls;
+            if let Some(second) = sources.second(now, began, peer, |it| !waiting.contains_key(it)) {
+                self.pull_range(second, 0..=u64::MAX, false, began);
+            }
         } else if self.members.len() + self.shared.len() <= SHORT_LIST {
-            self.pull_range(peer, 0..=u64::MAX, false);
+            self.pull_range(peer, 0..=u64::MAX, false, now);
         } else {
             self.pull_differences(peer, SYMBOLS);
         }
     }
 
     /// Asks one peer for everything that this member lacks, unless a transfer is in progress.
-    pub(super) fn pull_as_proof(&mut self, peer: MemberId) {
+    pub(super) fn pull_as_proof(&mut self, now: Time, peer: MemberId) {
         let pulls = &self.exchange.pulls;
-        if !pulls.has_range() && !pulls.waiting.contains_key(&peer) {
-            self.pull_range(peer, 0..=u64::MAX, true);
+        if !pulls.has_range() && pulls.may_ask(now, peer) {
+            self.pull_range(peer, 0..=u64::MAX, true, now);
         }
     }
 
@@ -180,7 +207,13 @@ impl Store {
         self.ask(peer, Pull::Differences(count), Message { symbols, ..Message::default() });
     }
 
-    fn pull_range(&mut self, peer: MemberId, range: RangeInclusive<u64>, is_proof: bool) {
+    fn pull_range(
+        &mut self,
+        peer: MemberId,
+        range: RangeInclusive<u64>,
+        is_proof: bool,
+        began: Time,
+    ) {
         let mut ids: Vec<u64> = self.ids(&range).take(LONGEST_LIST + 1).collect();
         let all = ids.len() <= LONGEST_LIST;
         ids.truncate(LONGEST_LIST);
@@ -189,7 +222,7 @@ impl Store {
         let held = ids.into_iter().filter_map(|id| self.held_with_id(id));
         let held = held.chain(self.held_of_dead(&part)).collect();
         let message = Message { held, range: Some(part), ..Message::default() };
-        self.ask(peer, Pull::Range { range, asked, is_proof }, message);
+        self.ask(peer, Pull::Range { range, asked, is_proof, began }, message);
     }
 
     fn ask(&mut self, peer: MemberId, pull: Pull, message: Message) {
@@ -244,7 +277,13 @@ impl Store {
     pub fn answered(&mut self, now: Time, peer: MemberId, reply: Option<&Message>) {
         let Some(pull) = self.exchange.pulls.waiting.remove(&peer) else { return };
         self.exchange.pulls.may_resume = true;
-        let Some(reply) = reply else { return };
+        let Some(reply) = reply else {
+            if self.members.get(&peer).is_some_and(|member| member.is_live) {
+                self.exchange.pulls.sources.record_failure(now, peer);
+            }
+            return;
+        };
+        self.exchange.pulls.sources.forget_failures(peer);
         let is_news = matches!(pull, Pull::Items { is_news: true, .. });
         let (mut applied, mut has_all) = (false, true);
         for update in &reply.updates {
@@ -256,11 +295,12 @@ impl Store {
             has_all &= matches!(received, Received::Applied | Received::Old);
         }
         match pull {
-            Pull::Items { ids, is_news } => {
-                if reply.more && applied {
+            Pull::Items { ids, is_news, began } => {
+                // After a long transfer, comparisons find the rest, possibly at a faster peer.
+                if reply.more && applied && now.since(began) < LONG_TRANSFER {
                     let held = ids.iter().filter_map(|id| self.held_with_id(*id)).collect();
                     let message = Message { held, ..Message::default() };
-                    self.ask(peer, Pull::Items { ids, is_news }, message);
+                    self.ask(peer, Pull::Items { ids, is_news, began }, message);
                 }
             }
             Pull::Differences(count) if reply.more && count < SYMBOLS_MAX => {
@@ -268,7 +308,7 @@ impl Store {
             }
             // Another peer may be sending the same.
             Pull::Differences(_) if reply.more && self.exchange.pulls.has_range() => {}
-            Pull::Differences(_) if reply.more => self.pull_range(peer, 0..=u64::MAX, false),
+            Pull::Differences(_) if reply.more => self.pull_range(peer, 0..=u64::MAX, false, now),
             Pull::Differences(_) => {
                 let lacked = reply.held.iter().filter_map(|theirs| {
                     self.own_side(theirs.item).filter(|own| own.lacks(theirs))
@@ -277,14 +317,22 @@ impl Store {
                 self.exchange.pulls.next = now;
                 self.pull_items(now, peer, lacked, false);
             }
-            Pull::Range { range, asked, is_proof } => {
+            // Another peer has sent this page sooner, and is sending the rest.
+            Pull::Range { range, is_proof: false, .. }
+                if reply.more
+                    && has_all
+                    && !applied
+                    && self.exchange.pulls.includes(*range.end()) => {}
+            Pull::Range { range, asked, is_proof, began } => {
                 let is_proof = is_proof && has_all;
                 let last = reply.updates.iter().map(Update::id).max();
                 let done = if reply.more { last } else { Some(asked) };
                 if let Some(done) = done.filter(|done| done < range.end()) {
-                    self.pull_range(peer, done + 1..=*range.end(), is_proof);
+                    self.pull_range(peer, done + 1..=*range.end(), is_proof, began);
                 } else if is_proof && done.is_some() {
                     self.set_complete();
+                } else if applied {
+                    self.exchange.pulls.sources.record_finished(peer);
                 }
             }
         }

@@ -5,4 +5,5 @@ mod messages;
 mod model;
 mod pair;
 mod room;
+mod sources;
 mod store;

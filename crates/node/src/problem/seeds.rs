@@ -8,7 +8,9 @@ use headcount_wire::RefuseCode;
 
 use crate::problem::Problem;
 use crate::text::DEFAULT_PORT;
-use crate::transport::connection::{CLOSED_EARLY, KeyMismatch, NOT_FINISHED, SENT_NOTHING};
+use crate::transport::connection::{
+    CLOSED_EARLY, KeyMismatch, NOT_FINISHED, SENT_NOTHING, TOO_SLOW,
+};
 
 /// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
 const ENDINGS: [&str; 8] = [
@@ -89,6 +91,9 @@ fn remedy(error: &SeedError) -> &'static str {
         }
         SeedError::Unreachable(why) if why.starts_with(NOT_FINISHED) => {
             "check the load of the seed, and the MTU of the network, which may drop large packets"
+        }
+        SeedError::Unreachable(why) if why.starts_with(TOO_SLOW) => {
+            "the next attempt resumes the transfer; check the bandwidth of the link, and the load of the seed"
         }
         SeedError::Foreign(_) => "use the gossip port of a member of this cluster",
         SeedError::Rejected { code: RefuseCode::Protocol, .. } => {
@@ -191,6 +196,7 @@ mod tests {
             (SeedError::Parameters("why".to_owned()), "the release and the settings"),
             (SeedError::Unreachable("No route to host".to_owned()), "routes"),
             (SeedError::Unreachable(format!("{NOT_FINISHED} within 10s")), "MTU"),
+            (SeedError::Unreachable(format!("{TOO_SLOW} within 10s")), "bandwidth"),
         ] {
             let problem = failing_seed(([10, 0, 0, 1], 7).into(), &error);
             assert_eq!(problem.message, error.to_string());

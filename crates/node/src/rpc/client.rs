@@ -24,6 +24,7 @@ use crate::rpc::request::{self, PING_SERVICE, Reply, StreamLimits};
 use crate::rpc::service::CallScope;
 use crate::rpc::turn::{Answer, Claim, Turn};
 use crate::shared::Shared;
+use crate::transport::meter::{Meter, TRANSFER_TIME_MAX};
 
 /// The pause after a member's first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -40,12 +41,14 @@ const DIAL_PAUSE: Duration = Duration::from_millis(2);
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// How a request is sent.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
     /// The request may run twice.
     pub(crate) is_repeatable: bool,
     /// The time for all of it. By default, it waits for room for as long as a handler may take.
     pub(crate) deadline: Option<Duration>,
+    /// Set for a request of the store, which may go on while this meter shows progress.
+    pub(crate) transfer: Option<Meter>,
 }
 
 /// It does not keep the node running.
@@ -75,6 +78,7 @@ struct Pending<'a> {
     wait_limit: Duration,
     /// The time after the start at which it ends in any case.
     limit: Duration,
+    transfer: Option<Meter>,
     has_waited: bool,
     is_waiting: bool,
     /// What it awaited last has not come. If it ends now, it has expired or was cancelled.
@@ -168,7 +172,11 @@ impl Requester {
             lane: lane.clone(),
             start: self.now(),
             wait_limit: delivery.deadline.unwrap_or(self.limits.total),
-            limit: delivery.deadline.unwrap_or(self.limits.dial + self.limits.total),
+            limit: delivery.deadline.unwrap_or(match delivery.transfer {
+                Some(_) => TRANSFER_TIME_MAX,
+                None => self.limits.dial + self.limits.total,
+            }),
+            transfer: delivery.transfer,
             has_waited: false,
             is_waiting: false,
             is_unfinished: false,
@@ -387,7 +395,8 @@ impl Pending<'_> {
         };
         let (turn, claim, answer) = turn();
         let upkeep = is_call.then(|| self.requester.upkeep(&member, class));
-        self.requester.dials.send(Dial { to, turn, upkeep }).map_err(|_| NodeError::Stopped)?;
+        let dial = Dial { to, turn, upkeep, transfer: self.transfer.clone() };
+        self.requester.dials.send(dial).map_err(|_| NodeError::Stopped)?;
         self.reply(claim, answer).await
     }
 

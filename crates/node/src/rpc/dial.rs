@@ -10,6 +10,7 @@ use crate::rpc::admission::{Lane, Slots};
 use crate::rpc::pool::Destination;
 use crate::rpc::request::PING_SERVICE;
 use crate::rpc::turn::Turn;
+use crate::transport::meter::Meter;
 
 /// At most this many connections to one member are being replaced at once. The connections of a burst grow old
 /// together, and their successors must leave the slots to the calls.
@@ -27,6 +28,8 @@ pub(crate) struct Dial {
     /// Only a call's connection is kept. Other requests are rare, and the member answers them at once, so that a
     /// timeout is the fault of the network.
     pub(crate) upkeep: Option<Upkeep>,
+    /// Set for a request that may go on while it makes progress.
+    pub(crate) transfer: Option<Meter>,
 }
 
 /// What the connection of a call needs to stay available without a caller.
@@ -63,6 +66,6 @@ impl Upkeep {
         let (mut turn, ..) = Turn::new(self.ping.clone(), Arc::new(slot));
         turn.is_ping = true;
         let upkeep = Upkeep { predecessor: Some(Arc::clone(replaced)), ..self.clone() };
-        dials.send(Dial { to, turn, upkeep: Some(upkeep) }).is_ok()
+        dials.send(Dial { to, turn, upkeep: Some(upkeep), transfer: None }).is_ok()
     }
 }

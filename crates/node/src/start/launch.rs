@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use headcount_state::Name;
 use headcount_swim::{Electorate, Snapshots, StoreInput};
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, watch};
@@ -107,7 +108,7 @@ impl Prepared {
             inspections: Inspections::new(),
         });
         let driver = Driver {
-            store_inputs: spawn_store_task(&store, &shared),
+            store_inputs: spawn_store_task(name.clone(), &store, &shared),
             endpoint: Endpoint::new(transport, &shared.problems),
             answers: Arc::clone(&answers),
             sealing,
@@ -253,9 +254,10 @@ impl Prepared {
 }
 
 /// Returns the queue from the driver to the task.
-fn spawn_store_task(store: &Store, shared: &Arc<Shared>) -> mpsc::Sender<StoreInput> {
+fn spawn_store_task(name: Name, store: &Store, shared: &Arc<Shared>) -> mpsc::Sender<StoreInput> {
     let (sender, inputs) = mpsc::channel(STORE_INPUTS_MAX);
     let task = StoreTask {
+        name,
         store: store.clone(),
         shared: Arc::clone(shared),
         inputs,

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use headcount_store::Message;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::store::{LOOK_INTERVAL, Store};
 
@@ -17,24 +18,41 @@ const REPLY_TIME: Duration = Duration::from_secs(2);
 /// How long the writes that are on their way may take to arrive.
 const ARRIVAL_TIME: Duration = Duration::from_secs(1);
 
+/// The symbols of the first sketch, which find about 40 differences. The full sketches of all peers would not pass a
+/// slow link in time.
+const FIRST_SYMBOLS: usize = 64;
+
 impl Store {
     /// What keeps this node from holding all entries that its peers hold now. `None` if it holds them.
     ///
     /// [`Store::complete`] is not enough: a node that began a cluster is complete, also if an older cluster then finds it.
     pub(crate) async fn lacks_entries(&self) -> Option<String> {
+        let progress = self.downloads().progress().map(|progress| progress.to_string());
+        // Comparisons would take bandwidth from the transfer.
+        if progress.is_some() && !self.lock().has_caught_up() {
+            return progress;
+        }
         let mut comparisons = JoinSet::new();
         for peer in self.nearest_peers().into_iter().take(PEERS) {
             comparisons.spawn(self.clone().lacks_entries_of(peer));
         }
-        comparisons.join_all().await.into_iter().flatten().min()
+        let reason = comparisons.join_all().await.into_iter().flatten().min()?;
+        Some(match progress {
+            Some(progress) => format!("{reason}; {progress}"),
+            None => reason,
+        })
     }
 
     async fn lacks_entries_of(self, peer: Member) -> Option<String> {
-        let (name, request) = (peer.name(), self.lock().comparison());
-        let Ok(Some(reply)) = timeout(REPLY_TIME, self.ask(peer.id(), request)).await else {
+        let (name, replies_by) = (peer.name(), Instant::now() + REPLY_TIME);
+        let Some(mut reply) = self.compare_with(&peer, FIRST_SYMBOLS, replies_by).await else {
             return Some(format!("{name} does not answer over TCP"));
         };
-        let end = Instant::now() + ARRIVAL_TIME;
+        let latest_end = replies_by + ARRIVAL_TIME;
+        if reply.more {
+            reply = self.compare_with(&peer, usize::MAX, latest_end).await.unwrap_or(reply);
+        }
+        let end = latest_end.min(Instant::now() + ARRIVAL_TIME);
         while !self.lock().has_entries_of(&reply) {
             if reply.more || Instant::now() >= end {
                 return Some(format!("the shared maps still differ from those of {name}"));
@@ -42,5 +60,16 @@ impl Store {
             sleep(LOOK_INTERVAL).await;
         }
         None
+    }
+
+    async fn compare_with(
+        &self,
+        peer: &Member,
+        symbols_max: usize,
+        deadline: Instant,
+    ) -> Option<Message> {
+        let mut request = self.lock().comparison();
+        request.symbols.truncate(symbols_max);
+        timeout_at(deadline, self.ask(peer.id(), request)).await.ok()?
     }
 }

@@ -7,7 +7,7 @@ use headcount_state::{Status, Time};
 use headcount_store::HandOver;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::store::{ASK_INTERVAL, Store, process};
 
@@ -28,6 +28,16 @@ const PEERS: usize = 8;
 
 /// The other entries are offered to this many peers at once. It is enough that one has them all.
 const HOLDERS_ASKED: usize = 3;
+
+/// A hand-over begins with pages of this size, because a page that is under way at the deadline is lost.
+const FIRST_PAGE_BYTES: usize = 64 << 10;
+
+/// Pages grow by this factor after each page that takes less than [`QUICK_PAGE_TIME`].
+const PAGE_GROWTH: usize = 4;
+const QUICK_PAGE_TIME: Duration = Duration::from_secs(3);
+
+/// A flush with less time than this sends full pages at once, because the round trips to distant peers would use it up.
+const PAGED_FLUSH_TIME_MIN: Duration = Duration::from_secs(5);
 
 impl Store {
     /// Changes with each message of this node, and with each of its writes to a key or a shared map.
@@ -98,8 +108,9 @@ impl Store {
                 "no other member is live, so the shared maps may be lost when this node stops"
             );
         }
-        let own = self.hand_over_entries(own, PEERS, PEERS);
-        let others = self.hand_over_entries(others, HOLDERS_ASKED, 1);
+        let page_bytes = if time < PAGED_FLUSH_TIME_MIN { usize::MAX } else { FIRST_PAGE_BYTES };
+        let own = self.hand_over_entries(own, PEERS, PEERS, page_bytes);
+        let others = self.hand_over_entries(others, HOLDERS_ASKED, 1, page_bytes);
         let all = async { tokio::join!(self.flush_keys(), messages, own, others).0 };
         timeout(time.min(FLUSH_TIME_MAX), all).await.unwrap_or(false) && shared.is_running()
     }
@@ -115,13 +126,19 @@ impl Store {
     }
 
     /// Gives entries to `asked` peers at once, until `needed` peers have them, or all that stay.
-    async fn hand_over_entries(&self, hand_over: Option<HandOver>, asked: usize, needed: usize) {
+    async fn hand_over_entries(
+        &self,
+        hand_over: Option<HandOver>,
+        asked: usize,
+        needed: usize,
+        page_bytes: usize,
+    ) {
         let Some(hand_over) = hand_over else { return };
         let (mut transfers, mut done) = (JoinSet::new(), 0);
         let mut peers = self.nearest_peers().into_iter();
         while done < needed {
             for peer in peers.by_ref().take(asked - done - transfers.len()) {
-                transfers.spawn(self.clone().hand_over_to(peer, hand_over.clone()));
+                transfers.spawn(self.clone().hand_over_to(peer, hand_over.clone(), page_bytes));
             }
             let Some(result) = transfers.join_next().await else { return };
             done += usize::from(result.unwrap_or(false));
@@ -129,7 +146,12 @@ impl Store {
     }
 
     /// Returns whether the peer has all entries. False if it has died or left first.
-    async fn hand_over_to(self, peer: Member, mut hand_over: HandOver) -> bool {
+    async fn hand_over_to(
+        self,
+        peer: Member,
+        mut hand_over: HandOver,
+        mut page_bytes: usize,
+    ) -> bool {
         let shared = &self.inner.shared;
         let (mut next, mut has_compared) = (Some(self.lock().comparison()), false);
         while let Some(request) = next.clone() {
@@ -137,13 +159,19 @@ impl Store {
             if !shared.is_running() || member.is_none_or(|member| !member.is_live()) {
                 return false;
             }
+            let (sent, is_page) = (Instant::now(), !request.updates.is_empty());
             match self.ask(peer.id(), request).await {
                 Some(reply) if !std::mem::replace(&mut has_compared, true) => {
                     let mut store = self.lock();
                     hand_over.skip_equal(&mut store, &reply);
                     next = hand_over.next_request(&store, None);
                 }
-                Some(reply) => next = hand_over.next_request(&self.lock(), Some(&reply)),
+                Some(reply) => {
+                    if is_page && sent.elapsed() < QUICK_PAGE_TIME {
+                        page_bytes = page_bytes.saturating_mul(PAGE_GROWTH);
+                    }
+                    next = hand_over.next_page(&self.lock(), Some(&reply), page_bytes);
+                }
                 None => sleep(ASK_INTERVAL).await,
             }
         }

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::rpc::client::{Delivery, Requester};
 use crate::shared::command::Command;
+use crate::transport::meter::Meter;
 
 /// The way from the store to its peers. It does not keep the node running.
 #[derive(Debug)]
@@ -26,8 +27,9 @@ impl Link {
     }
 
     /// Sends a request, and returns its reply.
-    pub(super) async fn ask(&self, peer: &Name, message: Message) -> Option<Message> {
-        let reply = self.requester.ask(peer.as_str(), Request::Store(message), Delivery::default());
+    pub(super) async fn ask(&self, peer: &Name, message: Message, meter: Meter) -> Option<Message> {
+        let delivery = Delivery { transfer: Some(meter), ..Delivery::default() };
+        let reply = self.requester.ask(peer.as_str(), Request::Store(message), delivery);
         decode_store_message(&reply.await.ok()?).ok()
     }
 }

@@ -18,7 +18,9 @@
 //!
 //! Keys are not locks: two members can claim the same resource before either sees the other's claim.
 
+mod behind;
 mod compare;
+mod downloads;
 mod flush;
 mod initial;
 mod link;
@@ -48,6 +50,8 @@ use tokio::time::{sleep, timeout};
 use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::shared::Shared;
+use crate::transport::meter::Meter;
+use downloads::Downloads;
 pub(crate) use initial::InitialKeys;
 pub(crate) use link::Link;
 pub use map::SharedMap;
@@ -73,6 +77,7 @@ struct Inner {
     clock: Clock,
     shared: Arc<Shared>,
     link: Link,
+    downloads: Mutex<Downloads>,
     /// Wakes the task that spreads keys.
     work: Notify,
     /// Wakes all readers. True once the node has stopped.
@@ -110,6 +115,7 @@ impl Store {
                 clock,
                 shared,
                 link,
+                downloads: Mutex::new(Downloads::new()),
                 work: Notify::new(),
                 changed: watch::Sender::new(false),
                 hash: AtomicU32::new(0),
@@ -311,8 +317,12 @@ impl Store {
 
     /// Sends a request to a member, and returns its reply.
     async fn ask(&self, peer: MemberId, request: Message) -> Option<Message> {
+        self.ask_metered(peer, request, Meter::default()).await
+    }
+
+    async fn ask_metered(&self, peer: MemberId, request: Message, meter: Meter) -> Option<Message> {
         let name = self.inner.shared.directory.get(&peer)?.name().clone();
-        self.inner.link.ask(&name, request).await
+        self.inner.link.ask(&name, request, meter).await
     }
 
     /// What a member lacks that holds this.
@@ -331,6 +341,10 @@ impl Store {
 
     fn lock(&self) -> MutexGuard<'_, headcount_store::Store> {
         self.inner.store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn downloads(&self) -> MutexGuard<'_, Downloads> {
+        self.inner.downloads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the store, and wakes its readers if that had an effect.

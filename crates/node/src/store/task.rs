@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use headcount_state::{Instance, MemberId, Status, rough_duration};
-use headcount_store::{Lag, Message, Output};
+use headcount_state::{Instance, MemberId, Name, Status};
+use headcount_store::{Message, Output};
 use headcount_swim::{Event, Member, StoreInput, follow_members};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep_until};
 use crate::problem::Problem;
 use crate::shared::Shared;
 use crate::shared::events::Events;
-use crate::store::Store;
+use crate::store::{Store, behind};
 
 /// The timer when nothing is due. A timer cannot wait for ever.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// While a member lags or this node has not caught up, the task checks this often whether that is still so.
+/// While a member may be behind, the task checks this often whether that is so.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node that has been ready for this long and has no peers has nothing to catch up with.
@@ -30,6 +30,7 @@ const ALONE_AFTER: Duration = Duration::from_secs(10);
 const MAPS_ROOM_MIN_BYTES: usize = 1 << 20;
 
 pub(crate) struct StoreTask {
+    pub(crate) name: Name,
     pub(crate) store: Store,
     pub(crate) shared: Arc<Shared>,
     pub(crate) inputs: mpsc::Receiver<StoreInput>,
@@ -43,7 +44,7 @@ impl StoreTask {
     pub(crate) async fn run(mut self) {
         let maps = self.shared.problems.reporter();
         let (lagging, mut pause) = (self.shared.problems.reporter(), CHECK_INTERVAL);
-        let mut ready_since = None;
+        let (mut ready_since, mut catching_up_since) = (None, None);
         loop {
             let (due, latest) = (self.store.lock().poll_timeout(), Instant::now() + pause);
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
@@ -64,6 +65,7 @@ impl StoreTask {
                     None => break,
                 },
                 Some(Ok((peer, reply))) = self.requests.join_next() => {
+                    self.store.downloads().end(peer, reply.as_ref());
                     self.store.change(|store| store.answered(now(), peer, reply.as_ref()));
                 }
                 Some(input) = self.inputs.recv() => self.store.change(|store| input.pass_to(store, now())),
@@ -83,8 +85,15 @@ impl StoreTask {
             if !has_caught_up && self.shared.is_ready() {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
             }
-            pause = if lag.is_some() || !has_caught_up { CHECK_INTERVAL } else { IDLE };
-            lagging.set(lag.map(keys_differ));
+            let is_catching_up = !has_caught_up && self.shared.members().live_len() > 1;
+            catching_up_since =
+                is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));
+            let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());
+            let progress = self.store.downloads().progress();
+            let is_fetching = progress.is_some() || !self.requests.is_empty();
+            pause =
+                if lag.is_some() || !has_caught_up || is_fetching { CHECK_INTERVAL } else { IDLE };
+            lagging.set(behind::problem(&self.name, lag, progress, catching_up));
         }
     }
 
@@ -128,8 +137,10 @@ impl StoreTask {
                     }
                 }
                 Output::Ask(peer, message) => {
-                    let store = self.store.clone();
-                    self.requests.spawn(async move { (peer, store.ask(peer, message).await) });
+                    let (store, meter) = (self.store.clone(), self.store.downloads().begin(peer));
+                    self.requests.spawn(async move {
+                        (peer, store.ask_metered(peer, message, meter).await)
+                    });
                 }
             }
         }
@@ -149,17 +160,6 @@ fn brings_peer_within_reach(event: &Event) -> bool {
             | Event::Returned
             | Event::Gap { .. }
     )
-}
-
-fn keys_differ(Lag { member, owner, duration, .. }: Lag) -> Problem {
-    let what = owner.map_or("a shared map".to_owned(), |owner| format!("the keys of {owner}"));
-    let message = format!(
-        "changes to {what} have not reached it for {}, although small messages do",
-        rough_duration(duration)
-    );
-    let remedy = "check that the network carries full-size packets (MTU) and TCP, and that all members have the same \
-                  limit for their keys";
-    Problem::public("keys_differ", message, remedy).about(member)
 }
 
 impl Drop for StoreTask {

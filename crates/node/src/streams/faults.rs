@@ -10,12 +10,10 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::problem::{Problem, ProblemReporter};
+use crate::transport::meter::{Meter, PACKET_BYTES};
 
 /// The faults of at most this many addresses are remembered.
 const ADDRESSES_MAX: usize = 64;
-
-/// A message with more bytes than this takes a full-size packet on Ethernet.
-const LARGE_BYTES: usize = 1_500;
 
 /// Failures are a problem once they have lasted this many periods.
 const LASTING_PERIODS: u32 = 15;
@@ -35,10 +33,21 @@ pub(crate) struct Dialled {
 pub(crate) enum Outcome {
     /// No connection opened, for this reason.
     NotOpened(String),
-    /// The connection opened, and then timed out although the peer needs no time to answer.
+    /// The connection opened, and then timed out before any large packet arrived.
     Stalled,
-    /// The connection opened. If it did its job, the size of its largest message.
+    /// The connection opened. The size of the largest message, or part of a message, that is known to have arrived.
     Opened { largest_bytes: usize },
+}
+
+impl Outcome {
+    /// The outcome of a connection that timed out although the peer needs no time to answer.
+    pub(crate) fn of_timeout(meter: &Meter) -> Outcome {
+        if meter.has_received_large_packet() || meter.stalls_at().is_some() {
+            Outcome::Opened { largest_bytes: meter.received_bytes() }
+        } else {
+            Outcome::Stalled
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -73,7 +82,7 @@ impl StreamFaults {
         let Dialled { to, began, outcome } = dialled;
         if let Outcome::Opened { largest_bytes } = outcome {
             // Small messages pass an MTU black hole.
-            let is_over = |fault: &Fault| !fault.is_stall() || largest_bytes > LARGE_BYTES;
+            let is_over = |fault: &Fault| !fault.is_stall() || largest_bytes > PACKET_BYTES;
             if self.faults.get(&to).is_some_and(is_over) {
                 self.faults.remove(&to);
             }

@@ -15,7 +15,7 @@ use headcount_wire::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::rpc::CallState;
 use crate::rpc::admission::{Lane, Slots};
@@ -28,6 +28,7 @@ use crate::shared::remote_view;
 use crate::store::Store;
 use crate::streams::inspections::Inspections;
 use crate::transport::connection::{Connection, ConnectionError};
+use crate::transport::meter::SENDER_PATIENCE;
 
 /// At most this many requests are read at once. Their class is not known before that.
 const READING_MAX: usize = 160;
@@ -88,7 +89,8 @@ enum Next<'a> {
 }
 
 impl Answers {
-    /// Answers the requests of a member, each within `limit`. If it gives its will, returns that with the connection.
+    /// Answers the requests of a member, each within `limit`, which only a transfer of the store may exceed. If the
+    /// member gives its will, returns that with the connection.
     pub(crate) async fn answer_all<S>(
         &self,
         mut connection: Connection<S>,
@@ -98,8 +100,9 @@ impl Answers {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let end = Instant::now() + ANSWERER_TIME;
+        let meter = connection.meter().clone();
         // The member that asked notices errors itself.
-        while let Ok(Ok(next)) = timeout(limit, self.answer(&mut connection)).await {
+        while let Some(Ok(next)) = meter.timeout(limit, self.answer(&mut connection, limit)).await {
             let _idle = match next {
                 Next::Idle(permit) => permit,
                 Next::Close => break,
@@ -119,10 +122,17 @@ impl Answers {
     }
 
     /// Answers the next request.
-    async fn answer<S>(&self, connection: &mut Connection<S>) -> Result<Next<'_>, ConnectionError>
+    async fn answer<S>(
+        &self,
+        connection: &mut Connection<S>,
+        limit: Duration,
+    ) -> Result<Next<'_>, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        // Until a request is decoded, it may be a transfer.
+        connection.meter().set_patience(limit);
+        let began = Instant::now();
         let Ok(reading) = self.room.reading.try_acquire() else {
             return self.refuse_unread(connection).await;
         };
@@ -142,6 +152,11 @@ impl Answers {
             return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
         };
         drop((bytes, large));
+        connection.meter().set_patience(match request {
+            Request::Store(_) if !header.is_inspection => limit * SENDER_PATIENCE,
+            _ if began.elapsed() >= limit => return Ok(Next::Close),
+            _ => Duration::ZERO,
+        });
         if header.is_inspection {
             drop(reading);
             return self.answer_inspector(connection).await;

@@ -34,7 +34,7 @@ use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
 use crate::transport::Transport;
 use crate::transport::connection::{
-    Connection, ConnectionError, NOT_FINISHED, SENT_NOTHING, StreamKeys,
+    Connection, ConnectionError, NOT_FINISHED, SENT_NOTHING, StreamKeys, TOO_SLOW,
 };
 
 /// At most this many open streams in each direction.
@@ -309,12 +309,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
             Ok(Err(end)) => {
                 self.end_with(end);
                 let has_timed_out = Instant::now() >= deadline;
-                if has_timed_out { Outcome::Stalled } else { Outcome::Opened { largest_bytes: 0 } }
+                if has_timed_out {
+                    Outcome::of_timeout(stream.meter())
+                } else {
+                    Outcome::Opened { largest_bytes: 0 }
+                }
             }
             Err(_) => {
-                let what = if largest_bytes == 0 { SENT_NOTHING } else { NOT_FINISHED };
+                let what = match largest_bytes {
+                    _ if stream.meter().has_received_large_packet() => TOO_SLOW,
+                    0 => SENT_NOTHING,
+                    _ => NOT_FINISHED,
+                };
                 self.end_with(timed_out(what, total));
-                Outcome::Stalled
+                Outcome::of_timeout(stream.meter())
             }
         }
     }

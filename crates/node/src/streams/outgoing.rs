@@ -8,7 +8,7 @@ use headcount_swim::StreamEnd;
 use headcount_wire::CallFailure;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::rpc::dial::{Dial, Upkeep};
 use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
@@ -17,6 +17,7 @@ use crate::rpc::request::{self, Reply, end_of_error, timed_out};
 use crate::rpc::turn::Turn;
 use crate::streams::faults::Outcome;
 use crate::transport::connection::Connection;
+use crate::transport::meter::SENDER_PATIENCE;
 
 /// After a caller has given up, its connection waits for the late answer for this time, plus the time that the
 /// connection took to open. Closing the connection at once would make the next call wait for a handshake.
@@ -24,6 +25,9 @@ const LATE_ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// A request that ends without an answer after this time was stuck.
 const STUCK_TIME: Duration = Duration::from_secs(1);
+
+/// On a slow link, a longer request may stay in the send buffer for much of the time for its reply.
+const UPLOAD_BYTES: usize = 32 << 10;
 
 /// What the connections of one class share.
 #[derive(Clone, Debug)]
@@ -65,7 +69,7 @@ impl Outgoing {
     ) where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (Dial { to, mut turn, upkeep }, began) = (dial, Instant::now());
+        let (Dial { to, mut turn, upkeep, transfer }, began) = (dial, Instant::now());
         let is_call = upkeep.is_some();
         // A call's connection goes on opening, or callers with short deadlines would never get one.
         let grace = async {
@@ -79,7 +83,7 @@ impl Outgoing {
             connected = connect => connected,
         };
         let connect_time = began.elapsed();
-        let connection = match connected {
+        let mut connection = match connected {
             Ok(connection) => connection,
             Err(end) => {
                 report(Outcome::NotOpened(request::describe(end.clone())));
@@ -91,6 +95,11 @@ impl Outgoing {
         if !turn.claim() {
             let Some(upkeep) = &upkeep else { return };
             (turn.request, turn.is_ping) = (upkeep.ping.clone(), true);
+        }
+        if let Some(meter) = transfer {
+            let is_upload = turn.request.len() > UPLOAD_BYTES;
+            meter.set_patience(self.limit * if is_upload { SENDER_PATIENCE } else { 1 });
+            connection.set_meter(meter);
         }
         let mut carrier = Carrier {
             outgoing: self,
@@ -110,7 +119,9 @@ impl Outgoing {
                 report(Outcome::Opened { largest_bytes: body.len().max(turn.request.len()) });
             }
             Err(Unanswered::Abandoned) if !is_call => {}
-            Err(Unanswered::TimedOut) if !is_call => report(Outcome::Stalled),
+            Err(Unanswered::TimedOut) if !is_call => {
+                report(Outcome::of_timeout(carrier.connection.meter()));
+            }
             _ => report(Outcome::Opened { largest_bytes: 0 }),
         }
         match upkeep {
@@ -173,11 +184,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
         let (sent, limit) = (Instant::now(), self.outgoing.limit);
         let (request, late_answer_time) = (turn.request.clone(), self.late_answer_time);
         let grace = async { sleep(late_answer_time).await };
+        let meter = self.connection.meter().clone();
         let answer = tokio::select! {
             biased;
-            answer = timeout(limit, request::ask(&mut self.connection, &request)) => match answer {
-                Ok(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
-                Err(_) => Err(Unanswered::TimedOut),
+            answer = meter.timeout(limit, request::ask(&mut self.connection, &request)) => match answer {
+                Some(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
+                None => Err(Unanswered::TimedOut),
             },
             () = abandoned(turn, Stage::Answer, grace) => Err(Unanswered::Abandoned),
         };

@@ -14,6 +14,8 @@ use headcount_wire::is_request;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use crate::transport::meter::{Meter, Metered};
+
 /// After its last frame, a stream waits at most this long for the peer to read it.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -24,6 +26,7 @@ const LINGER_BYTES: u64 = 256 * 1024;
 pub(crate) const SENT_NOTHING: &str = "the peer sent nothing";
 pub(crate) const CLOSED_EARLY: &str = "the peer closed the connection too early";
 pub(crate) const NOT_FINISHED: &str = "the stream did not finish";
+pub(crate) const TOO_SLOW: &str = "only a part of the data arrived";
 
 /// The keys with which this node opens streams, and accepts those of others.
 #[derive(Clone, Debug)]
@@ -36,7 +39,7 @@ pub(crate) struct StreamKeys {
 /// An open connection. The bytes of the engine go through it as they are.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
-    stream: S,
+    stream: Metered<S>,
     /// `None`: the connection is plain.
     channel: Option<Channel>,
     /// Decrypted bytes that were not read yet.
@@ -132,7 +135,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn new(stream: S, channel: Option<Channel>, own_keys: KeyIds) -> Connection<S> {
+        let stream = Metered { stream, meter: Meter::default() };
         Connection { stream, channel, opened: Vec::new(), own_keys }
+    }
+
+    pub(crate) fn meter(&self) -> &Meter {
+        &self.stream.meter
+    }
+
+    pub(crate) fn set_meter(&mut self, meter: Meter) {
+        self.stream.meter = meter;
     }
 
     async fn call(

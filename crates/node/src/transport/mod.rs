@@ -6,6 +6,7 @@
 
 pub(crate) mod connection;
 mod inbox;
+pub(crate) mod meter;
 mod port_probe;
 mod sockets;
 mod tcp;

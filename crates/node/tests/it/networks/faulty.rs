@@ -14,6 +14,8 @@ use headcount::transport::Transport;
 use headcount::{Builder, Node};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
+use super::slow_link::{SlowLink, Throttle};
+
 const PORT: u16 = 7_946;
 
 /// Translated messages come from this port.
@@ -22,7 +24,7 @@ const TRANSLATED_PORT: u16 = 40_000;
 /// A load balancer for streams.
 pub(super) const BALANCER: SocketAddr = address(99);
 
-const fn address(node: u8) -> SocketAddr {
+pub(super) const fn address(node: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, node + 1)), PORT)
 }
 
@@ -42,6 +44,14 @@ pub(super) struct Faults {
     pub(super) forwards_streams: bool,
     /// The nodes that the load balancer picks, in turn.
     pub(super) picks: VecDeque<u8>,
+    /// Applies to the streams that open later.
+    pub(super) slow_link: Option<SlowLink>,
+}
+
+impl Faults {
+    fn throttle(&self, from: SocketAddr, to: SocketAddr) -> Option<Throttle> {
+        self.slow_link.as_ref()?.throttle(from, to)
+    }
 }
 
 #[derive(Clone)]
@@ -118,7 +128,13 @@ impl Transport for Faulty {
 
     async fn accept(&self) -> io::Result<(Self::Incoming, SocketAddr)> {
         let (incoming, from) = self.memory.accept().await?;
-        let stream = Stream { inner: incoming.await?, network: self.network.clone(), stuck: false };
+        let throttle = self.network.faults().throttle(from, self.local());
+        let stream = Stream {
+            inner: incoming.await?,
+            network: self.network.clone(),
+            stuck: false,
+            throttle,
+        };
         Ok((ready(Ok(stream)), self.network.source(from)))
     }
 
@@ -129,11 +145,12 @@ impl Transport for Faulty {
         faults.picks.rotate_left(usize::from(pick.is_some()));
         let (is_dropped, connect) =
             (faults.drops_streams, self.memory.connect(pick.map_or(to, address)));
+        let throttle = faults.throttle(to, self.local());
         async move {
             if is_dropped {
                 pending::<()>().await;
             }
-            Ok(Stream { inner: connect.await?, network, stuck: false })
+            Ok(Stream { inner: connect.await?, network, stuck: false, throttle })
         }
     }
 }
@@ -142,6 +159,7 @@ struct Stream {
     inner: DuplexStream,
     network: FaultyNetwork,
     stuck: bool,
+    throttle: Option<Throttle>,
 }
 
 impl AsyncRead for Stream {
@@ -150,7 +168,11 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(cx, buffer)
+        let Stream { inner, throttle, .. } = &mut *self;
+        match throttle {
+            Some(throttle) => throttle.poll_read(inner, cx, buffer),
+            None => Pin::new(inner).poll_read(cx, buffer),
+        }
     }
 }
 

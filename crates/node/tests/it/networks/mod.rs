@@ -4,6 +4,8 @@ mod aliases;
 mod faulty;
 #[cfg(target_os = "linux")]
 mod sidecars;
+mod slow_link;
+mod slow_transfers;
 
 use std::time::Duration;
 

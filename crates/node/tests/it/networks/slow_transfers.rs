@@ -1,0 +1,139 @@
+//! Large transfers over a link of 512 kbit/s, which carries a megabyte in 16 s.
+
+use std::time::Duration;
+
+use headcount::Node;
+use headcount::store::Batch;
+use headcount::testing::Cluster;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::faulty::{Faults, FaultyNetwork, address};
+use super::slow_link::SlowLink;
+use super::{problems, secs};
+
+const VALUE_BYTES: usize = 20_000;
+
+/// Puts the nodes from `first_behind` on behind the slow link.
+fn slow_down(network: &FaultyNetwork, first_behind: u8) {
+    let slow_link = Some(SlowLink::new(address(first_behind), 512));
+    network.set(Faults { slow_link, ..Faults::default() });
+}
+
+fn fill(node: &Node, entries: usize) {
+    for number in 0..entries {
+        let map = node.store().map("map", None);
+        map.put(format!("k{number}"), vec![7; VALUE_BYTES]).expect("within the limits");
+    }
+}
+
+fn entries(node: &Node) -> usize {
+    node.store().map("map", None).entries().len()
+}
+
+async fn filled_cluster(size: u8, count: usize) -> (FaultyNetwork, Vec<Node>) {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(size).await;
+    fill(&nodes[0], count);
+    within(secs(60), &nodes, || nodes.iter().all(|node| entries(node) == count)).await;
+    (network, nodes)
+}
+
+/// Waits for a condition, while no node blames the MTU.
+async fn within(limit: Duration, nodes: &[Node], condition: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < limit, "not within {limit:?}");
+        for problem in nodes.iter().flat_map(Node::problems) {
+            assert!(!problem.text.contains("MTU"), "{problem}");
+        }
+        sleep(secs(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_gets_a_shared_map_and_reports_its_progress() {
+    for size in [1, 4] {
+        let (network, mut nodes) = filled_cluster(size, 100).await;
+        slow_down(&network, size);
+        let node = network.start(size, |it| it.seeds([address(0)])).await;
+        nodes.push(node.clone());
+        sleep(secs(25)).await;
+        let (reported, progress) = (problems(&node), node.catching_up().await);
+        within(secs(75), &nodes, || entries(&node) == 100).await;
+        assert_eq!(reported, [format!("keys_differ n{size}")]);
+        assert!(progress.as_ref().is_some_and(|it| it.contains(" KiB in 2")), "{progress:?}");
+        within(secs(60), &nodes, || node.problems().is_empty()).await;
+        assert_eq!(node.catching_up().await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_had_caught_up_reports_a_long_transfer() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(3).await;
+    slow_down(&network, 2);
+    fill(&nodes[0], 100);
+    within(secs(30), &nodes, || problems(&nodes[2]) == ["keys_differ n2"]).await;
+    within(secs(100), &nodes, || entries(&nodes[2]) == 100).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_whose_transfers_fail_reports_that_it_is_behind() {
+    let (network, _nodes) = filled_cluster(1, 50).await;
+    network.set(Faults { bytes_max: Some(1_280), ..Faults::default() });
+    let node = network.start(1, |it| it.seeds([address(0)])).await;
+    sleep(secs(40)).await;
+    assert_eq!(problems(&node), ["keys_differ n1", "mtu n0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_full_keys_of_a_member_cross_in_either_direction() {
+    for owner in [0, 2] {
+        let network = FaultyNetwork::new();
+        let nodes = network.cluster(3).await;
+        slow_down(&network, 2);
+        let mut batch = Batch::default();
+        (0..50).for_each(|number| _ = batch.set(format!("k{number}"), vec![7; VALUE_BYTES]));
+        nodes[owner].store().write(batch).unwrap();
+        let has_all = |node: &Node| node.store().prefix("k").len() == 50;
+        within(secs(40), &nodes, || nodes.iter().all(has_all)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_sources_do_not_hold_up_a_newcomer_that_has_a_fast_source() {
+    let (network, nodes) = filled_cluster(4, 500).await;
+    slow_down(&network, 3);
+    let node = network.start(4, |it| it.seeds([address(3)])).await;
+    within(secs(30), &nodes, || entries(&node) == 500).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_that_runs_out_of_time_delivers_a_part() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(2).await;
+    slow_down(&network, 1);
+    fill(&nodes[1], 100);
+    let leave = nodes[1].leave(secs(20)).await;
+    assert!(!leave.writes_delivered && entries(&nodes[0]) > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_finishes_if_its_deadline_allows() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(2).await;
+    slow_down(&network, 1);
+    fill(&nodes[1], 40);
+    assert!(nodes[1].leave(secs(60)).await.writes_delivered);
+    assert_eq!(entries(&nodes[0]), 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_newcomer_gets_ten_megabytes_in_few_round_trips() {
+    let mut cluster = Cluster::start(1).await;
+    fill(cluster.node("n0"), 500);
+    let node = cluster.add("far", |it| it).await;
+    cluster.delay(Duration::from_millis(50), ["n0", "far"], ["n0", "far"]);
+    timeout(secs(8), node.store().complete()).await.expect("within 80 round trips").unwrap();
+    assert_eq!(entries(&node), 500);
+}

@@ -24,6 +24,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// An attempt has at least this time, so that the last one does not blame members that had no time to answer.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
+/// The shortest time between two lines of progress: on a terminal, and in the log of a script that uses `--caught-up`.
+const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Longer timeouts are cut to this, which no clock overflows with.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -64,7 +68,13 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
     let deadline = Instant::now() + args.timeout.min(TIMEOUT_MAX);
-    let mut shown = String::new();
+    let is_terminal = io::stderr().is_terminal();
+    let (first_line, interval) = if is_terminal {
+        (Duration::ZERO, TERMINAL_INTERVAL)
+    } else {
+        (LOG_INTERVAL, LOG_INTERVAL)
+    };
+    let (mut shown, mut next_line) = (String::new(), Instant::now() + first_line);
     loop {
         let began = Instant::now();
         let missing = match attempt(&args, &source, deadline.max(began + ATTEMPT_MIN)).await {
@@ -78,9 +88,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             return Err(Failure::Unmet(format!("timed out after {timeout}: {missing}")));
         }
         let progress = missing.lines().next().unwrap_or_default();
-        if progress != shown && io::stderr().is_terminal() {
+        if progress != shown && (is_terminal || args.caught_up) && Instant::now() >= next_line {
             output::note(&format!("waiting: {progress}"));
             progress.clone_into(&mut shown);
+            next_line = Instant::now() + interval;
         }
         sleep(began.elapsed().clamp(PAUSE_MIN, PAUSE_MAX).min(left)).await;
     }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use toml::Value;
 
 use crate::util::duration::{self, show};
+use crate::util::named;
 use crate::util::random::{fraction, scale};
 
 /// The latency between two nodes.
@@ -46,6 +49,16 @@ pub enum Latency {
 }
 
 impl Latency {
+    /// Reads a distribution, or a duration for a constant latency.
+    pub(crate) fn read<'de, D: Deserializer<'de>>(input: D) -> Result<Latency, D::Error> {
+        match Value::deserialize(input)? {
+            Value::String(text) if !text.starts_with(char::is_alphabetic) => {
+                duration::parse(&text).map(Latency::Constant).map_err(D::Error::custom)
+            }
+            value => named::variant(value).map_err(|error| D::Error::custom(error.message())),
+        }
+    }
+
     /// Checks its values. The error says what to change.
     pub(crate) fn check(self) -> Result<(), String> {
         match self {

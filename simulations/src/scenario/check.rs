@@ -54,7 +54,7 @@ impl Scenario {
     ///
     /// # Errors [`ScenarioError`] names the field and what to change.
     pub fn check(&self) -> Result<(), ScenarioError> {
-        self.validate().map_err(|wrong| ScenarioError {
+        self.validate().map_err(|wrong| self.as_written(wrong)).map_err(|wrong| ScenarioError {
             file: self.file.clone(),
             line: None,
             field: show_path(&wrong.path),
@@ -221,7 +221,14 @@ impl Scenario {
             Some(Label::Range(_, node) | Label::Copy(node, _))
                 if node >= self.nodes && node > last() =>
             {
-                Err(format!("there is no {label}; the nodes are n0 to n{}", last()))
+                let size = self
+                    .written_for()
+                    .map(|nodes| format!(", and the scenario was written for {nodes} nodes"));
+                Err(format!(
+                    "there is no {label}; the nodes are n0 to n{}{}",
+                    last(),
+                    size.unwrap_or_default()
+                ))
             }
             Some(_) => Ok(()),
         }
@@ -291,7 +298,7 @@ fn validate_link(fault: &Fault, path: &impl Fn(&'static str) -> FieldPath) -> Re
         }
         Fault::Partition(partition) => {
             if partition.sides.is_empty() && partition.random == 0 {
-                let problem = "has no side; name the nodes of at least one, or set `random`";
+                let problem = r#"has no side; set `random`, or name a side: nodes = ["n0-n1"]"#;
                 return wrong("sides", problem);
             }
             check_repetition(("cut", partition.cut), partition.open, path)

@@ -96,6 +96,7 @@ pub struct EventRule {
     pub at_most: Option<u64>,
     /// Share of observers (or pairs) that must match. Default 1: all.
     #[serde(default = "all")]
+    #[serde(deserialize_with = "crate::util::fraction::deserialize")]
     pub share: f64,
 }
 
@@ -120,6 +121,7 @@ pub struct StatusRule {
     pub shown: Shown,
     /// Share of pairs of observer and member that must match. Default 1: all.
     #[serde(default = "all")]
+    #[serde(deserialize_with = "crate::util::fraction::deserialize")]
     pub share: f64,
 }
 

@@ -6,6 +6,7 @@ mod engine_table;
 mod error;
 mod expect;
 mod fault;
+mod hint;
 mod labels;
 mod layout;
 mod read;
@@ -14,6 +15,7 @@ mod settings;
 pub(crate) mod shrink;
 mod wills;
 mod write;
+mod written;
 
 use std::time::Duration;
 
@@ -85,6 +87,8 @@ pub struct Scenario {
     pub(crate) file: Option<String>,
     /// Changes by [`Scenario::with_settings`].
     pub(crate) settings: Vec<String>,
+    #[serde(skip)]
+    pub(crate) written: written::Written,
 }
 
 /// How long a run of a scenario takes.
@@ -257,9 +261,10 @@ fn set<T>(field: &mut T, value: Option<T>) {
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkSettings {
     /// Latency of a datagram. Default: uniform, 500 us to 1,500 us.
-    #[serde(deserialize_with = "crate::util::named::variant")]
+    #[serde(deserialize_with = "Latency::read")]
     pub latency: Latency,
     /// Packet loss. 0 to 1, default 0.
+    #[serde(deserialize_with = "crate::util::fraction::deserialize")]
     pub loss: f64,
 }
 
@@ -316,6 +321,7 @@ impl Scenario {
             regression: None,
             file: None,
             settings: Vec::new(),
+            written: written::Written::default(),
         }
     }
 

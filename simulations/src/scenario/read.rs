@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
+use std::ops::Range;
 use std::path::Path;
 
 use toml::Spanned;
@@ -10,7 +11,7 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 use crate::scenario::check::{PathStep, show_path};
-use crate::scenario::{Scenario, ScenarioError, fault};
+use crate::scenario::{Scenario, ScenarioError, fault, hint};
 
 /// Largest scenario file. Parsing can take a hundred times as much memory.
 const FILE_MIB_MAX: u64 = 4;
@@ -25,13 +26,15 @@ impl Scenario {
     /// [`ScenarioError`] names the line, the field and what to change.
     pub fn from_toml(text: &str) -> Result<Scenario, ScenarioError> {
         check_openers(text)?;
-        let scenario: Scenario = toml::from_str(text)
+        let scenario = Scenario::deserialize_text(text)
             .map_err(|error| invalid_fault(text).unwrap_or_else(|| unreadable(text, &error)))?;
-        scenario.validate().map_err(|wrong| ScenarioError {
-            file: None,
-            line: line_of(text, &wrong.path),
-            field: show_path(&wrong.path),
-            problem: wrong.problem,
+        scenario.validate().map_err(|wrong| scenario.as_written(wrong)).map_err(|wrong| {
+            ScenarioError {
+                file: None,
+                line: line_of(text, &wrong.path),
+                field: show_path(&wrong.path),
+                problem: wrong.problem,
+            }
         })?;
         Ok(scenario)
     }
@@ -101,25 +104,46 @@ fn invalid_fault(text: &str) -> Option<ScenarioError> {
     let table = spanned.get_ref().get("faults")?.get_ref().as_array()?.get(index)?;
     let value =
         key.as_deref().and_then(|key| table.get_ref().as_table()?.get(key)).unwrap_or(table);
+    let field = format!("faults[{index}]{}", key.map_or(String::new(), |key| format!(".{key}")));
+    let problem = hint::with_example(&field, &problem);
     Some(ScenarioError {
         file: None,
         line: Some(line_at(text, value.span().start)),
-        field: format!("faults[{index}]{}", key.map_or(String::new(), |key| format!(".{key}"))),
-        problem: problem.trim_end().replace('\n', "; "),
+        field,
+        problem,
     })
 }
 
-/// Converts an error of the TOML parser. The key on its line becomes the field.
+/// Converts an error of the TOML parser. If it is not about a value, the key on its line becomes the field.
 fn unreadable(text: &str, error: &toml::de::Error) -> ScenarioError {
     let line = error.span().map(|span| line_at(text, span.start));
-    let source = line.and_then(|line| text.lines().nth(line - 1)).map(str::trim);
-    let field = source.and_then(|s| s.split_once('=')).map_or("", |(field, _)| field.trim());
-    ScenarioError {
-        file: None,
-        line,
-        field: field.to_owned(),
-        problem: error.message().trim_end().replace('\n', "; "),
-    }
+    let source = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
+    let path = error.span().and_then(|span| {
+        let root = DeTable::parse(text).ok()?;
+        path_to(&Spanned::new(root.span(), DeValue::Table(root.into_inner())), &span)
+    });
+    let key = source.split_once('=').map_or("", |(key, _)| key.trim());
+    let field = path.as_deref().map_or(key, |path| path.trim_start_matches('.')).to_owned();
+    let problem = match hint::with_quotes(source) {
+        Some(line) => format!("needs quotes; write {line}"),
+        None => hint::with_example(&field, error.message()),
+    };
+    ScenarioError { file: None, line, field, problem }
+}
+
+/// The path from `value` to its innermost part with this span, such as `.expect.events[0]`. The parser limits the depth.
+fn path_to(value: &Spanned<DeValue<'_>>, span: &Range<usize>) -> Option<String> {
+    let inner = match value.get_ref() {
+        DeValue::Table(table) => table.iter().find_map(|(key, value)| {
+            path_to(value, span).map(|rest| format!(".{}{rest}", key.get_ref()))
+        }),
+        DeValue::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, item)| path_to(item, span).map(|rest| format!("[{index}]{rest}"))),
+        _ => None,
+    };
+    inner.or_else(|| (value.span() == *span).then(String::new))
 }
 
 /// The line of the value at `path`, or of its nearest parent.
@@ -339,7 +363,10 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
         assert!(unknown.starts_with("line 4: durations: unknown field"), "{unknown}");
         assert!(unknown.contains("`duration`"), "{unknown}");
         let no_duration = error("\"60s\"", "60");
-        assert!(no_duration.starts_with("line 4: duration: invalid type"), "{no_duration}");
+        assert!(
+            no_duration.starts_with("line 4: duration: integer `60` is not valid"),
+            "{no_duration}"
+        );
         let no_unit = error("\"60s\"", "\"60\"");
         assert!(no_unit.contains("write a number and a unit"), "{no_unit}");
         let kind = error("\"crash\"", "\"explode\"");

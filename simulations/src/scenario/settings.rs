@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use crate::scenario::{Scenario, ScenarioError};
+use crate::scenario::{Scenario, ScenarioError, hint};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
@@ -44,9 +44,13 @@ impl Scenario {
             wrong(path, problem.to_owned())
         })?;
         let mut table = self.to_table()?;
+        self.written.restore(&mut table);
         set(&mut table, &steps, parse_value(value.trim()))
             .map_err(|problem| wrong(path, problem))?;
-        let mut changed = self.read_table(table).map_err(|error| wrong(path, error.problem))?;
+        let mut changed = self
+            .read_table(table)
+            .map_err(|error| wrong(path, hint::with_example(path, &error.problem)))?;
+        changed.written.nodes = self.written.nodes.or(Some(self.nodes));
         changed.settings.push(setting.to_owned());
         Ok(changed)
     }
@@ -58,8 +62,8 @@ impl Scenario {
 
     /// Reads a changed table of this scenario. Does not check its values.
     pub(crate) fn read_table(&self, table: Table) -> Result<Scenario, ScenarioError> {
-        let read: Scenario =
-            table.try_into().map_err(|error: toml::de::Error| self.unreadable(error.message()))?;
+        let read =
+            Scenario::deserialize_table(table).map_err(|error| self.unreadable(error.message()))?;
         Ok(Scenario { file: self.file.clone(), settings: self.settings.clone(), ..read })
     }
 
@@ -178,7 +182,10 @@ mod tests {
             ("engine..period=1s", "engine..period: is not a path; write keys"),
             ("engine.detecter=swim", "engine.detecter: unknown field `detecter`"),
             ("engine.detector=phi", "engine.detector: unknown variant `phi`"),
-            ("nodes=many", "nodes: invalid type: string \"many\""),
+            (
+                "nodes=many",
+                "nodes: string \"many\" is not valid here; for example, write nodes = 3",
+            ),
             ("faults[1].at=5s", "faults[1].at: has no item 1; it has 1, from 0 on"),
             ("faults.at=5s", "faults.at: has no field `at`"),
             ("nodes[0]=5", "nodes[0]: is not a list"),

@@ -2,6 +2,7 @@
 
 pub(crate) mod bit_set;
 pub(crate) mod duration;
+pub(crate) mod fraction;
 pub(crate) mod id_map;
 pub(crate) mod named;
 pub(crate) mod pair_map;

@@ -68,3 +68,68 @@ fn a_distribution_without_its_values_shows_how_to_write_them() {
     let error = read("network.latency = $", "'uniform'").expect_err("no bounds");
     assert!(error.contains("{ uniform = ... }"), "{error}");
 }
+
+#[test]
+fn short_forms_mean_the_same_as_the_long_ones() {
+    for (line, short, long) in [
+        ("network.loss = $", "'0.7%'", "0.007"),
+        ("network.latency = $", "'5ms'", "{ constant = '5ms' }"),
+        (KIND, "'loss', loss = '100 %'", "'loss', rate = 1"),
+        (KIND, "'latency', latency = '1s'", "'latency', latency.constant = '1s'"),
+        (KIND, "'partition', nodes = ['n0', 'n2']", "'partition', sides = [['n0', 'n2']]"),
+        ("$ = [{ kind = 'port-mapping', at = '1s' }]", "faults", "extra_faults"),
+    ] {
+        assert_eq!(read(line, short).expect(short), read(line, long).expect(long));
+    }
+}
+
+#[test]
+fn errors_and_settings_number_faults_as_the_file_does() {
+    let text = "extra_faults = [{ kind = 'sidecar', at = '1s' }]\n\
+                faults = [\n{ kind = 'reject', at = '2s' },\n{ kind = 'add', at = '3s' },\n]";
+    for (time, start) in [
+        ("1s", "line 4: extra_faults[0].at"),
+        ("2s", "line 6: faults[0].at"),
+        ("3s", "line 7: faults[1].at"),
+    ] {
+        for wrong in ["2h", "soon"] {
+            let error = read(&text.replace(time, "$"), wrong).expect_err(wrong);
+            assert!(error.starts_with(start), "{error}");
+        }
+    }
+    let settings = ["faults[0].at=8s", "faults[1].at=9s"].map(str::to_owned);
+    let changed = read(text, "").expect("valid").with_settings(&settings).expect("valid");
+    assert_eq!(
+        Ok(changed.to_toml()),
+        read(&text.replace("2s", "8s").replace("3s", "9s"), "").map(|it| it.to_toml())
+    );
+}
+
+#[test]
+fn an_error_about_a_type_shows_a_line_that_is_valid() {
+    for (place, lines) in [
+        ("$", &["sealed = 'yes'", "wills = true", "faults = 1", "engine = 1", "class = 1"][..]),
+        ("[network]\n$", &["loss = 'some'", "loss = 2%", "latency = 5", "latency = 5ms"]),
+        (
+            "[engine]\n$",
+            &[
+                "copies = -1",
+                "suspicion_alpha = 'x'",
+                "voters = 3",
+                "period = 1",
+                "probe_timeout = 1",
+                "datagram_budget = 'x'",
+            ],
+        ),
+        ("[expect]\n$", &["events = 'failed'", "statuses = [1]", "detect_within = 5"]),
+        ("expect.events = [{ kind = 'left', $ }]", &["about = 'n1'", "at_most = 0.5"]),
+        ("faults = [{ kind = 'partition', at = '1s', $ }]", &["sides = ['n0']", "nodes = [1]"]),
+        ("faults = [{ kind = 'reject', $ }]", &["at = 1", ""]),
+    ] {
+        for line in lines {
+            let error = read(place, line).expect_err(line);
+            let (_, corrected) = error.rsplit_once(" write ").expect(&error);
+            assert_eq!(read(place, corrected).err(), None, "{error}");
+        }
+    }
+}

@@ -132,6 +132,10 @@ impl ExtraFaultKind {
         }
     }
 
+    pub(super) fn names() -> impl Iterator<Item = &'static str> {
+        ExtraFaultKind::ALL.into_iter().map(ExtraFaultKind::as_str)
+    }
+
     pub(crate) fn is_firewall(self) -> bool {
         matches!(self, ExtraFaultKind::Reject | ExtraFaultKind::RejectNewFlows)
     }

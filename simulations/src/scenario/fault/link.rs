@@ -38,6 +38,7 @@ node_faults! {
     #[derive(Default)]
     RateFault {
         /// The share, 0 to 1.
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         rate: f64,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
@@ -49,14 +50,18 @@ node_faults! {
     /// may change with every datagram.
     GilbertFault {
         /// Probability that a good link turns bad, per datagram. 0 to 1.
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         enter: f64,
         /// Probability that a bad link turns good, per datagram. 0 to 1.
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         leave: f64,
         /// Loss of a good link. 0 to 1, default 0.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         loss_good: f64,
         /// Loss of a bad link. 0 to 1, default 1.
         #[serde(default = "everything")]
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         loss_bad: f64,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
@@ -96,7 +101,7 @@ node_faults! {
     /// Datagrams and streams take longer.
     LatencyFault {
         /// Added to the latency of the network.
-        #[serde(deserialize_with = "crate::util::named::variant")]
+        #[serde(deserialize_with = "Latency::read")]
         latency: Latency,
         /// Which way, seen from the affected nodes.
         #[serde(default, skip_serializing_if = "is_default")]
@@ -107,6 +112,7 @@ node_faults! {
     /// A share of the datagrams is held back, so that later ones overtake them.
     ReorderFault {
         /// The share, 0 to 1.
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         rate: f64,
         /// The longest delay. Each delay is drawn uniformly.
         #[serde(with = "duration")]

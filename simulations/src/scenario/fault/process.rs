@@ -100,6 +100,7 @@ node_faults! {
         /// Share of the processor, as under a CPU quota of the Linux scheduler: the process runs
         /// only in the first part of every 100 ms. 0.001 to 1, default 1.
         #[serde(default = "everything")]
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         cpu: f64,
         /// At most this many datagrams wait; more are dropped, as by a full socket buffer. Default
         /// 256.
@@ -121,6 +122,7 @@ node_faults! {
         /// How much faster the monotonic clock runs: 0.01 is 1 % fast, -0.01 is 1 % slow. -0.5 to
         /// 1, default 0.
         #[serde(default, skip_serializing_if = "is_default")]
+        #[serde(deserialize_with = "crate::util::fraction::deserialize")]
         drift: f64,
     }
 }

@@ -6,7 +6,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use toml::{Table, Value};
 
-use crate::scenario::Fault;
+use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
 
 pub(in crate::scenario) fn list<'de, D: Deserializer<'de>>(
     input: D,
@@ -46,6 +46,27 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
             }
             Some("update")
         }
+        Some("partition") => {
+            if let Some(nodes) = fields.remove("nodes")
+                && fields.insert("sides".to_owned(), vec![nodes].into()).is_some()
+            {
+                let example = r#"sides = [["n0-n1"], ["n2"]]"#;
+                return Err(format!(
+                    "has both `nodes` and `sides`; list all sides, as in {example}"
+                ));
+            }
+            None
+        }
+        Some("loss") => {
+            if !fields.contains_key("rate")
+                && let Some(rate) = fields.remove("loss")
+            {
+                fields.insert("rate".to_owned(), rate);
+            }
+            None
+        }
+        // Only a caller that uses serde directly gets here.
+        Some(kind) if is_extra(kind) => return Err(format!("`{kind}` belongs in `extra_faults`")),
         Some(end @ ("heal" | "resume")) => {
             return Err(format!("`{end}` is not a fault; set `until` in the fault that it ends"));
         }
@@ -53,22 +74,36 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     };
     fields.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
     fields.try_into().map_err(|error: toml::de::Error| {
-        error.message().replacen(
-            "one of `crash`,",
-            "one of `add`, `tag`, `drain`, `undrain`, `kill`, `power-off`, `pause`, `crash`,",
-            1,
-        )
+        let Some((start, kinds)) = error.message().split_once("one of `crash`,") else {
+            return error.message().to_owned();
+        };
+        let aliases = "`add`, `tag`, `drain`, `undrain`, `kill`, `power-off`, `pause`";
+        let extra = ExtraFaultKind::names().collect::<Vec<_>>().join("`, `");
+        format!("{start}one of {aliases}, `crash`,{}, `{extra}`", kinds.trim_end())
     })
+}
+
+/// Whether a fault of this kind is an [`ExtraFault`].
+pub(in crate::scenario) fn is_extra(kind: &str) -> bool {
+    let kind = kind.replace([' ', '-'], "_");
+    ExtraFaultKind::names().any(|name| name == kind)
+}
+
+fn error_of(fields: Table) -> Option<String> {
+    if fields.get("kind").and_then(Value::as_str).is_some_and(is_extra) {
+        return fields.try_into::<ExtraFault>().err().map(|error| error.message().to_owned());
+    }
+    fault(fields).err()
 }
 
 /// The problem of an invalid fault, and the field that has it, if one does. Serde loses the position of an error
 /// within a tagged enum, so each field is read by itself.
 pub(in crate::scenario) fn problem(fields: &Table) -> Option<(Option<&str>, String)> {
-    let whole = fault(fields.clone()).err()?;
+    let whole = error_of(fields.clone())?;
     let alone = |key: &str| {
         let part = fields.iter().filter(|(name, _)| *name == key || *name == "kind");
         let part = part.map(|(name, value)| (name.clone(), value.clone()));
-        fault(part.collect()).err().filter(|problem| !problem.starts_with("missing field"))
+        error_of(part.collect()).filter(|problem| !problem.starts_with("missing field"))
     };
     let mut keys = ["kind"].into_iter().chain(fields.keys().map(String::as_str));
     Some(keys.find_map(|key| Some((Some(key), alone(key)?))).unwrap_or((None, whole)))

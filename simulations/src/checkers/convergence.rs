@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::checkers::Metrics;
+use crate::checkers::{Metrics, ended_early};
 use crate::ground_truth::GroundTruth;
 use crate::report::Check;
 use crate::util::duration::show;
@@ -123,9 +123,9 @@ impl Convergence {
             }
             None => {
                 let problem = self.problem.as_deref().unwrap_or("no view at all");
-                let limit = show(limit);
+                let (early, limit) = (ended_early(calm, limit, end), show(limit));
                 let detail = format!(
-                    "not at the end ({end}), last change at {calm}: {problem}; the bound is {limit}"
+                    "not converged at the end ({end}), last change at {calm}: {problem}; the bound is {limit}{early}"
                 );
                 Check::new(name, false, detail)
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{Metrics, Violations, ended_early};
 use crate::ground_truth::{GroundTruth, Process};
 use crate::record::{EventKind, ObservedEvent};
 use crate::report::Check;
@@ -133,7 +133,7 @@ impl Detection {
         self.measure(metrics, "all_failed", |crash| crash.last_failed);
         let mut checks = Vec::new();
         checks.extend(self.limit.map(|limit| self.check_limit(truth, end, limit)));
-        checks.extend(self.not_before.map(|patience| self.check_patience(patience)));
+        checks.extend(self.not_before.map(|patience| self.check_patience(end, patience)));
         checks
     }
 
@@ -164,8 +164,9 @@ impl Detection {
                 if crash.noticed.contains(observer) {
                     continue;
                 }
+                let noticed_at = crash.late.get(&observer);
                 let (observer, crashed) = (process.node, crash.node);
-                match crash.late.get(&observer) {
+                match noticed_at {
                     Some(at) => late.add(|| {
                         let took = show(at.since(crash.at));
                         format!(
@@ -174,9 +175,9 @@ impl Detection {
                         )
                     }),
                     None => late.add(|| {
-                        let at = crash.at;
+                        let (at, early) = (crash.at, ended_early(crash.at, limit, end));
                         format!(
-                            "node {observer} has not noticed the crash of node {crashed} at {at} by {end}; the limit is {}",
+                            "node {observer} has not noticed the crash of node {crashed} at {at} by {end}; the limit is {}{early}",
                             show(limit)
                         )
                     }),
@@ -187,7 +188,7 @@ impl Detection {
         late.check("detection", &fine).skipped_if(pairs == 0, "no healthy node could see a crash")
     }
 
-    fn check_patience(&self, patience: Duration) -> Check {
+    fn check_patience(&self, end: Time, patience: Duration) -> Check {
         let mut early = Violations::default();
         for crash in &self.crashes {
             let took = crash.first_failed.map(|at| at.since(crash.at));
@@ -198,7 +199,9 @@ impl Detection {
                 });
             }
         }
-        let fine = format!("none declared before {}", show(patience));
+        let last = self.crashes.last().map_or(Time::ZERO, |crash| crash.at);
+        let fine =
+            format!("none declared before {}{}", show(patience), ended_early(last, patience, end));
         early.check("patience", &fine)
     }
 }

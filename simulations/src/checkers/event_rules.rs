@@ -69,13 +69,26 @@ impl EventRules {
                 if !(rule.at_least..=most).contains(&count) {
                     wrong.add(|| {
                         let about = subject.map_or(String::new(), |s| format!(" about {s}"));
-                        format!("node {} reported it {count} times{about}", observer.node)
+                        format!("node {} reported {count}{about}", observer.node)
                     });
                 }
             }
         }
-        wrong.share_check(&format!("event_{:?}", rule.kind).to_lowercase(), pairs, rule.share)
+        let name = format!("event_{:?}", rule.kind).to_lowercase();
+        wrong.share_check(&name, &expected(rule), pairs, rule.share)
     }
+}
+
+fn expected(rule: &EventRule) -> String {
+    let (bound, last) = match (rule.at_least, rule.at_most) {
+        (least, None) => ("at least".to_owned(), least),
+        (least, Some(most)) if least == most => ("exactly".to_owned(), most),
+        (0, Some(most)) => ("at most".to_owned(), most),
+        (least, Some(most)) => (format!("{least} to"), most),
+    };
+    let events = if last == 1 { "event" } else { "events" };
+    let about = rule.about.as_ref().map(|labels| format!(" about {}", labels.join(", ")));
+    format!("{bound} {last} {events}{} per node", about.unwrap_or_default())
 }
 
 fn subjects(labels: &[String], truth: &GroundTruth, faulted: &[usize]) -> BTreeSet<MemberId> {
@@ -122,7 +135,7 @@ mod tests {
         assert!(check(once(), &[(0, 3), (1, 3), (2, 3)]).pass);
         let missing = check(once(), &[(0, 3), (1, 3), (3, 3)]);
         assert!(!missing.pass);
-        assert!(missing.detail.starts_with("2 of 3"), "{}", missing.detail);
+        assert!(missing.detail.contains("2 of 3"), "{}", missing.detail);
         assert!(!check(once(), &[(0, 3), (1, 3), (2, 3), (2, 3)]).pass);
         assert!(!check(rule(Some("n3"), 1, None), &[(0, 2), (1, 3), (2, 3)]).pass);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::checkers::Metrics;
+use crate::checkers::{Metrics, ended_early};
 use crate::ground_truth::GroundTruth;
 use crate::report::Check;
 use crate::util::duration::show;
@@ -63,12 +63,14 @@ impl Idle {
         let last = (end.as_millis() / 1_000).saturating_sub(WINDOW_SECS);
         let before = self.first_fault.saturating_sub(2 * WINDOW_SECS);
         let before = self.rate(before, self.first_fault);
+        // The traffic is measured in the window that follows the limit.
+        let limit = self.within.saturating_add(Duration::from_secs(WINDOW_SECS));
+        let early = ended_early(Time::from_millis(calm * 1_000), limit, end);
+        let wanted =
+            format!("the bound is {}, plus {WINDOW_SECS}s to measure{early}", show(self.within));
         if calm > last || before == 0.0 {
-            return Check::new(
-                name,
-                false,
-                "no idle window of 5s before the faults, or none after",
-            );
+            let detail = format!("no idle window of 5s before the faults, or none after; {wanted}");
+            return Check::new(name, false, detail);
         }
         let bound = before * TOLERANCE;
         let rate = |from: u64| self.rate(from, from + WINDOW_SECS);
@@ -78,7 +80,7 @@ impl Idle {
         metrics.insert("idle_bytes_per_node_s_after".to_owned(), after);
         let rates = format!("{after:.0} B/s per node at the end, {before:.0} before");
         if noisy == Some(last) {
-            return Check::new(name, false, format!("not back: {rates}"));
+            return Check::new(name, false, format!("not back: {rates}; {wanted}"));
         }
         // All the extra traffic of a window may lie in its first second.
         let took = Duration::from_secs(noisy.map_or(0, |from| from + 1 - calm));

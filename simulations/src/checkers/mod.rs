@@ -83,18 +83,21 @@ impl Violations {
         self.count
     }
 
-    /// A check that passes if at least `share` of `all` cases are right.
-    pub(crate) fn share_check(&self, name: &str, all: u64, share: f64) -> Check {
+    /// A check that passes if at least `share` of `all` cases are as `expected` describes.
+    pub(crate) fn share_check(&self, name: &str, expected: &str, all: u64, share: f64) -> Check {
         if all == 0 {
-            return Check::new(name, false, "no observer could be checked");
+            let detail = format!("expected {expected}, but no observer could be checked");
+            return Check::new(name, false, detail);
         }
         let right = all - self.count;
-        let pass = right as f64 / all as f64 >= share;
-        let mut detail = format!("{right} of {all} as expected");
-        if !pass && self.count > 0 {
-            detail = format!("{detail}\n{}", self.check("", "").detail);
+        if right as f64 / all as f64 >= share {
+            return Check::new(name, true, format!("{right} of {all} as expected"));
         }
-        Check::new(name, pass, detail)
+        let seen = self.check("", "").detail;
+        let needed = if share < 1.0 { format!("a share of {share}") } else { "all".to_owned() };
+        let detail =
+            format!("expected {expected}, but {seen}\n{right} of {all} match, and {needed} must");
+        Check::new(name, false, detail)
     }
 
     /// A check that passes if there are none. `fine` is its detail then.
@@ -247,6 +250,21 @@ impl Checkers {
         checks.extend(self.quorums.iter().flat_map(|quorums| quorums.finish(metrics)));
         checks
     }
+}
+
+/// Says so if the run ended before `limit` had passed since `start`. The text is empty, or continues a sentence.
+fn ended_early(start: Time, limit: Duration, end: Time) -> String {
+    if end >= start + limit {
+        return String::new();
+    }
+    let needed = crate::util::duration::show((start + limit).since(Time::ZERO));
+    format!(", but the run ended before that time had passed: set `duration` to at least {needed}")
+}
+
+/// Whether the bounds of this check come from `[expect]`. All other checks must hold in a cluster of any size.
+pub(crate) fn is_expectation(check: &str) -> bool {
+    ["convergence", "detection", "patience", "idle", "peak_rate", "calm_rate"].contains(&check)
+        || ["event_", "status_", "metric_"].iter().any(|prefix| check.starts_with(prefix))
 }
 
 /// How long outdated claims may still spread: the longest suspicion, and 30 periods for detection

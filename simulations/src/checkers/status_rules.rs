@@ -28,6 +28,18 @@ impl ShownMember {
             partial: !member.unreachable_from().is_empty(),
         }
     }
+
+    /// The status, and the condition that a rule asks about.
+    fn describe(self, expected: Shown) -> String {
+        let condition = match expected {
+            Shown::Serving => " and not serving",
+            Shown::Recovering => " and not recovering",
+            Shown::Unreachable => " and reachable",
+            Shown::Partial => " and reachable from all members",
+            _ => "",
+        };
+        format!("{}{}", self.status.as_str(), if self.status.is_live() { condition } else { "" })
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -58,8 +70,8 @@ impl StatusRules {
             let seen = shown(*member);
             if !matches(rule.shown, seen) {
                 found.wrong.add(|| {
-                    let status = seen.map_or("not at all", |seen| seen.status.as_str());
-                    format!("{at}: node {observer} shows {member} as {status}")
+                    let status = seen.map_or("absent".to_owned(), |it| it.describe(rule.shown));
+                    format!("node {observer} shows {member} as {status} at {at}")
                 });
             }
         }
@@ -67,9 +79,10 @@ impl StatusRules {
 
     pub(crate) fn finish(&self, rules: &[StatusRule]) -> Vec<Check> {
         let judged = rules.iter().enumerate().map(|(number, rule)| {
-            let name = format!("status_{:?}", rule.shown).to_lowercase();
+            let shown = format!("{:?}", rule.shown).to_lowercase();
+            let expected = format!("{} to be {shown}", rule.about.join(", "));
             let found = self.found.get(&number).cloned().unwrap_or_default();
-            found.wrong.share_check(&name, found.pairs, rule.share)
+            found.wrong.share_check(&format!("status_{shown}"), &expected, found.pairs, rule.share)
         });
         judged.collect()
     }

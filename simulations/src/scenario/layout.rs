@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::engine_table::EngineTable;
 use super::write::is_default;
+use super::written::Written;
 use super::{
     Class, Expect, ExtraFault, Fault, NetworkSettings, Regression, Scenario, Start, WillSettings,
     fault,
@@ -76,6 +77,7 @@ impl From<ScenarioFile> for Scenario {
             regression: file.regression,
             file: None,
             settings: Vec::new(),
+            written: Written::default(),
         }
     }
 }

@@ -87,7 +87,6 @@ pub struct Scenario {
     pub(crate) file: Option<String>,
     /// Changes by [`Scenario::with_settings`].
     pub(crate) settings: Vec<String>,
-    #[serde(skip)]
     pub(crate) written: written::Written,
 }
 

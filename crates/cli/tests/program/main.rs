@@ -38,6 +38,7 @@ mod screen;
 mod seed_command;
 mod sessions;
 mod sim;
+mod sim_failures;
 mod sim_guide;
 mod sim_progress;
 mod sim_spellings;

@@ -39,3 +39,15 @@ fn the_sample_scenario_passes() {
         assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
     }
 }
+
+#[test]
+fn the_scenarios_of_the_guide_pass_with_other_sizes() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, blocks("```toml\n")[0]).expect("it is writable");
+    for scenario in ["partition-heal", "example", "cluster", file.path().to_str().expect("text")] {
+        for nodes in ["8", "20", "100"] {
+            let ended = headcount(&["sim", "run", scenario, "--seed", "7", "--nodes", nodes]);
+            assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
+        }
+    }
+}

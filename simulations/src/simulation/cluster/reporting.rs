@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headcount_store::Held;
 
 use super::Simulation;
-use crate::checkers::metric_rules;
+use crate::checkers::{is_expectation, metric_rules};
 use crate::report::Report;
 use crate::simulation::node::Node;
 use crate::simulation::view_sampler::view_disagreement;
@@ -42,6 +42,13 @@ impl Simulation {
         checks.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
         for check in checks.iter_mut().filter(|check| !check.pass) {
             check.detail = self.names().fill_in(&check.detail);
+            let scenario = &self.world.scenario;
+            if let Some(written) = scenario.written_for().filter(|_| is_expectation(&check.name)) {
+                let nodes = scenario.nodes;
+                check.detail += &format!(
+                    "\nthis expectation was written for {written} nodes, and may not hold for {nodes}"
+                );
+            }
             check.detail.push('\n');
             check.detail.push_str(&self.world.scenario.replay(self.world.seed));
         }

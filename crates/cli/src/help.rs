@@ -1,8 +1,14 @@
-//! The list of commands in `headcount --help`, grouped by task.
+//! The layout of `--help`: commands grouped by task, and lines that fit the terminal.
 
 use std::fmt::Write;
+use std::io;
+use std::process::ExitCode;
 
-use clap::Command;
+use clap::{ArgMatches, Command};
+
+use crate::agent::options::help::with_headings;
+use crate::output;
+use crate::show::terminal::Terminal;
 
 /// The headings, each with its commands in their order. Commands that are in no group come last.
 const GROUPS: [(&str, &str); 6] = [
@@ -18,8 +24,38 @@ const GROUPS: [(&str, &str); 6] = [
 ];
 const REST: &str = "Other commands";
 
+/// Parses the arguments of this process.
+///
+/// # Errors
+/// The arguments are invalid, or ask for help.
+pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
+    let (program, terminal) =
+        (grouped(program).mut_subcommand("agent", with_headings), Terminal::now());
+    // By this width, clap decides whether a description begins beside its flag or below it.
+    let program =
+        if terminal.height.is_some() { program.term_width(terminal.width) } else { program };
+    program.try_get_matches()
+}
+
+/// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the list of commands.
+pub(crate) fn print(error: &clap::Error) -> ExitCode {
+    let terminal = if error.use_stderr() { Terminal::of(&io::stderr()) } else { Terminal::now() };
+    if terminal.height.is_none() {
+        error.exit();
+    }
+    let styled = error.render();
+    let text = if terminal.colour { styled.ansi().to_string() } else { styled.to_string() };
+    let text = terminal.reflow(text.trim_end(), 0);
+    if !error.use_stderr() {
+        return crate::finish(output::line(&text));
+    }
+    output::note(&text);
+    crate::log_queue::flush();
+    ExitCode::from(2)
+}
+
 /// Replaces the flat list of commands. Clap has headings only for flags.
-pub(crate) fn grouped(program: Command) -> Command {
+fn grouped(program: Command) -> Command {
     let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
     let mut rest: Vec<&Command> =
         program.get_subcommands().filter(|it| !it.is_hide_set()).collect();

@@ -164,8 +164,10 @@ enum Command {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let cli = Cli::from_arg_matches(&help::grouped(Cli::command()).get_matches());
-    finish(run(cli.unwrap_or_else(|error| error.exit()).command))
+    match help::parse(Cli::command()).and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => finish(run(cli.command)),
+        Err(error) => help::print(&error),
+    }
 }
 
 /// Prints the error of a command, if it has a message, and returns the exit code of the process.

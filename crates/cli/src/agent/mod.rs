@@ -14,7 +14,7 @@ mod leases;
 mod listen;
 mod log;
 mod metrics;
-mod options;
+pub(crate) mod options;
 pub(crate) mod page;
 mod probes;
 #[cfg(target_os = "linux")]

@@ -14,7 +14,7 @@ use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::state::State;
 use crate::show::summary::doubt;
-use crate::show::terminal::Terminal;
+use crate::show::terminal::{Terminal, remark};
 use crate::{input, output};
 
 /// The shortest pause between two attempts. After a slow attempt, the pause is as long as the attempt was.
@@ -89,7 +89,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
         let progress = missing.lines().next().unwrap_or_default();
         if progress != shown && (is_terminal || args.caught_up) && Instant::now() >= next_line {
-            output::note(&format!("waiting: {progress}"));
+            remark(&format!("waiting: {progress}"));
             progress.clone_into(&mut shown);
             next_line = Instant::now() + interval;
         }

@@ -4,6 +4,7 @@ pub(crate) mod convergence;
 pub(crate) mod format;
 pub mod html;
 pub(crate) mod names;
+mod reflow;
 pub(crate) mod state;
 pub(crate) mod summary;
 pub mod table;

@@ -91,7 +91,7 @@ impl State {
 }
 
 /// Why a member is suspect or failed, in the words of events and the log.
-fn reason(accusation: &AccusationView) -> String {
+pub(crate) fn reason(accusation: &AccusationView) -> String {
     match accusation.reason.as_deref() {
         Some("refused") => "its process is gone".to_owned(),
         Some("silent") => accusation

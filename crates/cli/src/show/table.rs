@@ -32,6 +32,29 @@ pub fn aligned(header: Vec<String>, rows: impl IntoIterator<Item = Vec<String>>)
     fit(header, rows, &Terminal { width: usize::MAX, ..Terminal::PLAIN })
 }
 
+/// Formats a table of figures, which must not be cut. A terminal gets the first columns that fit, and a note that names
+/// the others.
+pub(crate) fn figures(
+    mut header: Vec<String>,
+    rows: impl IntoIterator<Item = Vec<String>>,
+) -> String {
+    let (terminal, mut omitted) = (Terminal::now(), Vec::new());
+    let mut rows: Vec<Vec<String>> = rows.into_iter().collect();
+    let is_too_wide = |line: &str| terminal.height.is_some() && line.width() > terminal.width;
+    let mut table = aligned(header.clone(), rows.clone());
+    while header.len() > 2 && table.lines().any(is_too_wide) {
+        omitted.extend(header.pop());
+        rows.iter_mut().for_each(|row| row.truncate(header.len()));
+        table = aligned(header.clone(), rows.clone());
+    }
+    if omitted.is_empty() {
+        return table;
+    }
+    omitted.reverse();
+    let note = format!("a wider terminal or a pipe also gets: {}", omitted.join(", "));
+    format!("{table}\n{}", terminal.wrap(&note, 2))
+}
+
 /// Formats a table without borders that fits the terminal.
 pub(crate) fn fit<T: Into<String>>(
     header: impl IntoIterator<Item = T>,

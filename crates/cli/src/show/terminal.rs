@@ -85,7 +85,7 @@ impl Terminal {
     fn wrap_line(&self, text: &str, indent: usize) -> String {
         let (mut lines, mut used) = (String::new(), 0);
         for (number, word) in text.split(' ').enumerate() {
-            if number > 0 && used + 1 + word.width() > self.width {
+            if number > 0 && used + 1 + columns(word) > self.width {
                 lines += &format!("\n{}", " ".repeat(indent));
                 used = indent;
             } else if number > 0 {
@@ -93,8 +93,7 @@ impl Terminal {
                 used += 1;
             }
             // A longer word continues in the next line.
-            for char in word.chars() {
-                let width = char.width().unwrap_or(0);
+            for (char, width) in with_widths(word) {
                 if used + width > self.width {
                     lines.push('\n');
                     used = 0;
@@ -105,6 +104,30 @@ impl Terminal {
         }
         lines
     }
+}
+
+/// Each character with the number of columns that it takes. Those of a colour code take none.
+fn with_widths(text: &str) -> impl Iterator<Item = (char, usize)> {
+    text.chars().scan(false, |in_code, char| {
+        let is_hidden = *in_code || char == '\x1b';
+        *in_code = is_hidden && !char.is_ascii_alphabetic();
+        Some((char, if is_hidden { 0 } else { char.width().unwrap_or(0) }))
+    })
+}
+
+/// The number of columns of a line that may have colours.
+pub(super) fn columns(line: &str) -> usize {
+    with_widths(line).map(|(_, width)| width).sum()
+}
+
+/// [Reflows](Terminal::reflow) a text for the standard output.
+pub(crate) fn fitted(text: &str) -> String {
+    Terminal::now().reflow(text, 2)
+}
+
+/// Prints a [reflowed](Terminal::reflow) text to the standard error.
+pub(crate) fn remark(text: &str) {
+    output::note(&Terminal::of(&io::stderr()).reflow(text, 2));
 }
 
 /// Prints sentences to the standard output.

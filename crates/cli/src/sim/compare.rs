@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::table;
+use crate::show::terminal::{Terminal, fitted, remark};
 use crate::sim::batch;
 use crate::sim::memory;
 use crate::sim::progress::Progress;
@@ -90,12 +91,15 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     for (letter, scenario) in [("A", &a), ("B", &b)] {
         args.changes.check_memory(scenario).map_err(unusable)?;
         if !scenario.wills.enabled && !args.json {
-            output::note(&format!("{letter}: {SLOW_CRASH_DETECTION}"));
+            remark(&format!("{letter}: {SLOW_CRASH_DETECTION}"));
         }
     }
     let comparison = compare(&a, &b, args);
-    let printed =
-        if args.json { output::json(&comparison) } else { output::raw(&comparison.describe()) };
+    let printed = if args.json {
+        output::json(&comparison)
+    } else {
+        output::raw(&fitted(&comparison.describe()))
+    };
     match comparison.broken.len() {
         0 => printed,
         broken => Err(Failure::Unmet(format!("{broken} runs broke before their end"))),
@@ -192,12 +196,16 @@ impl Comparison {
             let Side { replay, runs, passed, .. } = side;
             text.push_str(&format!("{letter}: {passed} of {runs} passed: {replay}\n"));
         }
-        text.push_str(&format!("seeds {} to {}\n\n", self.first_seed, self.last_seed));
+        text.push_str(&format!("seeds {} to {}\n", self.first_seed, self.last_seed));
         let titles =
             ["metric", "A mean", "B mean", "B/A", "A median", "B median", "A p99", "B p99"];
         let rows = self.metrics.iter().map(|(name, pair)| pair.cells(name));
-        text.push_str(&table::aligned(titles.map(str::to_owned).to_vec(), rows));
-        text.push('\n');
+        let table = table::figures(titles.map(str::to_owned).to_vec(), rows);
+        // The table would push the result off a screen.
+        text = match Terminal::now().height {
+            Some(_) => format!("{table}\n\n{text}"),
+            None => format!("{text}\n{table}\n"),
+        };
         for (replay, problem) in &self.broken {
             text.push_str(&format!("{problem}\n  {replay}\n"));
         }

@@ -5,6 +5,7 @@ mod built_in;
 mod compare;
 mod hashes;
 mod ignored;
+mod list;
 mod memory;
 pub mod plot;
 pub mod progress;
@@ -25,7 +26,7 @@ pub(crate) enum Command {
     /// Runs one scenario with one seed and prints its checks, its metrics and who sees whom
     Run(run::Args),
     /// Lists the built-in scenarios, which run by name
-    List(built_in::ListArgs),
+    List(list::Args),
     /// Prints a commented scenario, to save and change
     New(built_in::NewArgs),
     /// Runs scenarios with many seeds and lists the failed runs, each with the command that repeats
@@ -51,7 +52,7 @@ pub(crate) enum Command {
 pub(crate) fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Run(args) => run::run(&args),
-        Command::List(args) => built_in::list(&args),
+        Command::List(args) => list::run(&args),
         Command::New(args) => built_in::new(&args),
         Command::Sweep(args) => sweep::run(&args),
         Command::Swarm(args) => swarm::run(&args),

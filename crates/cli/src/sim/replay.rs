@@ -7,6 +7,7 @@ use headcount_sim::{Entry, Selection, Simulation};
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::show::terminal::fitted;
 use crate::sim::source::{Source, unusable};
 use crate::{input, output};
 
@@ -76,7 +77,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         if args.json {
             entries.extend(new);
         } else {
-            output::raw(&new.iter().map(|entry| format!("{entry}\n")).collect::<String>())?;
+            output::raw(&fitted(
+                &new.iter().map(|entry| format!("{entry}\n")).collect::<String>(),
+            ))?;
         }
     }
     for (flag, label) in [("--node", &args.node), ("--member", &args.member)] {

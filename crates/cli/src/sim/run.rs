@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::show::table::fit_cells;
-use crate::show::terminal::Terminal;
+use crate::show::terminal::{Terminal, fitted};
 use crate::show::views::Views;
 use crate::sim::source::{SLOW_CRASH_DETECTION, Source, unusable};
 use crate::sim::statistics::short;
@@ -81,14 +81,22 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         false => {
             let plot = scenario.replay(args.seed).replacen("sim run", "sim plot", 1);
             let text = run.describe(args.metrics, &Terminal::now());
-            output::line(&format!("{text}\nto watch this run in a browser: {plot}"))
+            output::line(&fitted(&format!("{text}\nto watch this run in a browser: {plot}")))
         }
     };
     let report = &run.report;
     if report.outcome().is_good() {
         return printed;
     }
-    Err(Failure::Unmet(format!("{} with seed {} failed", report.scenario, report.seed)))
+    // On a small screen, the checks have scrolled away.
+    let failed: Vec<&str> =
+        report.checks.iter().filter(|it| !it.pass).map(|it| &*it.name).collect();
+    let why = if failed.is_empty() {
+        "no check failed, despite `expected_to_fail`".to_owned()
+    } else {
+        format!("see {} above", failed.join(", "))
+    };
+    Err(Failure::Unmet(format!("{} with seed {} failed: {why}", report.scenario, report.seed)))
 }
 
 /// The times at which views are shown, in order.
@@ -130,7 +138,7 @@ fn play(scenario: &Scenario, seed: u64, times: &[Time]) -> Result<Run, Failure> 
 impl Run {
     fn describe(&self, all_metrics: bool, terminal: &Terminal) -> String {
         let Run { report, fast_crash_detection, views } = self;
-        let mut lines = vec![report.to_string().trim_end().to_owned()];
+        let mut lines = vec![terminal.reflow(report.to_string().trim_end(), "  FAIL ".len())];
         let took = format!("  in {:.2} s of real time", report.wall_s);
         if all_metrics || terminal.height.is_none() {
             let width = report.metrics.keys().map(String::len).max().unwrap_or(0);

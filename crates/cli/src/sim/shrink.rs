@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::terminal::{fitted, remark};
 use crate::sim::batch::{self, Job};
 use crate::sim::progress::Progress;
 use crate::sim::source::{Source, read, unusable};
@@ -66,7 +67,7 @@ struct Found<'a> {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let mut scenario = args.source.load()?;
     let check = failing_check(&scenario, args)?;
-    output::note(&format!("{check} fails with {}", size(&scenario)));
+    remark(&format!("{check} fails with {}", size(&scenario)));
     if let Some(name) = args.out.as_ref().and_then(|out| out.file_stem()) {
         name.to_string_lossy().as_ref().clone_into(&mut scenario.name);
     }
@@ -74,11 +75,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let fails = |scenario: &Scenario, seed: u64| failed_checks(scenario, seed).contains(&check);
     let shrunk = shrink(&scenario, args.seed, limits, fails, |attempt| {
         let (runs, change, seed) = (attempt.runs, attempt.change, attempt.seed);
-        output::note(&format!("run {runs}: still with seed {seed}, {change}"));
+        remark(&format!("run {runs}: still with seed {seed}, {change}"));
     });
     let shrunk = shrunk.map_err(unusable)?;
     let (small, seed) = (&shrunk.scenario, shrunk.seed);
-    output::note(&format!("{check} fails with {}, after {} runs", size(small), shrunk.runs));
+    remark(&format!("{check} fails with {}, after {} runs", size(small), shrunk.runs));
     let toml = small.to_toml().map_err(unusable)?;
     let replay = match &args.out {
         Some(out) => {
@@ -100,7 +101,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         });
     }
     match args.out {
-        Some(_) => output::line(&replay),
+        Some(_) => output::line(&fitted(&replay)),
         None => output::raw(&format!("# {check} fails: {replay}\n{toml}")),
     }
 }

@@ -13,6 +13,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::table;
+use crate::show::terminal::{Terminal, fitted};
 use crate::sim::batch::{self, Job};
 use crate::sim::progress::Progress;
 use crate::sim::shrink::{BROKEN, failed_checks, write};
@@ -122,7 +123,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let swarm = Swarm { runs, failed, checks, judged, met, virtual_s, wall_s, failures };
     match args.json {
         true => output::json(&swarm),
-        false => output::raw(&swarm.describe()),
+        false => output::raw(&fitted(&swarm.describe())),
     }?;
     match failed {
         0 => Ok(()),
@@ -169,8 +170,13 @@ impl Swarm {
         for (check, count) in &self.checks {
             text += &format!("  {check}: {count}\n");
         }
-        text += &self.describe_met();
-        text += &self.describe_judged();
+        let tables = self.describe_met() + &self.describe_judged();
+        // The tables would push the result off a screen.
+        text = if Terminal::now().height.is_some() {
+            format!("{tables}\n{text}")
+        } else {
+            text + &tables
+        };
         for Found { seed, check, detail, replay } in &self.failures {
             text += &format!("seed {seed}: {check}: {detail}\n  {replay}\n");
         }
@@ -195,6 +201,6 @@ impl Swarm {
             iter::once((*kind).to_owned()).chain(states.iter().map(count)).collect()
         };
         let header = iter::once("struck").chain(states.iter().copied()).map(str::to_owned);
-        table::aligned(header.collect(), self.met.iter().map(row)) + "\n"
+        table::figures(header.collect(), self.met.iter().map(row)) + "\n"
     }
 }

@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::table;
+use crate::show::terminal::fitted;
 use crate::sim::batch::{self, Job};
 use crate::sim::hashes::Comparison;
 use crate::sim::memory;
@@ -118,7 +119,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let sweep = sweep(&scenarios, args)?;
     let printed = match args.json {
         true => output::json(&sweep),
-        false => output::raw(&sweep.describe(args.hashes.as_deref())),
+        false => output::raw(&fitted(&sweep.describe(args.hashes.as_deref()))),
     };
     let differ = sweep.hashes.as_ref().map_or(0, Comparison::differ);
     match (sweep.failures.len(), differ) {
@@ -282,7 +283,7 @@ impl Sweep<'_> {
         let row = |row: &Row<'_>| line(row.scenario, row.seeds(), &row.counts);
         let mut rows: Vec<Vec<String>> = self.scenarios.iter().map(row).collect();
         rows.push(line("all", String::new(), &self.counts));
-        let mut text = table::aligned(titles.map(str::to_owned).to_vec(), rows);
+        let mut text = table::figures(titles.map(str::to_owned).to_vec(), rows);
         text.push('\n');
         for unexpected in &self.failures {
             text.push_str(&format!(

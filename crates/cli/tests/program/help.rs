@@ -16,3 +16,11 @@ fn every_command_is_listed_once_under_its_task() {
     assert!(help.contains("--version") && !help.contains("lead-guard"), "{help}");
     assert_eq!(headcount(&[]).stderr, headcount(&["-h"]).stdout);
 }
+
+#[test]
+fn every_option_of_the_agent_has_a_heading() {
+    let help = headcount(&["agent", "--help"]).stdout;
+    let general = help.split("\n\n").find(|part| part.starts_with("Options:")).expect("options");
+    let flags = general.lines().map(str::trim).filter(|line| line.starts_with('-'));
+    assert_eq!(flags.collect::<Vec<_>>(), ["--config <FILE>", "-h, --help"]);
+}

@@ -101,7 +101,17 @@ fn every_scenario_of_the_repository_is_built_in() {
         );
     }
     let list = sim(&["list"]).stdout;
-    assert!(list.contains("\npartition-heal ") && list.lines().all(|it| it.chars().count() <= 120));
+    for scenario in listed.as_array().expect("a list") {
+        let [name, description] =
+            ["name", "description"].map(|it| scenario[it].as_str().expect("text"));
+        assert_eq!(list.matches(&format!("\n{name} ")).count(), 1, "{name}");
+        assert!(list.contains(&description.replace('\n', " ")), "{name}");
+    }
+    assert_eq!(list.lines().skip(1).take_while(|line| !line.is_empty()).count(), 12, "{list}");
+    assert!(
+        !list.contains("Other scenarios"),
+        "a new scenario needs a topic in sim/list.rs: {list}"
+    );
     for command in ["run", "new"] {
         assert_refused(&["sim", command, "partition-heel"], &["mean partition-heal?", "sim list"]);
     }

@@ -35,7 +35,8 @@ fn describe(command: &[&str], surface: &mut Surface) {
                 arguments += 1;
                 surface.add(subject, format!("<{arguments}>"));
             }
-            "Options:" if text.starts_with('-') && !text.starts_with("- ") => {
+            // Flags may stand under any heading.
+            _ if section.ends_with(':') && text.starts_with('-') && !text.starts_with("- ") => {
                 for name in spec.split(", ") {
                     let (name, value) = name.split_once(['[', ' ']).unwrap_or((name, ""));
                     option = if value.is_empty() { name.to_owned() } else { format!("{name}=") };

@@ -13,6 +13,7 @@ use tracing_subscriber::filter::Targets;
 
 use crate::agent::checks::{self, Header, Target};
 use crate::agent::log;
+use crate::agent::options::help::correction;
 use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX};
 use crate::failure::Failure;
 use crate::input;
@@ -45,7 +46,8 @@ fn parse(text: &str) -> Result<Options, String> {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let number = before.matches('\n').count();
         let line = text.lines().nth(number).unwrap_or_default().trim();
-        let problem = excerpt(&without_list(error.message()), 1_000);
+        let problem = correction(line, error.message())
+            .unwrap_or_else(|| excerpt(&without_list(error.message()), 1_000));
         // A list of headers may span lines, so any line from its key on may have a token.
         if text.lines().take(number + 1).any(|line| line.to_lowercase().contains("header")) {
             return format!("line {}: {problem}", number + 1);
@@ -307,6 +309,20 @@ mod tests {
     }
 
     #[test]
+    fn a_value_of_the_wrong_type_gets_a_correct_line_for_every_key() {
+        let command = <Options as clap::Args>::augment_args(clap::Command::new("agent"));
+        for flag in command.get_arguments() {
+            // Lists have errors of their own.
+            let is_list = matches!(flag.get_action(), clap::ArgAction::Append);
+            for value in if is_list { &["5s"][..] } else { &["5s", "1.5", "[]"][..] } {
+                let error = parse(&format!("{} = {value}", flag.get_id())).expect_err("invalid");
+                let (_, line) = error.split_once("for example, write ").expect(&error);
+                assert!(parse(line).is_ok(), "{error}");
+            }
+        }
+    }
+
+    #[test]
     fn an_error_in_a_file_names_the_line_and_the_fix() {
         for (text, hints) in [
             ("name = \"a\"\nport = 1", ["line 2", "unknown field `port`", "bind"]),
@@ -320,7 +336,7 @@ mod tests {
             ("tag = [\"role\"]", ["line 1", "tag", "key=value"]),
             ("tag = 3", ["line 1", "tag", "role=api"]),
             ("http = \"on\"", ["line 1", "http", "or off"]),
-            ("bind = 7946", ["line 1", "bind", "expected a string"]),
+            ("bind = 7946", ["line 1", "bind", "write bind = \"0.0.0.0:7946\""]),
             ("sessions = 4097", ["line 1", "sessions", "0 to 4096"]),
             ("detector = \"phi\"", ["line 1", "detector", "lifeguard"]),
             ("exchange = \"merkle\"", ["line 1", "exchange", "sketch"]),

@@ -2,6 +2,7 @@
 
 mod environment;
 mod file;
+pub(crate) mod help;
 mod http_address;
 mod merge;
 mod node;

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::input;
 
 const HELP: &str = "\
-Every option can also be an environment variable, such as HEADCOUNT_DETECTION_TIME for --detection-time,
+Every option can also be an environment variable, such as HEADCOUNT_DETECTION_TIME for --detection-time, \
 and a key in the file of --config, such as detection_time. Flags override variables, and those the file.
 Lists have commas in variables: HEADCOUNT_SEED=10.0.0.5:7946,10.0.0.6:7946 HEADCOUNT_TAG=role=api,rack=3";
 

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::terminal::{Terminal, remark};
 use crate::sim::batch::{self, Job};
 use crate::sim::memory;
 use crate::sim::progress::{Progress, Runs};
@@ -136,11 +137,14 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     })?;
     if let Some((seed, Check { name, .. })) = plot.failures.first() {
         let (failed, runs) = (plot.stories.len() - passed, plot.stories.len());
-        output::note(&format!(
+        remark(&format!(
             "FAIL in {failed} of {runs} runs, first {name} with seed {seed}; the page has the details"
         ));
     }
-    broken.iter().for_each(|(replay, problem)| output::note(&format!("{problem}\n  {replay}")));
+    broken.iter().for_each(|(replay, problem)| remark(&format!("{problem}\n  {replay}")));
+    if !args.json && Terminal::now().height.is_some() {
+        remark("open this file in a browser:");
+    }
     let printed = if args.json { output::json(&plot) } else { output::line(&plot.page) };
     match broken.len() {
         0 => printed,

@@ -1,0 +1,79 @@
+//! Fits text that is already laid out, such as help and reports, to a terminal.
+
+use crate::show::terminal::{Terminal, columns};
+
+/// How a suggested command begins.
+const PROGRAMS: [&str; 2] = ["headcount ", "cargo run "];
+
+impl Terminal {
+    /// Breaks the lines that are too long. A line with columns continues under its last column, a command continues
+    /// after a backslash, and any other line is indented by at least `indent`. Files and programs get the text as it is.
+    pub(crate) fn reflow(&self, text: &str, indent: usize) -> String {
+        if self.height.is_none() {
+            return text.to_owned();
+        }
+        text.split('\n').map(|line| self.reflow_line(line, indent)).collect::<Vec<_>>().join("\n")
+    }
+
+    fn reflow_line(&self, line: &str, indent: usize) -> String {
+        if columns(line) <= self.width {
+            return line.to_owned();
+        }
+        let is_command =
+            |text: &str| PROGRAMS.iter().any(|it| text.starts_with(it)) && !text.contains("  ");
+        let margin = line.len() - line.trim_start().len();
+        if is_command(line.trim_start()) {
+            return self.break_command(line, margin + 2);
+        }
+        if let Some((label, command)) = line.rsplit_once(": ").filter(|(_, it)| is_command(it)) {
+            return self.reflow(&format!("{label}:\n{:margin$}  {command}", ""), indent);
+        }
+        let gaps = line.rmatch_indices("  ").map(|(at, gap)| at + gap.len());
+        let mut starts = gaps
+            .filter(|at| *at > margin && !line[*at..].starts_with(' '))
+            .map(|at| columns(&line[..at]));
+        let indent_max = self.width * 3 / 5;
+        let column = starts.find(|start| *start <= indent_max);
+        self.wrap(line, column.unwrap_or(margin.max(indent).min(indent_max)))
+    }
+
+    /// Breaks only before flags, so that a shell reads the same command. A longer part is left to the terminal.
+    fn break_command(&self, command: &str, indent: usize) -> String {
+        let mut parts = command.split(" --");
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let last_line = text.rsplit('\n').next().unwrap_or_default();
+            let is_quoted = text.matches('\'').count() % 2 == 1;
+            if is_quoted || columns(&format!("{last_line} --{part} \\")) <= self.width {
+                text += &format!(" --{part}");
+            } else {
+                text += &format!(" \\\n{:indent$}--{part}", "");
+            }
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_and_commands_survive_and_colours_take_no_room() {
+        let narrow = Terminal { width: 24, height: Some(24), colour: true };
+        for (text, expected) in [
+            (
+                "  \x1b[1mkey\x1b[0m   one two three 45 six\n",
+                "  \x1b[1mkey\x1b[0m   one two three 45\n        six\n",
+            ),
+            ("    one two three four five", "    one two three four\n    five"),
+            (
+                "try: headcount x --a 1 --b 'long text --c'",
+                "try:\n  headcount x --a 1 \\\n    --b 'long text --c'",
+            ),
+        ] {
+            assert_eq!(narrow.reflow(text, 2), expected);
+            assert_eq!(Terminal { height: None, ..narrow }.reflow(text, 2), text);
+        }
+    }
+}

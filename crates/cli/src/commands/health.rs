@@ -116,7 +116,7 @@ fn pending_level(health: &HealthView) -> Option<HealthLevel> {
     (rank(&counted.to_string())? > rank(&health.level)?).then_some(counted)
 }
 
-fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
+pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
     }

@@ -161,8 +161,15 @@ async fn add(cluster: &mut Cluster) -> Result<String, Refusal> {
 fn heal(cluster: &Cluster) -> String {
     let network = cluster.network();
     let was_whole = (0..cluster.slots().len()).all(|host| network.hosts().side(host) == FIRST_SIDE);
+    let was_impaired = (0..cluster.slots().len()).any(|host| !network.hosts().link(host).is_none());
     network.heal();
-    if was_whole { "there is no partition to heal" } else { "healed all partitions" }.to_owned()
+    let message = match (was_whole, was_impaired) {
+        (true, false) => "there is no partition to heal",
+        (true, true) => "ended all packet loss and delays",
+        (false, false) => "healed all partitions",
+        (false, true) => "healed all partitions, and ended all packet loss and delays",
+    };
+    message.to_owned()
 }
 
 /// The hosts of one node, or of a range such as `n3-n5`.

@@ -5,6 +5,7 @@ use headcount::text::escape_controls;
 
 use crate::input;
 use crate::local::action::{Action, Verb};
+use crate::local::impairment::LinkChange;
 
 const SEPARATORS: [char; 3] = [' ', '\t', ','];
 
@@ -18,10 +19,13 @@ leave NODE...             leaves the cluster gracefully, and ends the process
 restart NODE...           starts a new process with the same name
 add                       starts one more node
 partition NODE...         separates these nodes from all others
-heal                      ends all partitions
+loss NODE... PERCENT      drops a share of their packets, as in loss n3 60%
+delay NODE... DURATION    delays their packets in each direction
+heal                      ends all partitions, packet loss and delays
 tag NODE... KEY=VALUE...  sets tags, and keeps the others
 drain NODE...             tells the cluster to send these nodes no work
 undrain NODE...           lets drained nodes serve again
+health [NODE]             shows the cluster's health and the links of a node
 members [NODE]            lists the view of NODE, or of the first running node
 explain MEMBER [NODE]     tells why a member has its status in that view
 views                     shows who sees whom
@@ -38,6 +42,8 @@ pub(crate) enum Command {
     Act(Action),
     Tag { nodes: Vec<String>, tags: Vec<(String, String)> },
     Serve { nodes: Vec<String>, serving: Serving },
+    Link { nodes: Vec<String>, change: LinkChange },
+    Health { observer: Option<String> },
     Members { observer: Option<String> },
     Explain { member: String, observer: Option<String> },
     Views,
@@ -63,6 +69,9 @@ impl Command {
             ("explain", 1 | 2) => {
                 Command::Explain { member: words.remove(0), observer: words.pop() }
             }
+            ("health", 0 | 1) => Command::Health { observer: words.pop() },
+            ("loss", _) => link(name, words, LinkChange::loss)?,
+            ("delay", _) => link(name, words, LinkChange::delay)?,
             ("drain", 1..) => Command::Serve { nodes: words, serving: Serving::Draining },
             ("undrain", 1..) => Command::Serve { nodes: words, serving: Serving::Serving },
             ("tag", _) => tag(rest).ok_or_else(|| misuse(name))?,
@@ -99,6 +108,16 @@ fn action(verb: Verb, mut nodes: Vec<String>) -> Result<Action, String> {
     let start = nodes.iter().position(|word| word.starts_with(|c: char| c.is_ascii_digit()));
     let duration = start.filter(|_| verb == Verb::Pause).map(|at| nodes.split_off(at).join(" "));
     Ok(Action { verb, nodes, duration: duration.as_deref().map(input::duration).transpose()? })
+}
+
+fn link(
+    name: &str,
+    mut nodes: Vec<String>,
+    parse: fn(&str) -> Result<LinkChange, String>,
+) -> Result<Command, String> {
+    let start = nodes.iter().position(|word| !word.starts_with(char::is_alphabetic));
+    let value = nodes.split_off(start.filter(|at| *at > 0).ok_or_else(|| misuse(name))?);
+    Ok(Command::Link { nodes, change: parse(&value.join(" "))? })
 }
 
 /// Only blanks separate tags, since a value may have commas.
@@ -175,6 +194,11 @@ mod tests {
             ("members n1 n2", "members [NODE]"),
             ("explain", "explain MEMBER [NODE]"),
             ("drain", "drain NODE..."),
+            ("loss 5%", "loss NODE... PERCENT"),
+            ("loss n1 0.5", "60%"),
+            ("loss n1 101%", "100%"),
+            ("delay n1", "delay NODE... DURATION"),
+            ("delay n1 1h", "10s"),
             ("tag a=b", "KEY=VALUE"),
             ("tag n1 a=b c", "KEY=VALUE"),
         ] {

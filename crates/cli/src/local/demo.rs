@@ -169,9 +169,8 @@ impl Demo {
             "converge: {nodes} nodes on loopback; protocol period {period_ms} ms, detector {detector}"
         ))?;
         self.screen.line(&format!("  gossip {gossip}, fanout {fanout}, exchange {exchange}"))?;
-        self.screen.line(
-            "  in the table, a row is the view of some nodes, and a column is their status of some members",
-        )?;
+        self.screen
+            .line("  each row of the table shows how some nodes see the members in its columns")?;
         for _ in 1..nodes {
             self.pause(self.pace.between_starts(nodes)).await?;
             self.cluster.start_next().await.map_err(not_started)?;

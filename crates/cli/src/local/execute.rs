@@ -2,12 +2,13 @@
 
 use headcount::Node;
 use headcount::text::escape_controls;
+use headcount::view::{HealthView, View};
 
 use crate::agent::handlers::error::Refusal;
 use crate::api::versions::Versions;
 use crate::api::vitals::ViewWithVitals;
 use crate::commands::versions::{self, VectorCensus};
-use crate::commands::{explain, members};
+use crate::commands::{explain, health, members};
 use crate::local::action::{NAMES_WIDTH, find, find_range, invalid, wrong_state};
 use crate::local::cluster::Cluster;
 use crate::local::command::{Command, HELP};
@@ -48,6 +49,13 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
             }
             format!("set {} to {}", names(&nodes), serving.as_str())
         }
+        Command::Link { nodes, change } => cluster.change_links(&nodes, change).await?,
+        Command::Health { observer } => {
+            let cluster = cluster.lock().await;
+            let node = observer_of(&cluster, observer.as_deref())?;
+            let view = View::of(node);
+            health::text(&HealthView::of(node), &view, "", &terminal)
+        }
         Command::Members { observer } => {
             members::overview(&view_of(&*cluster.lock().await, observer.as_deref())?, &terminal)
         }
@@ -82,16 +90,19 @@ fn names(nodes: &[&Node]) -> String {
     ranges(nodes.iter().map(|node| node.name()), NAMES_WIDTH)
 }
 
-/// The view of the named node, or of the first node that runs.
 fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<ViewWithVitals, Refusal> {
-    let node = match observer {
+    observer_of(cluster, observer).map(ViewWithVitals::of)
+}
+
+/// The named node, or the first node that runs.
+fn observer_of<'a>(cluster: &'a Cluster, observer: Option<&str>) -> Result<&'a Node, Refusal> {
+    match observer {
         Some(name) => running(cluster, find(cluster, name)?),
         None => cluster
             .running()
             .next()
             .ok_or_else(|| invalid("no node runs".to_owned(), "restart one")),
-    };
-    node.map(ViewWithVitals::of)
+    }
 }
 
 /// The version vector of the named node, or the comparison of those of all running nodes.
@@ -124,7 +135,8 @@ fn node_table(cluster: &Cluster) -> String {
         let side = cluster.network().hosts().side(host);
         let side = if side == FIRST_SIDE { String::new() } else { side.to_string() };
         let state = slot.state.words().to_owned();
-        vec![slot.name.clone(), state, slot.address.to_string(), side]
+        let link = cluster.network().hosts().link(host).to_string();
+        vec![slot.name.clone(), state, slot.address.to_string(), side, link]
     });
-    aligned(["node", "state", "address", "partition"].map(str::to_owned).to_vec(), rows)
+    aligned(["node", "state", "address", "partition", "link"].map(str::to_owned).to_vec(), rows)
 }

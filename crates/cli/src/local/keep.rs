@@ -17,6 +17,7 @@ use crate::local::prompt;
 use crate::local::server::Server;
 use crate::local::shared::SharedCluster;
 use crate::output;
+use crate::show::terminal::{fitted, remark};
 use crate::signals::Signals;
 
 /// Without a prompt nothing reads the events of the nodes, so they are dropped at this interval.
@@ -41,9 +42,9 @@ pub(crate) async fn run(
     let server = Server::new(cluster.clone());
     let serving = http::serve(listener, server.routes(), &stop);
     if json {
-        output::note(&text)
+        remark(&text)
     } else {
-        output::line(&text)?
+        output::line(&fitted(&text))?
     }
     let interact = async {
         // The cluster outlives a terminal that fails.

@@ -9,6 +9,7 @@ mod demo;
 mod descriptors;
 mod editor;
 mod execute;
+mod impairment;
 mod keep;
 mod keyboard;
 mod network;
@@ -29,6 +30,7 @@ use std::time::Duration;
 use headcount::config::{Detector, Exchange, GossipMode};
 
 use crate::failure::Failure;
+use crate::show::terminal::fitted;
 use crate::{agent, input, output};
 use cluster::NODES_MAX;
 use demo::{Demo, Pace};
@@ -113,8 +115,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let printed = match (args.json, &result) {
         (_, Err(Failure::Input(_) | Failure::Closed)) => Ok(()),
         (true, _) => output::json(&outcome),
-        (false, Ok(())) if !args.keep => output::raw(&(outcome.summary() + &next_steps())),
-        (false, _) => output::raw(&outcome.summary()),
+        (false, Ok(())) if !args.keep => output::raw(&fitted(&(outcome.summary() + &next_steps()))),
+        (false, _) => output::raw(&fitted(&outcome.summary())),
     };
     result.and(printed)?;
     if let Some(listener) = listener {
@@ -139,9 +141,9 @@ fn next_steps() -> String {
     format!(
         "\ntry next\n  \
          {program} local --nodes 50                 a larger cluster\n  \
-         {program} local --steps converge --keep    kill, pause and partition the nodes yourself\n  \
+         {program} local --steps converge --keep    break the cluster yourself\n  \
          {program} agent --help                     one member per process\n  \
-         {program} sim swarm --seeds 1..101         a hundred simulated clusters with random faults\n"
+         {program} sim swarm --seeds 1..101         100 random simulations\n"
     )
 }
 

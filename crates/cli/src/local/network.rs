@@ -1,4 +1,4 @@
-//! The faults of a local cluster's network: which hosts are on, and on which side of a partition each one is.
+//! The faults of a local cluster's network: each host's power, its side of a partition, and the state of its link.
 //!
 //! Each node has a host of its own. Every other address belongs to the outside, which is on the first side.
 
@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
+
+use crate::local::impairment::{Impairment, LinkChange};
 
 /// The side of all hosts while there is no partition, and always that of the outside.
 pub(crate) const FIRST_SIDE: usize = 0;
@@ -32,6 +34,7 @@ pub(crate) enum Power {
 struct Host {
     power: Power,
     side: usize,
+    link: Impairment,
 }
 
 /// The hosts at one moment.
@@ -53,6 +56,10 @@ impl Hosts {
 
     pub(crate) fn side(&self, host: HostId) -> usize {
         self.get(Some(host)).side
+    }
+
+    pub(crate) fn link(&self, host: HostId) -> Impairment {
+        self.get(Some(host)).link
     }
 
     /// Whether the process of this host stands still.
@@ -116,10 +123,16 @@ impl Network {
         });
     }
 
-    /// Ends all partitions.
+    pub(crate) fn change_link(&self, host: HostId, change: LinkChange) {
+        self.hosts.send_modify(|hosts| hosts.hosts.entry(host).or_default().link.change(change));
+    }
+
+    /// Ends all partitions, packet loss and delays.
     pub(crate) fn heal(&self) {
         self.hosts.send_modify(|hosts| {
-            hosts.hosts.values_mut().for_each(|host| host.side = FIRST_SIDE);
+            for host in hosts.hosts.values_mut() {
+                (host.side, host.link) = (FIRST_SIDE, Impairment::default());
+            }
         });
     }
 

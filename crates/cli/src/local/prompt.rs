@@ -16,6 +16,7 @@ use crate::local::keyboard::Keyboard;
 use crate::local::screen::paint;
 use crate::local::shared::SharedCluster;
 use crate::output;
+use crate::show::terminal::fitted;
 
 /// Interval between two looks at the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -51,7 +52,7 @@ pub(crate) async fn run(
                 };
                 actions.mark_unchanged();
                 if !reply.is_empty() {
-                    output::line(&reply)?;
+                    output::line(&fitted(&reply))?;
                 }
                 line.set(keyboard.line());
             }
@@ -83,5 +84,5 @@ fn names_in(cluster: &Cluster) -> Vec<String> {
 /// The lines as one text. Those of a table have their colours already.
 fn painted(lines: &[String]) -> String {
     let one = |line: &String| if line.contains('\x1b') { line.clone() } else { paint(line) };
-    lines.iter().map(|line| one(line) + "\n").collect()
+    lines.iter().map(|line| fitted(&one(line)) + "\n").collect()
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::output;
-use crate::show::terminal::{Colour, Terminal};
+use crate::show::terminal::{Colour, Terminal, fitted};
 
 /// Interval between two redraws of the table.
 const REDRAW_EVERY: Duration = Duration::from_millis(100);
@@ -48,7 +48,7 @@ impl Screen {
         if self.mode == Mode::Silent {
             return Ok(());
         }
-        let text = format!("{}{}\n", self.erase(), paint(text));
+        let text = format!("{}{}\n", self.erase(), fitted(&paint(text)));
         self.drawn_at = None;
         self.write(&text)
     }

@@ -1,5 +1,6 @@
 //! A running local cluster, shared between the prompt and the HTTP server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,11 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::agent::handlers::error::Refusal;
-use crate::local::action::Action;
+use crate::local::action::{Action, NAMES_WIDTH, find_range};
 use crate::local::cluster::Cluster;
+use crate::local::impairment::LinkChange;
 use crate::local::network::HostId;
+use crate::show::names::ranges;
 
 /// Clones share the cluster. One action runs at a time.
 #[derive(Clone)]
@@ -61,6 +64,26 @@ impl SharedCluster {
             Ok(message)
         });
         task.await.map_err(Refusal::unavailable)?
+    }
+
+    /// Changes the links of the named nodes, and returns what was done.
+    ///
+    /// # Errors
+    /// A node is unknown. Nothing has changed then.
+    pub(crate) async fn change_links(
+        &self,
+        nodes: &[String],
+        change: LinkChange,
+    ) -> Result<String, Refusal> {
+        let (cluster, mut hosts) = (self.lock().await, BTreeSet::new());
+        for name in nodes {
+            hosts.extend(find_range(&cluster, name)?);
+        }
+        hosts.iter().for_each(|host| cluster.network().change_link(*host, change));
+        let names = ranges(hosts.iter().map(|host| &*cluster.slots()[*host].name), NAMES_WIDTH);
+        let message = change.message(&names);
+        self.latest.send_replace(LatestAction { at: Instant::now(), message: message.clone() });
+        Ok(message)
     }
 
     /// Ends the pause that began at `since`, unless another action has ended it.

@@ -50,7 +50,7 @@ impl FromStr for Steps {
             let known = Steps::NAMES.iter().find(|(_, known)| *known == name);
             let Some((step, _)) = known else {
                 return Err(format!(
-                    "{name:?} is not a step; use converge, kill, restart or leave"
+                    "{name:?} is not a step; use converge, kill, restart or leave. --keep gives a prompt for other faults"
                 ));
             };
             steps.push(*step);

@@ -1,11 +1,13 @@
 //! Real UDP and TCP sockets that obey the faults of a [`Network`], so that no firewall and no root are needed.
 //!
 //! Datagrams that cannot pass are dropped. Connections that cannot pass stall, and continue when the fault ends.
+//! On a connection, packet loss takes the form of retransmission delays.
 
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use headcount::NodeError;
@@ -14,17 +16,26 @@ use headcount_wire::{REQUEST_HEAD_BYTES, Request, is_request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::local::impairment::{Impairment, InFlight};
 use crate::local::network::{HostId, Hosts, Network, Power};
 
 /// Room for a request for a node's view, with the names of two members.
 const VIEW_REQUEST_BYTES: usize = 1_024;
+
+/// The retransmission timeout begins with the minimum of Linux, and doubles. Its maximum is low, so that a connection
+/// continues soon after the loss has ended.
+const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
+const RETRANSMIT_MAX: Duration = Duration::from_secs(3);
 
 /// The sockets of one node.
 pub(crate) struct FaultyTransport {
     udp: Udp,
     network: Network,
     host: HostId,
+    inbound: InFlight,
+    outbound: InFlight,
 }
 
 impl FaultyTransport {
@@ -36,7 +47,13 @@ impl FaultyTransport {
     ) -> Result<FaultyTransport, NodeError> {
         let udp = Udp::bind(address).await?;
         network.set_address(host, udp.local());
-        Ok(FaultyTransport { udp, network: network.clone(), host })
+        Ok(FaultyTransport {
+            udp,
+            network: network.clone(),
+            host,
+            inbound: InFlight::default(),
+            outbound: InFlight::default(),
+        })
     }
 
     fn reaches(&self, address: SocketAddr) -> bool {
@@ -62,7 +79,10 @@ impl Transport for FaultyTransport {
     }
 
     async fn readable(&self) {
+        let due = self.inbound.next_due().into_iter().chain(self.outbound.next_due()).min();
         tokio::select! {
+            // The node then calls `receive`, which delivers the delayed datagrams of both directions.
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             () = self.udp.readable() => {}
             // The node then calls `receive`, where it stops.
             () = self.network.until(|hosts| hosts.is_frozen(self.host)) => {}
@@ -71,20 +91,37 @@ impl Transport for FaultyTransport {
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         self.stand_still();
+        while let Some((to, datagram)) = self.outbound.pop_due() {
+            if self.reaches(to) && self.udp.send(to, &datagram).is_err() {
+                self.outbound.overflowed += 1;
+            }
+        }
+        let link = self.network.hosts().link(self.host);
         loop {
+            if let Some((from, datagram)) = self.inbound.pop_due() {
+                return Ok((io::Read::read(&mut &datagram[..], buffer)?, from));
+            }
             let (length, from) = self.udp.receive(buffer)?;
-            if self.reaches(from) {
-                return Ok((length, from));
+            match self.reaches(from) {
+                true if link.is_none() => return Ok((length, from)),
+                true => self.inbound.push(link, from, &buffer[..length]),
+                false => {}
             }
         }
     }
 
     fn dropped(&self) -> u64 {
-        self.udp.dropped()
+        self.udp.dropped() + self.inbound.overflowed + self.outbound.overflowed
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        if self.reaches(to) { self.udp.send(to, datagram) } else { Ok(()) }
+        let link = self.network.hosts().link(self.host);
+        match self.reaches(to) {
+            true if link.is_none() => self.udp.send(to, datagram)?,
+            true => self.outbound.push(link, to, datagram),
+            false => {}
+        }
+        Ok(())
     }
 
     async fn accept(&self) -> io::Result<(Self::Incoming, SocketAddr)> {
@@ -99,7 +136,12 @@ impl Transport for FaultyTransport {
                 None if is_view_request(&first[..length]) => Peer::Inspector,
                 caller => Peer::Host(caller),
             };
-            Ok(Stream { tcp, route: Route { network, own, peer }, stalled: None })
+            Ok(Stream {
+                tcp,
+                route: Route { network, own, peer },
+                stalled: None,
+                arrival: Arrival::Idle,
+            })
         };
         Ok((Box::pin(identify) as Self::Incoming, from))
     }
@@ -110,12 +152,15 @@ impl Transport for FaultyTransport {
             Route { network: self.network.clone(), own: self.host, peer: Peer::Host(callee) };
         let connect = self.udp.connect(to);
         async move {
+            // The handshake takes a round trip.
+            route.clone().crossed().await;
+            route.clone().crossed().await;
             route.clone().opened().await;
             let tcp = connect.await?;
             if callee.is_some() {
                 route.network.add_caller(tcp.local_addr()?, to, route.own);
             }
-            Ok(Stream { tcp, route, stalled: None })
+            Ok(Stream { tcp, route, stalled: None, arrival: Arrival::Idle })
         }
     }
 
@@ -162,6 +207,26 @@ impl Route {
         }
     }
 
+    /// The links of both ends.
+    fn links(&self) -> [Impairment; 2] {
+        let Peer::Host(peer) = self.peer else { return Default::default() };
+        let hosts = self.network.hosts();
+        [hosts.link(self.own), peer.map(|peer| hosts.link(peer)).unwrap_or_default()]
+    }
+
+    /// Waits as long as a packet takes from one end to the other, with its retransmissions.
+    async fn crossed(self) {
+        let mut timeout = RETRANSMIT_MIN;
+        while self.links().into_iter().any(Impairment::loses_packet) {
+            sleep(timeout).await;
+            timeout = (timeout * 2).min(RETRANSMIT_MAX);
+        }
+        let delay: Duration = self.links().iter().map(|link| link.delay).sum();
+        if !delay.is_zero() {
+            sleep(delay).await;
+        }
+    }
+
     async fn opened(self) {
         self.network.until(|hosts| self.is_open(hosts)).await;
     }
@@ -172,9 +237,31 @@ pub(crate) struct Stream {
     tcp: TcpStream,
     route: Route,
     stalled: Option<BoxFuture<'static, ()>>,
+    arrival: Arrival,
+}
+
+/// The reader of a connection delays each burst of bytes as one packet.
+enum Arrival {
+    Idle,
+    Crossing(BoxFuture<'static, ()>),
+    Arrived,
 }
 
 impl Stream {
+    fn poll_arrived(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.route.links().into_iter().all(Impairment::is_none) {
+            self.arrival = Arrival::Idle;
+        } else if matches!(self.arrival, Arrival::Idle) {
+            ready!(self.tcp.poll_peek(context, &mut ReadBuf::new(&mut [0])))?;
+            self.arrival = Arrival::Crossing(Box::pin(self.route.clone().crossed()));
+        }
+        if let Arrival::Crossing(crossed) = &mut self.arrival {
+            ready!(crossed.as_mut().poll(context));
+            self.arrival = Arrival::Arrived;
+        }
+        Poll::Ready(Ok(()))
+    }
+
     fn poll_open(&mut self, context: &mut Context<'_>) -> Poll<Pin<&mut TcpStream>> {
         while !self.route.is_open(&self.route.network.hosts()) {
             let opened = self.stalled.get_or_insert_with(|| Box::pin(self.route.clone().opened()));
@@ -191,7 +278,13 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.poll_open(context)).poll_read(context, buffer)
+        ready!(self.poll_open(context));
+        ready!(self.poll_arrived(context))?;
+        let read = Pin::new(&mut self.tcp).poll_read(context, buffer);
+        if read.is_pending() {
+            self.arrival = Arrival::Idle;
+        }
+        read
     }
 }
 

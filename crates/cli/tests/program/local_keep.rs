@@ -448,6 +448,19 @@ fn events_arrive_after_ctrl_z_and_after_an_ambiguous_completion() {
 
 #[cfg(feature = "system-tests")]
 #[test]
+fn loss_and_delay_silence_a_node_until_they_are_healed() {
+    for (command, link) in [("loss n3 100%\n", "100% loss"), ("delay n3 10s\n", "10s delay")] {
+        at_the_prompt("", |session| {
+            session.expect("health n2\n", "3 of 3 members are up");
+            session.expect(command, ": n3 failed");
+            session.expect("nodes\n", link);
+            session.expect("heal\n", "1 view among 3 nodes: converged");
+        });
+    }
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
 fn the_prompt_tags_and_drains_nodes() {
     at_the_prompt("", |session| {
         session.expect("drain n2-n3\nundrain n3\n", "set n3 to serving");

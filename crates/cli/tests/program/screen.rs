@@ -163,3 +163,38 @@ fn without_a_terminal_a_watched_table_is_a_series_of_blocks() {
     assert_eq!(lines[0], lines[3]);
     assert!(lines[1].starts_with("● a  up  ") && lines[2].is_empty(), "{lines:?}");
 }
+
+#[test]
+fn help_the_demo_and_simulations_fit_80_columns_and_lose_no_word() {
+    for command in [
+        "--help",
+        "agent --help",
+        "lead -h",
+        "sim --help",
+        "local --steps fly",
+        "local --nodes 2 --fast",
+        "sim list",
+        "sim run partition-heal --nodes 4",
+        "sim replay partition-heal --from 22s --to 23s",
+        "sim sweep partition-heal --seeds 1..2",
+        "sim compare example --b engine.detector=swim --seeds 1..2",
+    ] {
+        let args: Vec<&str> = command.split(' ').collect();
+        let (shown, _) = Terminal::run(&args, 80, 24, ("NO_COLOR", "1")).finish();
+        // Only the text after the last movement of the cursor stays in a line.
+        let width = |line: &str| {
+            line.rsplit(['\r', '\x1b'])
+                .next()
+                .map(|it| it.trim_start_matches("[J").trim_start_matches("[K").chars().count())
+        };
+        assert!(
+            shown.lines().count() > 2 && shown.lines().all(|it| width(it) <= Some(80)),
+            "{shown}"
+        );
+        if command.ends_with("--help") || command.contains("replay") {
+            let piped = headcount(&args).stdout;
+            assert!(piped.lines().any(|line| line.len() > 80), "{piped}");
+            assert!(piped.split_whitespace().eq(shown.split_whitespace()), "{shown}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 pub(crate) mod change;
 pub(crate) mod checks;
 pub(crate) mod error;
+pub(crate) mod failures;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod leaders;

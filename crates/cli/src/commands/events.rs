@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use headcount::view::{MemberView, ReportView, View};
+use headcount::view::{AccusationView, MemberView, ReportView, View};
 use serde_json::{Value, json};
 
+use crate::api::failures::FailureView;
 use crate::api::leaders::LeaderView;
 use crate::client::Agent;
 use crate::client::stream::follow;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{moment, plural};
-use crate::show::state::{State, reason_of};
+use crate::show::state::{State, reason, reason_of};
 use crate::show::summary::heading;
 use crate::show::table;
 use crate::show::terminal::Terminal;
@@ -50,37 +51,66 @@ struct Past<'a> {
     at_ms: u64,
     name: &'a str,
     event: String,
-    /// The member, if it has been down since this event.
-    down: Option<&'a MemberView>,
+    /// The member as it is now, if it is still listed.
+    member: Option<&'a MemberView>,
+    /// Whether the member has been down since this event.
+    is_down: bool,
+    /// The reason of a failure.
+    accusation: Option<AccusationView>,
 }
 
 impl<'a> Past<'a> {
     /// The events of all members and leaders, oldest first.
-    fn all(report: &'a ReportView, leaders: &'a [LeaderView], view: &'a View) -> Vec<Past<'a>> {
-        let down = view.members.iter().filter(|member| State::of(member) == State::Down);
-        let down: BTreeMap<_, _> = down.map(|member| (&member.name, member)).collect();
+    fn all(
+        report: &'a ReportView,
+        failures: &[FailureView],
+        leaders: &'a [LeaderView],
+        view: &'a View,
+    ) -> Vec<Past<'a>> {
+        let members: BTreeMap<_, _> = view.members.iter().map(|it| (&it.name, it)).collect();
+        let failures: BTreeMap<_, _> =
+            failures.iter().map(|it| ((&it.name, it.at_ms), it)).collect();
         let mut all = Vec::new();
-        for member in &report.members {
-            let last_failure = member.events.iter().rposition(|event| event.event == "failed");
-            all.extend(member.events.iter().enumerate().map(|(index, event)| Past {
-                at_ms: event.at_ms,
-                name: &member.name,
-                event: event.event.clone(),
-                down: down.get(&member.name).copied().filter(|_| last_failure == Some(index)),
-            }));
+        for history in &report.members {
+            let (name, member) = (&history.name, members.get(&history.name).copied());
+            let last_failure = history.events.iter().rposition(|event| event.event == "failed");
+            for (index, event) in history.events.iter().enumerate() {
+                let down =
+                    member.filter(|it| State::of(it) == State::Down && last_failure == Some(index));
+                let failure =
+                    failures.get(&(name, event.at_ms)).filter(|_| event.event == "failed");
+                let recorded = failure.map(|failure| AccusationView {
+                    by: None,
+                    reason: Some(failure.reason.clone()),
+                    last_ack_s: Some(failure.last_ack_s),
+                    confirmed_by: Vec::new(),
+                });
+                all.push(Past {
+                    at_ms: event.at_ms,
+                    name,
+                    event: event.event.clone(),
+                    member,
+                    is_down: down.is_some(),
+                    accusation: recorded.or_else(|| down?.accusation.clone()),
+                });
+            }
         }
         all.extend(leaders.iter().map(|leader| Past {
             at_ms: leader.since_ms,
             name: &leader.member,
             event: format!("leads {}", leader.group),
-            down: None,
+            member: None,
+            is_down: false,
+            accusation: None,
         }));
         all.sort_by_key(|past| (past.at_ms, past.name));
         all
     }
 
     fn text(&self) -> String {
-        match self.down.and_then(|member| Some(reason_of(member, member.accusation.as_ref()?))) {
+        let in_words =
+            |why| self.member.map_or_else(|| reason(why), |member| reason_of(member, why));
+        match self.accusation.as_ref().map(in_words) {
             Some(reason) => format!("{}: {reason}", self.event),
             // Unlike after `headcount forget`, the member may still be missing.
             None if self.event == "forgotten" => "no longer gossiped".to_owned(),
@@ -89,10 +119,16 @@ impl<'a> Past<'a> {
     }
 
     fn document(&self) -> Value {
-        let Past { at_ms, name, event, down } = self;
+        let Past { at_ms, name, event, .. } = self;
+        let down = self.member.filter(|_| self.is_down);
         let member = down.map_or_else(|| json!({ "name": name }), |member| json!(member));
         let text = format!("{name} {}", self.text());
-        json!({ "event": event, "at_ms": at_ms, "text": text, "member": member })
+        let mut document =
+            json!({ "event": event, "at_ms": at_ms, "text": text, "member": member });
+        if let Some(reason) = self.accusation.as_ref().and_then(|it| it.reason.as_deref()) {
+            document["reason"] = reason.into();
+        }
+        document
     }
 }
 
@@ -100,7 +136,9 @@ async fn past(args: &Args) -> Result<(), Failure> {
     let view: View = args.agent.get("/v1/view").await?;
     let report: ReportView = args.agent.get("/v1/report?events=true").await?;
     let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
-    let events = Past::all(&report, &leaders, &view);
+    let failures: Vec<FailureView> =
+        args.agent.get_if_known("/v1/failures").await?.unwrap_or_default();
+    let events = Past::all(&report, &failures, &leaders, &view);
     if args.json {
         return events.iter().try_for_each(|past| output::line(&past.document().to_string()));
     }

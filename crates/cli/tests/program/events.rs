@@ -83,6 +83,23 @@ fn events_begin_with_a_snapshot_and_resume_after_the_last_one_read() {
 }
 
 #[test]
+fn a_failure_keeps_its_reason_after_the_record_has_expired_and_the_member_has_returned() {
+    let a = Agent::start("a", &["--tombstone-ttl", "2s"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b is a member", || a.view()["live"] == 2);
+    b.kill();
+    let events =
+        |more: &[&str]| headcount(&[&["events", "--agent", &a.http], more].concat()).stdout;
+    eventually("its record expires", || events(&[]).contains("no longer gossiped"));
+    let failure =
+        events(&[]).lines().find(|line| line.contains("failed: ")).expect("a reason").to_owned();
+    let _b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b returns", || a.view()["live"] == 2);
+    assert!(events(&[]).contains(&failure), "{}", events(&[]));
+    assert!(events(&["--json"]).contains(r#""reason":"#));
+}
+
+#[test]
 fn clients_that_read_events_do_not_keep_others_out() {
     let a = Agent::start("a", &[]);
     let mut readers: Vec<Reader> = (0..100).map(|_| Reader::open(&a, "/v1/events", "")).collect();

@@ -7,10 +7,12 @@ mod recorder;
 mod timeline;
 mod writer;
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headcount_analytics::{History, HistoryReport};
+use headcount_state::{Evidence, Name};
 use tokio::task::JoinHandle;
 
 use crate::error::NodeError;
@@ -19,6 +21,9 @@ use line::ObserverEvent;
 use timeline::Timeline;
 
 pub(crate) use recorder::Recorder;
+
+/// The evidence of this many failures is kept.
+const FAILURES_MAX: usize = 1_024;
 
 /// Runs file operations on a blocking thread. Their log lines keep the span that names the node.
 fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
@@ -35,6 +40,8 @@ pub(crate) struct SharedHistory(Arc<Mutex<Inner>>);
 struct Inner {
     history: History,
     timeline: Timeline,
+    /// The time, the member and the evidence of the latest failures. The history file has no evidence.
+    failures: VecDeque<(u64, Name, Evidence)>,
 }
 
 /// A history that is ready to be recorded.
@@ -56,11 +63,27 @@ impl SharedHistory {
         history.report(now)
     }
 
-    fn with<T>(&self, with: impl FnOnce(&mut History, &mut Timeline) -> T) -> T {
+    pub(crate) fn failures(&self) -> Vec<(u64, Name, Evidence)> {
+        self.lock().failures.iter().cloned().collect()
+    }
+
+    fn add_failure(&self, at_ms: u64, name: Name, evidence: Evidence) {
+        let failures = &mut self.lock().failures;
+        if failures.len() == FAILURES_MAX {
+            failures.pop_front();
+        }
+        failures.push_back((at_ms, name, evidence));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // A panic cannot leave a history half changed: it hits a reader, or falls between two whole
         // updates.
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Inner { history, timeline } = &mut *inner;
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn with<T>(&self, with: impl FnOnce(&mut History, &mut Timeline) -> T) -> T {
+        let mut inner = self.lock();
+        let Inner { history, timeline, .. } = &mut *inner;
         with(history, timeline)
     }
 }
@@ -94,7 +117,11 @@ impl OpenedHistory {
         let observer_events: Vec<(u64, ObserverEvent)> =
             stopped.into_iter().chain([started]).collect();
         observer_events.iter().for_each(|(at_ms, event)| event.apply(*at_ms, &mut history));
-        let shared = SharedHistory(Arc::new(Mutex::new(Inner { history, timeline })));
+        let shared = SharedHistory(Arc::new(Mutex::new(Inner {
+            history,
+            timeline,
+            failures: VecDeque::new(),
+        })));
         Ok(OpenedHistory { shared, file, observer_events })
     }
 }

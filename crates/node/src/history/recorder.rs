@@ -141,6 +141,7 @@ impl Recorder {
             }
             event => {
                 let Some((member, kind)) = event.member().zip(event_kind(event)) else { return };
+                self.keep_evidence(now, member, kind);
                 self.record(now, member.name(), Some(member.life().instance), kind);
             }
         }
@@ -157,7 +158,16 @@ impl Recorder {
         let shown = others.map(|m| (m.name(), Some(m.life().instance), shown(m)));
         let missed = self.shared.with(|history, _| history.missed(shown));
         for (name, instance, kind) in missed {
+            if let Some(member) = members.get(name.as_str()) {
+                self.keep_evidence(now, member, kind);
+            }
             self.record(now, &name, instance, kind);
+        }
+    }
+
+    fn keep_evidence(&self, now: u64, member: &Member, kind: What) {
+        if let Some(evidence) = member.evidence().filter(|_| kind == What::Failed) {
+            self.shared.add_failure(now, member.name().clone(), *evidence);
         }
     }
 

@@ -223,6 +223,12 @@ impl Node {
         self.inner.history.history()
     }
 
+    /// The evidence of the latest failures in [`Node::history`], each with the time of its event and its member.
+    #[doc(hidden)]
+    pub fn failure_evidence(&self) -> Vec<(u64, headcount_state::Name, headcount_state::Evidence)> {
+        self.inner.history.failures()
+    }
+
     /// Reliability statistics for each peer and for the whole cluster: failure counts, availability, mean time between
     /// failures and mean time to recovery. Computed from [`Node::history`], in time proportional to the number of
     /// members.

@@ -18,6 +18,7 @@ use super::App;
 use super::change::parse;
 use super::error::Refusal;
 use crate::api::error::Code;
+use crate::api::failures::FailureView;
 use crate::api::groups::GroupView;
 use crate::api::health::AgentHealth;
 use crate::api::leaders::LeaderView;
@@ -189,6 +190,19 @@ pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
     let warnings =
         groups.chain(LeaderView::all(&app.node).iter().filter_map(LeaderView::warning)).collect();
     Json(AgentHealth { cluster, warnings })
+}
+
+/// The reasons of the latest 1,024 failures since this agent started, oldest first
+#[utoipa::path(get, path = "/v1/failures", responses((status = 200, body = Vec<FailureView>)))]
+pub(super) async fn failures(State(app): State<Arc<App>>) -> Json<Vec<FailureView>> {
+    let views =
+        app.node.failure_evidence().into_iter().map(|(at_ms, name, evidence)| FailureView {
+            name: name.to_string(),
+            at_ms,
+            reason: evidence.reason.to_string(),
+            last_ack_s: evidence.last_ack_age.as_secs_f64(),
+        });
+    Json(views.collect())
 }
 
 /// Whether this agent has quorum

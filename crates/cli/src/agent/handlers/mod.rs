@@ -131,6 +131,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .routes(|| routes!(look::quorum))
         .routes(|| routes!(look::keys))
         .routes(|| routes!(look::report))
+        .routes(|| routes!(look::failures))
         .routes(|| routes!(change::parameters, change::set_parameters))
         .routes(|| routes!(change::serving, change::set_serving))
         .routes(|| {

@@ -142,6 +142,15 @@ test("both sides of a partition of 50 nodes are on the first screen, and a click
   await becomes(matrix, ["n1-n30 30 nodes up down", ...names.slice(30).map((name) => `${name} down up`)]);
 });
 
+test("a narrow list marks a draining member", async () => {
+  const headers = { "Content-Type": "application/json" };
+  await fetch(new URL("/v1/serving", PAGE), { method: "PUT", headers, body: '{"serving": "draining"}' });
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ width, height: 844 });
+    await becomes(async () => (await page.locator("#list").innerText()).match(/draining/g)?.length, 1);
+  }
+});
+
 test("the controls fit a phone, and no script has failed", async () => {
   await page.setViewportSize({ width: 390, height: 844 });
   await becomes(() => page.evaluate(() => document.documentElement.scrollWidth), 390);

@@ -32,6 +32,8 @@ const COLUMNS = [
     (member) => [
       h("b", { class: `sign ${member.words.look}` }, statusOf(member)),
       conditionsOf(member).map((condition) => h("small", null, ` ${condition}`)),
+      // A narrow list has no column for the serving state.
+      member.serving !== "serving" && servingOf(member) && h("small", { class: "narrow" }, ` ${servingOf(member)}`),
     ],
   ],
   // The view tells since when a member is alive, but not since when it is unreachable.

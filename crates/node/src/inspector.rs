@@ -11,7 +11,10 @@ use headcount_seal::stream::Preamble;
 use headcount_seal::{KeyList, Keyring, Sealer};
 use headcount_state::{KeyIds, MemberId, Name, Time, is_control};
 use headcount_swim::{Ban, Member};
-use headcount_wire::{ClusterId, Refusal, Request, RequestHeader, ViewMessage};
+use headcount_wire::{
+    ClusterId, DecodeError, Frame, FrameMessage, Heartbeat, Process, Refusal, Request,
+    RequestHeader, Target, ViewMessage, frame_length,
+};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -81,6 +84,14 @@ pub enum InspectError {
         "it closed the connection: its cluster is not called {0:?}, or it is no node, or it is stopping"
     )]
     Closed(String),
+    /// The node is not encrypted, and belongs to another cluster.
+    #[error("its cluster is not called {expected:?}, but {found:?}")]
+    OtherCluster {
+        /// The inspector's cluster.
+        expected: String,
+        /// The node's cluster.
+        found: String,
+    },
     /// The process answered with HTTP.
     #[error("this is an HTTP port, not a gossip port")]
     Http,
@@ -136,10 +147,54 @@ impl Inspector {
         addresses: &[SocketAddr],
         deadline: Duration,
     ) -> Result<Inspection, InspectError> {
+        let begun = Instant::now();
+        let result = self.read_view(ClusterId::of(&self.cluster), addresses, deadline).await;
+        if !matches!(result, Err(InspectError::Closed(_))) {
+            return result;
+        }
+        let left = deadline.saturating_sub(begun.elapsed());
+        match timeout(left, self.cluster_name(addresses, left)).await {
+            Ok(Some(found)) if found != self.cluster => {
+                Err(InspectError::OtherCluster { expected: self.cluster.clone(), found })
+            }
+            _ => result,
+        }
+    }
+
+    /// The name of a node's cluster. A node refuses a frame of another cluster without reading it. The header of that
+    /// refusal has the id of the node's own cluster, which a request for its view needs. An encrypted node never gets
+    /// this far, because its handshake depends on that id.
+    async fn cluster_name(&self, addresses: &[SocketAddr], deadline: Duration) -> Option<String> {
+        let no_cluster = ClusterId::from_u64(0);
+        let mut connection = self.open(addresses).await.ok()?;
+        connection.write_all(&empty_ping().encode(no_cluster)).await.ok()?;
+        let prefix = connection.first_bytes().await.ok()?;
+        let mut frame = vec![0; prefix.len() + frame_length(prefix).ok()?];
+        connection.read_exact(&mut frame).await.ok()?;
+        let refusal = FrameMessage::decode(no_cluster, &frame[prefix.len()..], None);
+        let Err(DecodeError::ForeignCluster(id)) = refusal else { return None };
+        let found = self.read_view(ClusterId::from_u64(id), addresses, deadline).await.ok()?;
+        Some(found.view.cluster)
+    }
+
+    async fn open(
+        &self,
+        addresses: &[SocketAddr],
+    ) -> Result<Connection<TcpStream>, ConnectionError> {
+        let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(addresses)).collect();
+        Connection::open(&self.keys, attempts).await
+    }
+
+    async fn read_view(
+        &self,
+        cluster: ClusterId,
+        addresses: &[SocketAddr],
+        deadline: Duration,
+    ) -> Result<Inspection, InspectError> {
         let mut too_late = InspectError::Silent(deadline);
         let reply = timeout(deadline, async {
             loop {
-                match self.ask(addresses).await {
+                match self.ask(cluster, addresses).await {
                     Err(InspectError::Busy) => too_late = InspectError::Busy,
                     reply => return reply,
                 }
@@ -150,13 +205,16 @@ impl Inspector {
         self.decode(&reply.map_err(|_| too_late)??)
     }
 
-    async fn ask(&self, addresses: &[SocketAddr]) -> Result<Vec<u8>, InspectError> {
+    async fn ask(
+        &self,
+        cluster: ClusterId,
+        addresses: &[SocketAddr],
+    ) -> Result<Vec<u8>, InspectError> {
         let mut header = RequestHeader::default();
         header.is_inspection = true;
-        let request = Request::View.encode(ClusterId::of(&self.cluster), &header);
-        let attempts: Vec<_> = (0..self.keys.order().len()).map(|_| connect(addresses)).collect();
+        let request = Request::View.encode(cluster, &header);
         let exchange = async {
-            let mut connection = Connection::open(&self.keys, attempts).await?;
+            let mut connection = self.open(addresses).await?;
             connection.write_all(&request).await?;
             let first = connection.first_bytes().await?;
             if let Some(Preamble::Refusal(count)) = Preamble::decode(first) {
@@ -255,6 +313,23 @@ impl Inspector {
             vitals,
         })
     }
+}
+
+fn empty_ping() -> FrameMessage {
+    let process = Process::from_u32(0);
+    let heartbeat = Heartbeat {
+        sender: Target { id: MemberId::of("inspector"), process },
+        seq: 0,
+        view: 0,
+        sync: 0,
+        dead: 0,
+        vitals: None,
+        clock: None,
+        epoch: 0,
+        grade: 0,
+        store: 0,
+    };
+    FrameMessage::new(heartbeat, Frame::Ping { nonce: 0, target: process })
 }
 
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {

@@ -73,7 +73,10 @@ impl KeySettings {
         let ticket: Ticket =
             text.parse().map_err(|error: TicketError| secret("ticket", error.to_string()))?;
         if ticket.cluster != cluster {
-            let problem = "is not the cluster of the ticket; use the same name, or another ticket";
+            let problem = format!(
+                "is not the cluster of the ticket, which is {:?}; use that name, or another ticket",
+                ticket.cluster
+            );
             return Err(NodeError::setting("cluster", cluster, problem));
         }
         Ok(Some(ticket))

@@ -5,6 +5,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use headcount::keys::Ticket;
+use headcount::{Node, Serving};
 use headcount_tests::{program, skip};
 
 const FIRST_PAGES: [&str; 2] =
@@ -49,6 +51,66 @@ fn run_commands(page: &str) {
     let [output, problem] =
         [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
     assert!(ended.status.success(), "{output}\n{problem}");
+}
+
+/// Evaluates code that must also stand on a page.
+macro_rules! quoted_from {
+    ($page:expr, $code:expr) => {{
+        let dense = |text: &str| text.split_whitespace().collect::<String>();
+        assert!(
+            dense($page).contains(&dense(stringify!($code))),
+            "not on the page: {}",
+            stringify!($code)
+        );
+        $code
+    }};
+}
+
+/// All that a command line prints.
+fn output_of(line: &str, ticket: &str) -> [String; 2] {
+    let mut command = Command::new(program());
+    command.args(line.split(' ').skip(1)).env("HEADCOUNT_TICKET", ticket);
+    let ended = command.output().expect("the program runs");
+    [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_readme_inspects_the_node_that_it_embeds() {
+    let (readme, command) = (FIRST_PAGES[0], "headcount members --node HOST:PORT");
+    assert!(readme.contains(&format!("`{command}`")));
+    let node =
+        quoted_from!(readme, Node::builder("orders").name("orders-1").bind("127.0.0.1:0").start());
+    let node = node.await.expect("it starts");
+    let [shown, error] = output_of(&command.replace("HOST:PORT", &node.address().to_string()), "");
+    assert!(shown.contains("orders  1 member") && shown.contains("orders-1"), "{shown}{error}");
+    assert_eq!(node.members().iter().count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_embedding_guide_accepts_the_ticket_that_it_links_to()
+-> Result<(), Box<dyn std::error::Error>> {
+    let guide = include_str!("../../../docs/embedding.md");
+    let command =
+        &FIRST_PAGES[1][FIRST_PAGES[1].find("headcount ticket --new").expect("a command")..];
+    // The seeds of the page are other hosts.
+    let (command, _) = command.split_once(" --seed").expect("seeds");
+    let seed = TcpListener::bind("127.0.0.1:0")?;
+    let [text, _] = output_of(&format!("{command} --seed {}", seed.local_addr()?), "");
+
+    let ticket = text.trim().to_owned();
+    let cluster = quoted_from!(guide, ticket.parse::<Ticket>()?.cluster);
+    let builder = quoted_from!(
+        guide,
+        Node::builder(cluster).ticket(ticket).tag("role", "api").serving(Serving::Starting)
+    );
+    let node = builder.bind("127.0.0.1:0").start().await?;
+    let [view, error] =
+        output_of(&format!("headcount view --json --node {}", node.address()), &text);
+    assert!(view.contains(r#""cluster": "production""#), "{view}{error}");
+
+    let refused = Node::builder("orders").ticket(text).bind("127.0.0.1:0").start().await;
+    assert!(refused.is_err_and(|error| error.to_string().contains("\"production\"")));
+    Ok(())
 }
 
 fn project() -> PathBuf {

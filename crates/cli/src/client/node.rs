@@ -1,6 +1,7 @@
 //! Reads from any node over its gossip port, without joining its cluster.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use headcount::inspector::{InspectError, Inspection, Inspector};
@@ -34,7 +35,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "HOST:PORT", value_parser = input::node)]
     node: Option<String>,
 
-    /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, or headcount
+    /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, that of an unencrypted
+    /// node, or headcount
     #[arg(long, value_name = "NAME", requires = "node")]
     cluster: Option<String>,
 
@@ -50,7 +52,10 @@ pub(crate) struct NodeArgs {
 
 /// A node that is inspected.
 pub(crate) struct NodeClient {
-    inspector: Inspector,
+    /// For the cluster that the user has named, or else for the default one.
+    initial: Inspector,
+    /// For the cluster that has answered first. Set from the start if the user has given a name or keys.
+    settled: OnceLock<Inspector>,
     address: String,
     /// The flags that select this node, for commands that the output suggests.
     pub(super) flags: String,
@@ -63,13 +68,16 @@ impl NodeArgs {
     /// The ticket or the keys are invalid, or cannot be read.
     pub(crate) async fn open(&self) -> Result<Option<NodeClient>, Failure> {
         let Some(address) = self.node.clone() else { return Ok(None) };
-        let inspector = Inspector::new(&self.settings()?).await;
-        let inspector = inspector.map_err(|error| Failure::Input(error.to_string()))?;
-        Ok(Some(NodeClient { inspector, address, flags: self.flags() }))
+        let settings = self.settings()?;
+        let initial =
+            inspector(settings.as_ref().unwrap_or(&Node::builder(DEFAULT_CLUSTER))).await?;
+        let settled = settings.map_or_else(OnceLock::new, |_| initial.clone().into());
+        Ok(Some(NodeClient { initial, settled, address, flags: self.flags() }))
     }
 
-    /// The settings as an agent would take them: flags override variables, and files override texts.
-    fn settings(&self) -> Result<Builder, Failure> {
+    /// The settings as an agent would take them: flags override variables, and files override texts. `None` if
+    /// there are none.
+    fn settings(&self) -> Result<Option<Builder>, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let path = |flag: &Option<PathBuf>, name: &str| {
             flag.clone().or_else(|| variable(name).map(|path| clean(&path).into()))
@@ -83,17 +91,22 @@ impl NodeArgs {
         let of_ticket = ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let cluster = self.cluster.clone().or_else(|| variable("HEADCOUNT_CLUSTER"));
         let cluster = cluster.or(of_ticket.map(|ticket| ticket.cluster));
+        let (keys, key_file) =
+            (variable(KEYS_VARIABLE), path(&self.key_file, "HEADCOUNT_KEY_FILE"));
+        if cluster.is_none() && ticket.is_none() && keys.is_none() && key_file.is_none() {
+            return Ok(None);
+        }
         let mut settings = Node::builder(cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()));
         if let Some(ticket) = ticket {
             settings = settings.ticket(ticket);
         }
-        if let Some(keys) = variable(KEYS_VARIABLE) {
+        if let Some(keys) = keys {
             settings = settings.keys(keys);
         }
-        if let Some(file) = path(&self.key_file, "HEADCOUNT_KEY_FILE") {
+        if let Some(file) = key_file {
             settings = settings.key_file(file);
         }
-        Ok(settings)
+        Ok(Some(settings))
     }
 
     fn flags(&self) -> String {
@@ -109,15 +122,32 @@ impl NodeArgs {
     }
 }
 
+async fn inspector(settings: &Builder) -> Result<Inspector, Failure> {
+    Inspector::new(settings).await.map_err(|error| Failure::Input(error.to_string()))
+}
+
 impl NodeClient {
+    fn inspector(&self) -> &Inspector {
+        self.settled.get().unwrap_or(&self.initial)
+    }
+
     /// Asks the node what it knows. If it runs an older release, a problem in its view says what is missing.
     ///
     /// # Errors
     /// The node does not answer, or accepts none of the keys.
     pub(super) async fn inspect(&self) -> Result<Inspection, Failure> {
         let resolved = resolve("node", &self.address).await?;
-        let found = self.inspector.inspect_at(&resolved, DEADLINE).await;
+        let is_settled = self.settled.get().is_some();
+        let found = match self.inspector().inspect_at(&resolved, DEADLINE).await {
+            Err(InspectError::OtherCluster { found, .. }) if !is_settled => {
+                let adopted = inspector(&Node::builder(found)).await?;
+                self.settled.get_or_init(|| adopted).inspect_at(&resolved, DEADLINE).await
+            }
+            found => found,
+        };
         let mut found = found.map_err(|error| failure(&self.address, &error))?;
+        // A command that keeps asking must notice if another cluster takes over the address.
+        self.settled.get_or_init(|| self.initial.clone());
         if found.health.is_none() {
             found.view.problems = problems_of_table(&found.view);
         }
@@ -168,7 +198,7 @@ impl NodeClient {
             return Err(Failure::Input(format!("{name} is {status}; only live members answer")));
         }
         let address = member.address.to_string();
-        let problem = match self.inspector.inspect(&address, MEMBER_DEADLINE).await {
+        let problem = match self.inspector().inspect(&address, MEMBER_DEADLINE).await {
             Ok(found) if found.view.node == name => return Ok(found),
             Ok(found) => format!("another member, {}, is there", found.view.node),
             Err(error) => error.to_string(),
@@ -190,6 +220,7 @@ fn failure(address: &str, error: &InspectError) -> Failure {
             return Failure::Input(format!("node {address}: {error}; for an agent, use --agent"));
         }
         InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
+        InspectError::OtherCluster { .. } => "pass --cluster that name, or check the address",
         InspectError::Busy => "try again, or ask another node",
         InspectError::Silent(_) => "check that its process runs, and that TCP reaches this port",
         _ => "pass --node the gossip address of a running node",

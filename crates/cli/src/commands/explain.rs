@@ -43,7 +43,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     // Once the record of a missing member has expired, an older agent names it only in its problems.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
     let checks = match (member.filter(|member| State::of(member).is_live()), &source) {
-        (Some(_), Source::Agent(agent)) => Some(Checks::ask(agent, &name).await),
+        (Some(member), Source::Agent(agent)) => Some(Checks::ask(agent, member).await),
         // A member that serves has no failing check.
         (Some(member), Source::Node(_)) if member.serving != "serving" => Some(Checks::Unknown {
             checks_error: "it does not serve, and only an agent can ask it why; use --agent"

@@ -3,10 +3,14 @@
 use headcount::inspector::VitalsView;
 use headcount::text::escape_controls;
 use headcount::view::MemberView;
+use hyper::Method;
+use hyper::body::Bytes;
 use serde::Serialize;
 
 use crate::api::checks::{CheckView, ChecksView};
-use crate::client::{Agent, member_path};
+use crate::api::error::Code;
+use crate::client::{Agent, DEADLINE, member_path};
+use crate::failure::Failure;
 use crate::show::format::age;
 
 /// The JSON document of a member: its fields, its vitals, and those of its checks if it is live.
@@ -25,18 +29,33 @@ pub(super) struct Explained<'a> {
 #[serde(untagged)]
 pub(super) enum Checks {
     Known(ChecksView),
-    Unknown { checks_error: String },
+    Unknown {
+        checks_error: String,
+    },
+    /// The member serves and reports no checks, like any embedded node. Only JSON says so.
+    Absent {
+        checks_error: String,
+    },
 }
 
 impl Checks {
     /// Lets the agent ask the member. If that fails, the rest of the explanation is still of use.
-    pub(super) async fn ask(agent: &Agent, name: &str) -> Checks {
-        let checks_error = match agent.get_if_known(&format!("{}/checks", member_path(name))).await
-        {
-            Ok(Some(view)) => return Checks::Known(view),
-            Ok(None) => "this agent runs a release that cannot ask for them".to_owned(),
-            Err(failure) => failure.message().unwrap_or_default().to_owned(),
+    pub(super) async fn ask(agent: &Agent, member: &MemberView) -> Checks {
+        let path = format!("{}/checks", member_path(&member.name));
+        let error = match agent.request(Method::GET, &path, Bytes::new(), DEADLINE).await {
+            Ok(view) => return Checks::Known(view),
+            Err(error) => error,
         };
+        let has_none = matches!(error.code, Some(Code::Refused));
+        let checks_error = match error.code {
+            Some(Code::UnknownPath) => {
+                "this agent runs a release that cannot ask for them".to_owned()
+            }
+            _ => Failure::from(error).message().unwrap_or_default().to_owned(),
+        };
+        if has_none && member.serving == "serving" {
+            return Checks::Absent { checks_error };
+        }
         Checks::Unknown { checks_error }
     }
 
@@ -44,6 +63,7 @@ impl Checks {
     pub(super) fn lines(&self) -> Vec<String> {
         let lines = match self {
             Checks::Unknown { checks_error } => vec![format!("checks unknown: {checks_error}")],
+            Checks::Absent { .. } => Vec::new(),
             Checks::Known(view) => {
                 drain(view).into_iter().chain(view.checks.iter().map(check)).collect()
             }

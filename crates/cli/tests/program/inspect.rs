@@ -182,6 +182,8 @@ fn an_encrypted_tcp_only_cluster_needs_its_key_from_a_flag_or_a_variable() {
     ] {
         assert_says(&ended, 0, "a and b see the same members");
     }
+    let stranger = run(&[], &[]);
+    assert!(stranger.code == Some(2) && !stranger.stderr.contains("shop"), "{}", stranger.stderr);
     assert_says(&run(&[shop], &[]), 2, "and no key was given");
     assert_says(
         &run(&[shop, ("HEADCOUNT_KEYS", &wrong.to_text())], &[]),
@@ -197,12 +199,25 @@ fn an_encrypted_tcp_only_cluster_needs_its_key_from_a_flag_or_a_variable() {
 }
 
 #[test]
+fn explain_says_nothing_about_the_checks_of_an_embedded_node_that_serves() {
+    let embedded = Embedded::start(&["a"], |builder| builder);
+    let seed = embedded.nodes[0].address().to_string();
+    let agent = Agent::start("b", &["--cluster", "shop", "--seed", &seed]);
+    let explain = |more: &[&str]| {
+        headcount(&[&["explain", "a", "--agent", &agent.http], more].concat()).stdout
+    };
+    eventually("a answers", || explain(&["--json"]).contains("it is an embedded node"));
+    let text = explain(&[]);
+    assert!(text.contains("a has been up") && !text.contains("checks"), "{text}");
+}
+
+#[test]
 fn each_mistake_has_a_message_with_its_cause() {
     let (agent, (_held, closed)) = (Agent::start("a", &[]), closed_port());
     let node = agent.gossip.as_str();
     assert_says(&headcount(&["members", "--node", &closed]), 3, "nothing listens there");
     let foreign = headcount(&["members", "--node", node, "--cluster", "other"]);
-    assert_says(&foreign, 3, "its cluster is not called \"other\"");
+    assert_says(&foreign, 3, "its cluster is not called \"other\", but \"headcount\"");
     let key = keys::generate().expect("a key").to_text();
     let keyed = headcount_with(&[("HEADCOUNT_KEYS", &key)], &["members", "--node", node]);
     assert_says(&keyed, 2, "it is not encrypted");

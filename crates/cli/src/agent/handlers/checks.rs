@@ -44,7 +44,7 @@ pub(super) async fn checks_of(
             Err(_) => format!("{name} sent a report that this agent cannot read"),
         },
         Err(CallError::Service { failure: CallFailure::UnknownService, .. }) => {
-            format!("{name} runs a release without checks, or is not an agent")
+            format!("{name} has no service checks: it is an embedded node, or an older agent")
         }
         // This is how the first release answers a call to a service that it lacks.
         Err(CallError::Closed { .. }) => {
@@ -54,11 +54,7 @@ pub(super) async fn checks_of(
         }
         Err(error) => return Err(headcount::NodeError::from(error).into()),
     };
-    Err(conflict(
-        Code::Refused,
-        message,
-        "only agents of this release or a later one report checks",
-    ))
+    Err(conflict(Code::Refused, message, "its own program sets its serving state"))
 }
 
 /// Whether this member stays drained across restarts

@@ -409,7 +409,7 @@ fn explain_says_when_a_member_does_not_report_its_checks() {
     let a = agent("a", &["--seed", &b.gossip]);
     assert_eq!(b.send("PUT", "/v1/sessions/s", r#"{"ttl": "1h"}"#).0, 201);
     eventually("three members", || b.members().len() == 3);
-    eventually("s is no agent", || run(&b, "explain s").contains("or is not an agent"));
+    eventually("s is no agent", || run(&b, "explain s --json").contains("no service checks"));
     // So that a is still a live member when it is asked.
     run(&b, "set --detection-time 60s");
     eventually("a has it", || get(&a, "/v1/parameters")["detection_time_s"] == 60.0);

@@ -77,8 +77,11 @@ impl Watch {
         }
         // A guard that starts later than this may not renew the lease in time.
         let last_chance = record.until - least;
-        if at + least > last_chance {
+        if at + least >= record.free_at {
             at + patience
+        } else if at + least > last_chance {
+            // Earlier stalls must not use up the time for the demotion and the fence.
+            record.until.max(at + least).min(at + patience)
         } else if record.is_promoted {
             last_chance.min(at + patience)
         } else {

@@ -32,6 +32,17 @@ fn a_stalled_guard_is_always_replaced_in_time_to_renew_the_lease() {
 }
 
 #[test]
+fn earlier_stalls_do_not_delay_a_demotion() {
+    let mut watch = Watch::new(LEASE, TIMEOUT);
+    // The renewal fails, and the guard stalls 250 ms before the leadership ends.
+    for leases in 1..5 {
+        let mut last = written(Time::ZERO + LEASE * leases);
+        last.at += ms(300);
+        assert!(replace(&mut watch, last, last.record.until + STEP).is_some(), "stall {leases}");
+    }
+}
+
+#[test]
 fn a_short_stall_does_not_abort_a_promotion() {
     let (mut watch, mut last) = (Watch::new(LEASE, TIMEOUT), written(Time::ZERO));
     last.record.is_promoted = false;

@@ -47,14 +47,14 @@ impl MemberLock {
         let memory = Lock::take(&paths.member).ok().flatten();
         let mut own =
             MemberLock { group: group.to_owned(), held: None, memory, answers: answers.boxed() };
-        // While the lease of a killed `headcount lead` lasts, no other can lead, and the demotion is urgent.
-        if lock::read(&paths.commands).is_some_and(|it| time_since_boot() < it.record.free_at) {
-            return Ok(own);
-        }
-        let member = match timeout(lease_margin(lease), own.answers.next()).await {
-            Ok(Some(Some(member))) => Some(member),
-            _ => lock::read_text(&paths.member).filter(|member| !member.is_empty()),
+        let answer = match lock::read(&paths.commands) {
+            // While the lease of a killed `headcount lead` lasts, no other can lead, and the demotion is urgent.
+            Some(last) if time_since_boot() < last.record.free_at => return Ok(own),
+            // The demotion is overdue, so it does not wait for the agent.
+            Some(_) => None,
+            None => timeout(lease_margin(lease), own.answers.next()).await.ok().flatten().flatten(),
         };
+        let member = answer.or_else(|| lock::read_text(&paths.member)).filter(|it| !it.is_empty());
         if own.lock(member) { Ok(own) } else { Err(already_led(group)) }
     }
 
@@ -94,4 +94,34 @@ async fn identify(agent: &Agent, seats: &Seats) -> Option<String> {
     let path = member_path(&seats.member().await.ok()?);
     let MemberView { name, address, .. } = agent.get(&path).await.ok()?;
     Some(format!("member {name} at {address}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use clap::Parser;
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Options {
+        #[command(flatten)]
+        agent: Agent,
+    }
+
+    #[tokio::test]
+    async fn an_overdue_demotion_does_not_wait_for_a_stalled_agent() {
+        let folder = tempfile::tempdir().unwrap();
+        let [socket, commands, member] = ["s", "c", "m"].map(|it| folder.path().join(it));
+        let _stalled = UnixListener::bind(&socket).unwrap();
+        let address = format!("--agent=unix:{}", socket.display());
+        let agent = Options::parse_from(["lead", address.as_str()]).agent;
+        // The lease of a promoted service has expired just after the boot.
+        std::fs::write(&commands, "1 1 1 1 1 1").unwrap();
+        let paths = Paths { commands, member, ..Paths::new("", "g") };
+        let taken = MemberLock::take(&agent, "g", &paths, Duration::from_secs(60)).now_or_never();
+        assert!(matches!(taken, Some(Ok(_))));
+    }
 }

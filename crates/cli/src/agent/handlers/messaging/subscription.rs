@@ -132,7 +132,7 @@ impl Subscription {
             if self.current.contains(name) || self.fetching.contains(name) {
                 continue;
             }
-            if self.has_started_later(member) {
+            if self.has_started_later(member, unix_ms()) {
                 self.current.insert(name.clone());
             } else {
                 self.fetching.insert(name.clone());
@@ -142,10 +142,9 @@ impl Subscription {
     }
 
     /// A generation begins as the start time of the process in Unix milliseconds, and each refutation adds only one.
-    fn has_started_later(&self, member: &Member) -> bool {
+    fn has_started_later(&self, member: &Member, now_ms: u64) -> bool {
         // The wall clock may have been corrected since the start.
         let age_ms = self.node.now().as_millis().saturating_sub(self.started.as_millis());
-        let now_ms = unix_ms();
         let since_start = now_ms.saturating_sub(age_ms)..now_ms + CLOCK_SKEW_MS;
         // The age of the member's record depends on no wall clock, but begins anew with each refutation.
         since_start.contains(&member.life().generation) && member.since() >= self.started
@@ -162,7 +161,10 @@ impl Subscription {
             let (Published::Message { member, .. } | Published::Missed { member, .. }) = &item;
             // The keys of a new member can arrive before the next snapshot of the members.
             let is_new = self.current.contains(member)
-                || self.node.member(member.as_str()).is_some_and(|it| self.has_started_later(&it));
+                || self
+                    .node
+                    .member(member.as_str())
+                    .is_some_and(|it| self.has_started_later(&it, unix_ms()));
             match item {
                 Published::Message { member, content } if is_new => {
                     let (member, payload) = (member.to_string(), Payload::new(&content));
@@ -257,6 +259,24 @@ mod tests {
                 assert!(events.iter().any(is_gap), "{seconds} s, {restarts}: {events:?}");
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_step_makes_no_old_member_look_new() {
+        let mut cluster = Cluster::start(2).await;
+        sleep(10 * SECOND).await;
+        let subscription = Subscription::new(cluster.node("n0"), "t");
+        sleep(10 * SECOND).await;
+        cluster.add("n2", |builder| builder).await;
+        cluster.agreement().await;
+        // The wall clock steps to this time after the member's start.
+        let looks_new = |name: &str, uptime_ms: u64| {
+            let member = cluster.node("n0").member(name).unwrap();
+            subscription.has_started_later(&member, member.life().generation + uptime_ms)
+        };
+        assert!(looks_new("n2", 1_000));
+        assert!(!looks_new("n2", 600_000), "only its record is new, as after a refutation");
+        assert!(!looks_new("n1", 1_000), "its record is older than the subscription");
     }
 
     #[tokio::test(start_paused = true)]

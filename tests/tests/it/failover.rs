@@ -6,7 +6,7 @@
 //! HEADCOUNT_FAILOVER=300 cargo test -p headcount-tests --test it failover -- --nocapture
 //! ```
 //!
-//! runs 300 trials of about 10 s. `HEADCOUNT_FAILOVER_SEED` repeats the faults of an earlier run.
+//! runs 300 trials of about 10 s. `HEADCOUNT_FAILOVER_SEED` is the seed of the first trial, by default 1.
 
 #![allow(clippy::print_stdout, reason = "what is measured is printed")]
 
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use headcount_tests::{Agent, program};
 use rand::rngs::Xoshiro256PlusPlus;
@@ -527,8 +527,7 @@ fn setting(name: &str) -> Option<u64> {
 
 #[test]
 fn a_service_has_one_primary_whatever_fails() {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    let seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(now.as_secs());
+    let seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(1);
     let count =
         setting("HEADCOUNT_FAILOVER").unwrap_or(if cfg!(feature = "system-tests") { 6 } else { 3 });
     let mut trials = Trials::start();

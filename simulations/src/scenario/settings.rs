@@ -113,6 +113,12 @@ fn set(table: &mut Table, steps: &[Step], value: Value) -> Result<(), String> {
         let last = i + 1 == rest.len();
         at = match (step, at) {
             (Step::Key(key), Value::Table(table)) if last => {
+                // A short form replaces the field into which it is translated.
+                match (table.get("kind").and_then(Value::as_str), key.as_str()) {
+                    (Some("partition"), "nodes") => table.remove("sides"),
+                    (Some("loss"), "loss") => table.remove("rate"),
+                    _ => None,
+                };
                 table.insert(key.clone(), value);
                 return Ok(());
             }

@@ -84,6 +84,17 @@ fn short_forms_mean_the_same_as_the_long_ones() {
 }
 
 #[test]
+fn a_setting_changes_a_short_form() {
+    for (kind, old, new) in
+        [("partition", "nodes=['n0']", "nodes=['n1']"), ("loss", "loss='1%'", "loss='2%'")]
+    {
+        let with = |field: &str| read(KIND, &format!("'{kind}', {field}")).expect(field);
+        let changed = with(old).with_settings(&[format!("faults[0].{new}")]).expect(new);
+        assert_eq!(changed.faults, with(new).faults);
+    }
+}
+
+#[test]
 fn errors_and_settings_number_faults_as_the_file_does() {
     let text = "extra_faults = [{ kind = 'sidecar', at = '1s' }]\n\
                 faults = [\n{ kind = 'reject', at = '2s' },\n{ kind = 'add', at = '3s' },\n]";

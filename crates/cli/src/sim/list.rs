@@ -6,6 +6,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::span;
+use crate::show::table;
 use crate::show::terminal::Terminal;
 use crate::sim::built_in;
 
@@ -66,19 +67,33 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         Ok(Listed { name, description, nodes, duration_s: duration.as_secs_f64(), class })
     };
     let listed: Vec<Listed> = built_in::all().map(read).collect::<Result<_, Failure>>()?;
-    if args.json { output::json(&listed) } else { output::line(&text(listed, &Terminal::now())) }
+    if args.json {
+        return output::json(&listed);
+    }
+    let terminal = Terminal::now();
+    output::line(&match terminal.height {
+        Some(_) => terminal.reflow(&by_topic(listed), 0),
+        None => as_table(listed),
+    })
 }
 
-/// A terminal gets only the names under each topic. Programs get one line for each scenario, so that they can search.
-fn text(mut rest: Vec<Listed>, terminal: &Terminal) -> String {
-    let is_piped = terminal.height.is_none();
-    let width = rest.iter().map(|it| it.name.len()).max().unwrap_or(0);
+/// For programs: a header, one line for each scenario, and a hint.
+fn as_table(mut listed: Vec<Listed>) -> String {
+    listed.sort_by_key(|it| FIRST.iter().position(|name| *name == it.name).unwrap_or(FIRST.len()));
+    let row = |it: &Listed| {
+        let description = it.description.replace('\n', " ");
+        vec![it.name.to_owned(), it.nodes.to_string(), span(it.duration_s), description]
+    };
+    let header = ["name", "nodes", "duration", "description"].map(str::to_owned).to_vec();
+    let table = table::aligned(header, listed.iter().map(row));
+    format!("{table}\n`headcount sim new NAME` prints a scenario")
+}
+
+/// For a terminal: the first scenarios with their descriptions, and the names of the others.
+fn by_topic(mut rest: Vec<Listed>) -> String {
     let entry = |Listed { name, description, nodes, duration_s, .. }: Listed| {
         let (description, duration) = (description.replace('\n', " "), span(duration_s));
-        match is_piped {
-            true => format!("{name:width$}  {nodes:5} nodes  {duration:11}  {description}"),
-            false => format!("  {name} ({nodes} nodes, {duration})\n      {description}"),
-        }
+        format!("  {name} ({nodes} nodes, {duration})\n      {description}")
     };
     let mut lines = vec!["Start with these:".to_owned()];
     for name in FIRST {
@@ -86,26 +101,15 @@ fn text(mut rest: Vec<Listed>, terminal: &Terminal) -> String {
     }
     for (topic, prefixes) in TOPICS.into_iter().chain([("Other scenarios", "")]) {
         let belongs = |it: &mut Listed| prefixes.split(' ').any(|start| it.name.starts_with(start));
-        let group: Vec<Listed> = rest.extract_if(.., belongs).collect();
-        if group.is_empty() {
-            continue;
-        }
-        lines.push(format!("\n{topic}:"));
-        if is_piped {
-            lines.extend(group.into_iter().map(entry));
-        } else {
-            lines.push(format!(
-                "  {}",
-                group.iter().map(Listed::label).collect::<Vec<_>>().join(", ")
-            ));
+        let names: Vec<String> = rest.extract_if(.., belongs).map(|it| it.label()).collect();
+        if !names.is_empty() {
+            lines.push(format!("\n{topic}:\n  {}", names.join(", ")));
         }
     }
-    if !is_piped {
-        lines.push("\n* takes long, or needs much memory".to_owned());
-    }
+    lines.push("\n* takes long, or needs much memory".to_owned());
     lines.push("\nThe scenarios to start with are at the top. `headcount sim run NAME` runs one, and `headcount sim new NAME` prints \
                 it with its description.".to_owned());
-    terminal.reflow(&lines.join("\n"), 0)
+    lines.join("\n")
 }
 
 impl Listed {

@@ -198,3 +198,11 @@ fn help_the_demo_and_simulations_fit_80_columns_and_lose_no_word() {
         }
     }
 }
+
+#[test]
+fn twelve_scenarios_come_first_and_all_others_have_a_topic() {
+    let (list, _) = Terminal::run(&["sim", "list"], 80, 24, ("NO_COLOR", "1")).finish();
+    let is_title = |line: &&str| line.contains(" nodes, ") && line.trim_end().ends_with(')');
+    assert_eq!(list.lines().filter(is_title).count(), 12, "{list}");
+    assert!(!list.contains("Other scenarios"), "add a topic in sim/list.rs: {list}");
+}

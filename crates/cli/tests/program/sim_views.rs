@@ -107,11 +107,7 @@ fn every_scenario_of_the_repository_is_built_in() {
         assert_eq!(list.matches(&format!("\n{name} ")).count(), 1, "{name}");
         assert!(list.contains(&description.replace('\n', " ")), "{name}");
     }
-    assert_eq!(list.lines().skip(1).take_while(|line| !line.is_empty()).count(), 12, "{list}");
-    assert!(
-        !list.contains("Other scenarios"),
-        "a new scenario needs a topic in sim/list.rs: {list}"
-    );
+    assert!(list.starts_with("name ") && list.lines().count() == names.len() + 2, "{list}");
     for command in ["run", "new"] {
         assert_refused(&["sim", command, "partition-heel"], &["mean partition-heal?", "sim list"]);
     }

@@ -56,7 +56,7 @@ fn example(path: &str, expected: &str) -> Option<String> {
         ("expect", _) => r#"{ converge_within = "20s" }"#,
         ("regression", _) => r#"{ seeds = [1], found = "the bug" }"#,
         ("seeds", _) if path.starts_with("regression") => "[1]",
-        ("bytes" | "datagram_budget", _) => "1000",
+        ("bytes" | "datagram_budget" | "kbit_per_s", _) => "1000",
         (_, "a sequence")
         | ("nodes" | "from" | "to" | "about" | "by" | "seeds" | "voters", "a string") => {
             r#"["n1"]"#

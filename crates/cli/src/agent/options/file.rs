@@ -337,6 +337,8 @@ mod tests {
             ("tag = 3", ["line 1", "tag", "role=api"]),
             ("http = \"on\"", ["line 1", "http", "or off"]),
             ("bind = 7946", ["line 1", "bind", "write bind = \"0.0.0.0:7946\""]),
+            ("will = \"on\"", ["line 1", "will", "true or false"]),
+            ("gossip = tables", ["line 1", "gossip", "in quotes"]),
             ("sessions = 4097", ["line 1", "sessions", "0 to 4096"]),
             ("detector = \"phi\"", ["line 1", "detector", "lifeguard"]),
             ("exchange = \"merkle\"", ["line 1", "exchange", "sketch"]),

@@ -116,5 +116,11 @@ pub(super) fn correction(line: &str, message: &str) -> Option<String> {
     let is_bare = line.contains('=') && !line.contains(['"', '\'', '[', '{']);
     let is_wrong = ["invalid type", "invalid value"].iter().any(|it| message.starts_with(it))
         || (is_bare && line.parse::<toml::Table>().is_err());
-    is_wrong.then(|| format!("this value is not valid; for example, write {key} = {example}"))
+    // The example alone may be the opposite of what the user wants.
+    let problem = match example {
+        "false" => "use true or false",
+        _ if is_bare && example.starts_with('"') => "use text in quotes",
+        _ => "this value is not valid",
+    };
+    is_wrong.then(|| format!("{problem}; for example, write {key} = {example}"))
 }

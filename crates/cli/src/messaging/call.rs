@@ -16,9 +16,10 @@ use crate::filter::Filter;
 use crate::output;
 
 const AFTER_HELP: &str = "\
-Without --status, the members that are up or suspect are asked, including this one. Answers go to
-the standard output as they arrive, and the rest to the standard error. Exits with 0 only if all
-asked members have answered, and at least one was asked.
+Without --status, the members that are up or suspect are asked, including this
+one. Answers go to the standard output as they arrive, and the rest to the
+standard error. Exits with 0 only if all asked members have answered, and at
+least one was asked.
 
 Example:
   headcount call version --tag role=web";

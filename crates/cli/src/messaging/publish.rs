@@ -12,8 +12,9 @@ use crate::failure::Failure;
 use crate::output;
 
 const AFTER_HELP: &str = "\
-Exits with 1 if the cluster has other members, and none has confirmed the message within 3 s.
-The agent still delivers the message if it reaches them later.";
+Exits with 1 if the cluster has other members, and none has confirmed the
+message within 3 s. The agent still delivers the message if it reaches them
+later.";
 
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP)]

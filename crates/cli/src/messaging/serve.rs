@@ -23,10 +23,11 @@ use crate::show::format::plural;
 use crate::signals::Signals;
 
 const AFTER_HELP: &str = "\
-The command gets the request on its standard input, and HEADCOUNT_SERVICE and HEADCOUNT_SENDER. Its
-standard output, up to 1 MiB, is the answer. The call fails unless the command exits with 0.
-A call has ten protocol periods and at least 5s, normally 10s. The command is killed half a second
-before that. Use `headcount subscribe` for longer jobs.
+The command gets the request on its standard input, and HEADCOUNT_SERVICE and
+HEADCOUNT_SENDER. Its standard output, up to 1 MiB, is the answer. The call
+fails unless the command exits with 0. A call has ten protocol periods and at
+least 5s, normally 10s. The command is killed half a second before that. Use
+`headcount subscribe` for longer jobs.
 
 Example:
   headcount serve version -- runuser -u nobody -- cat /srv/app/VERSION";

@@ -29,8 +29,9 @@ const QUEUE_MAX: usize = 256;
 const EXIT_TIME: Duration = Duration::from_secs(1);
 
 const AFTER_HELP: &str = "\
-The command gets the message on its standard input, and HEADCOUNT_TOPIC and HEADCOUNT_SENDER. One
-command runs at a time, in order, and is not retried. Earlier messages are never delivered.
+The command gets the message on its standard input, and HEADCOUNT_TOPIC and
+HEADCOUNT_SENDER. One command runs at a time, in order, and is not retried.
+Earlier messages are never delivered.
 
 Example:
   headcount subscribe deploy -- runuser -u deploy -- ./deploy";

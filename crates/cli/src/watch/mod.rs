@@ -45,8 +45,8 @@ use template::{Shipped, Template};
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const AFTER_HELP: &str = "\
-Without --status, only members that are up or suspect are selected. Without a command and a
-template, each change is printed as one line of JSON.
+Without --status, only members that are up or suspect are selected. Without a
+command and a template, each change is printed as one line of JSON.
 
 Examples:
   headcount watch --status down --unreachable-as-failed -- ./alert

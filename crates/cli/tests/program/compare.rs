@@ -71,7 +71,13 @@ fn events_are_listed_and_followed() {
     let past: Vec<Value> =
         past.stdout.lines().map(|line| serde_json::from_str(line).expect("a document")).collect();
     assert_eq!(past[0]["text"], "b joined");
-    assert!(past.iter().all(|event| keys(event) == ["at_ms", "event", "member", "text"]));
+    for event in &past {
+        if event["event"] == "failed" {
+            assert_eq!(keys(event), ["at_ms", "event", "member", "reason", "text"]);
+        } else {
+            assert_eq!(keys(event), ["at_ms", "event", "member", "text"]);
+        }
+    }
     let text = headcount(&["events", "--agent", &a.http]).stdout;
     assert!(text.lines().any(|line| line.ends_with("Z  b       joined")), "{text}");
 }

@@ -240,7 +240,7 @@ fn a_subnet_prefers_the_hosts_own_address() {
     check("a_subnet_prefers_the_hosts_own_address", |net| {
         let [host] = net.hosts([("three", OLD)]);
         host.shell(
-            "ip address add 10.99.0.100/32 dev lo; add() { ip address add dev eth0 nodad \"$@\"; }
+            "ip address add 10.99.0.100/32 dev lo; add() { ip address add \"$@\" dev eth0 nodad; }
              add fd01::100/64 preferred_lft 0; add fd01::3/64; add fd01::101/128 preferred_lft 0
              add fd02::3/64; add fd02::100/64
              cd /proc/sys/net/ipv6/conf/eth0; echo 0 >accept_dad; echo 2 >use_tempaddr
@@ -311,9 +311,13 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
             command.args(["agent", "--plain", "--name", &name, "--period", "200ms"]);
             command.args(["--seed", "tasks.test", "--http", "off"]).env("RESOLV_MULTI", "on");
             command.arg("--socket").arg(folder.path().join(&name));
+            if at == 0 {
+                // The other agents hear this one, so they are not isolated, and it cannot accuse them alone.
+                command.args(["--advertise", "10.99.0.1"]);
+            }
             Agent::spawn(&name, command)
         });
-        assert!(agents.iter().all(|agent| agent.gossip.starts_with("172.18.")));
+        assert!(agents[1..].iter().all(|agent| agent.gossip.starts_with("172.18.")));
         let lines = [1, 2, 3].map(|host| format!("10.99.0.{host} tasks.test\n"));
         std::fs::write(&names, lines.concat()).expect("written");
         eventually("all see each other on the shared network", || {

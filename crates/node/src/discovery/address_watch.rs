@@ -76,7 +76,7 @@ impl AddressWatch {
         let address = engine.table().own_attributes().address;
         let is_lost = self.was_on_host && is_missing(address);
         // The old address may linger, and an address that was chosen during an outage may be the wrong one.
-        let is_doubtful = is_lost || engine.is_not_reached() || engine.is_isolated();
+        let is_doubtful = is_lost || engine.misses_pings() || engine.is_isolated();
         // At the fallback, the node moves back as soon as the routes do.
         let is_doubtful = is_doubtful || self.fallback == Some(address.ip());
         let with_port = |ip| SocketAddr::new(ip, address.port());

@@ -85,6 +85,11 @@ impl FailureDetector {
         self.inbound.is_unreached()
     }
 
+    /// Whether this node has asked members for pings in vain.
+    pub(crate) fn misses_pings(&self) -> bool {
+        self.inbound.misses_pings()
+    }
+
     /// The time within which nearly all pings are answered. Zero before the first ack.
     pub(crate) fn round_trip_max(&self) -> Duration {
         self.records.pooled().timeout().unwrap_or_default()

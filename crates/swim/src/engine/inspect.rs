@@ -156,6 +156,13 @@ impl Engine {
         self.detector.is_unreached()
     }
 
+    /// Like [`Engine::is_not_reached`], but also before an accusation, which may never come if most members are
+    /// unreachable.
+    #[doc(hidden)]
+    pub fn misses_pings(&self) -> bool {
+        self.detector.is_unreached() || self.detector.misses_pings()
+    }
+
     /// Whether a live member is known to have answered a ping at its present address.
     #[doc(hidden)]
     pub fn has_answered(&self, id: MemberId) -> bool {

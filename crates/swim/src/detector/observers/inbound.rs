@@ -44,6 +44,11 @@ impl Inbound {
         self.unreached
     }
 
+    /// Whether this node has asked members for pings in vain.
+    pub(crate) fn misses_pings(&self) -> bool {
+        self.asked > ASKED_TIMES
+    }
+
     /// Another member pinged this process at the address that the cluster knows.
     pub(crate) fn reached(&mut self, now: Time) {
         (self.reached, self.asked, self.unreached) = (Some(now), 0, false);
@@ -76,7 +81,7 @@ impl FailureDetector {
     /// This node is accused. Returns true if the accusation is right because nobody reaches it.
     pub(super) fn accepts_accusation(&mut self, update: &Update) -> bool {
         if !self.inbound.unreached {
-            if self.inbound.asked <= ASKED_TIMES {
+            if !self.inbound.misses_pings() {
                 return false;
             }
             self.inbound.unreached = true;

@@ -172,10 +172,10 @@ impl Engine {
     #[doc(hidden)]
     pub fn ping_seed(&mut self, now: Time, seed: SocketAddr) {
         self.wake(now);
-        crate::reconnect::ping_address(&mut self.shared.at(now), None, seed);
+        self.reconnect.ping_seed(&mut self.shared.at(now), seed);
     }
 
-    /// The seed addresses from which a live member has answered, each with the address that the member advertises.
+    /// The seed addresses at which a live member has answered, each with the address that the member advertises.
     #[doc(hidden)]
     pub fn seeds_of_peers(&self) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
         let answered = self.reconnect.answered();

@@ -68,7 +68,8 @@ impl Engine {
     ) {
         let DatagramMessage { heartbeat, body, updates, proofs, facts_hash, .. } = datagram;
         let (sender, from) = (heartbeat.sender.id, source.address());
-        self.reconnect.heard(from, heartbeat.sender, self.shared.own);
+        let reached_at = self.reconnect.acked_seed(&body).unwrap_or(from);
+        self.reconnect.heard(reached_at, heartbeat.sender, self.shared.own);
         if heartbeat.sender == self.shared.own {
             return;
         }

@@ -45,6 +45,8 @@ struct Seed {
     /// The address is not configured, but that of a peer in an earlier run.
     is_remembered: bool,
     has_refused: bool,
+    /// The nonce of the last [`Reconnect::ping_seed`].
+    nonce: Option<u32>,
 }
 
 /// The seeds, and how long this node has tried them in vain.
@@ -67,9 +69,9 @@ impl Reconnect {
     pub(crate) fn set_seeds(&mut self, seeds: Vec<SocketAddr>, own: SocketAddr) {
         let seed = |address| {
             let known = self.seeds.iter().find(|seed| seed.address == address);
-            let (member, has_refused) =
-                known.map_or((None, false), |it| (it.member, it.has_refused));
-            Seed { address, member, is_remembered: false, has_refused }
+            let (member, has_refused, nonce) =
+                known.map_or((None, false, None), |it| (it.member, it.has_refused, it.nonce));
+            Seed { address, member, is_remembered: false, has_refused, nonce }
         };
         self.seeds = seeds.into_iter().filter(|address| *address != own).map(seed).collect();
     }
@@ -107,6 +109,19 @@ impl Reconnect {
         }
     }
 
+    /// Pings a seed to learn which member is there.
+    pub(crate) fn ping_seed(&mut self, cx: &mut Context<'_>, address: SocketAddr) {
+        if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
+            seed.nonce = Some(ping_address(cx, None, address));
+        }
+    }
+
+    /// The seed whose ping this message answers. A host with several addresses may answer from any of them.
+    pub(crate) fn acked_seed(&self, body: &Body) -> Option<SocketAddr> {
+        let Body::Ack { nonce, .. } = body else { return None };
+        self.seeds.iter().find(|seed| seed.nonce == Some(*nonce)).map(|seed| seed.address)
+    }
+
     /// Remembers which member is at the address of a seed.
     pub(crate) fn seed_answered(&mut self, address: SocketAddr, member: MemberId) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
@@ -135,7 +150,9 @@ impl Reconnect {
         let (next_lost, next_seed) = self.cursors.get_or_insert_with(|| cx.rng.random());
         let groups = Groups::of(cx);
         let lost = self.lost.pings(cx, &groups, next_lost);
-        lost.iter().for_each(|(id, address)| ping_address(cx, Some(*id), *address));
+        for (id, address) in &lost {
+            ping_address(cx, Some(*id), *address);
+        }
 
         let (lonely, mut missing, mut faded) =
             (has_only_own_sessions(cx.table), Vec::new(), Vec::new());
@@ -258,11 +275,13 @@ fn is_missing(cx: &Context<'_>, seed: &Seed) -> bool {
     !seed.member.is_some_and(|id| id == cx.table.own_id() || cx.peers.contains(id))
 }
 
-/// Pings the process at an address, with this node's own record.
-pub(crate) fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAddr) {
-    let ping = Body::Ping { nonce: cx.rng.random(), target: None };
+/// Pings the process at an address, with this node's own record. Returns the ping's nonce.
+fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAddr) -> u32 {
+    let nonce: u32 = cx.rng.random();
+    let ping = Body::Ping { nonce, target: None };
     let own = own_record(cx.table).map(|record| record.id());
     cx.send(Outgoing::new(address, peer, ping).with_news(own.into_iter().collect()));
+    nonce
 }
 
 #[cfg(test)]

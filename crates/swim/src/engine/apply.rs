@@ -23,21 +23,28 @@ use crate::lifecycle::{LifeCycle, MemberChange};
 use crate::member::Member;
 use crate::spread::dissemination::Priority;
 
+/// What the sender of an update needs in return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SenderNeeds {
+    Nothing,
+    /// The update is outdated, so the sender must get this node's record of the same member.
+    Correction,
+}
+
 impl Engine {
-    /// Applies a received update. Returns the member about which the sender holds an older claim, if it
-    /// does: the sender must get the newer one, on whatever path it spoke.
-    pub(super) fn apply_update(&mut self, now: Time, update: &Update) -> Option<MemberId> {
+    /// Applies a received update.
+    pub(super) fn apply_update(&mut self, now: Time, update: &Update) -> SenderNeeds {
         let trust = self.detect(now, |detector, cx| detector.trust(cx, update));
         self.apply_with(now, update, trust)
     }
 
-    /// The same, if the sender is known. What it says of its own end is accepted at once.
+    /// Applies an update from a known sender. A member's report of its own leave or failure needs no verification.
     pub(super) fn apply_update_from(
         &mut self,
         now: Time,
         sender: Target,
         update: &Update,
-    ) -> Option<MemberId> {
+    ) -> SenderNeeds {
         let claim = update.claim;
         if !claim.is_live() && Target::of(claim.id, claim.life()) == sender {
             return self.apply_with(now, update, Trust::Accept);
@@ -119,12 +126,7 @@ impl Engine {
     }
 
     /// Applies an update, unless a ban or the standing of this node forbids it.
-    pub(super) fn apply_with(
-        &mut self,
-        now: Time,
-        update: &Update,
-        trust: Trust,
-    ) -> Option<MemberId> {
+    pub(super) fn apply_with(&mut self, now: Time, update: &Update, trust: Trust) -> SenderNeeds {
         let id = update.claim.id;
         let (is_banned, own) = (self.facts.settings.is_banned(id), self.shared.table.own_id());
         if update.claim.status() == Status::Evicted && !is_banned {
@@ -133,25 +135,25 @@ impl Engine {
             if id == own && update.claim.life() == self.shared.table.own_life() {
                 self.facts.settings.expect_own_ban(now);
             }
-            return None;
+            return SenderNeeds::Nothing;
         }
         if is_banned && update.claim.is_live() && id != own {
             // Whatever life the member begins ends here at once.
             let claim = update.claim.with_status(Status::Evicted);
             self.apply_with(now, &Update::claim(claim), Trust::Accept);
-            return Some(id);
+            return SenderNeeds::Correction;
         }
         if id == own && self.detect(now, |detector, cx| detector.withholds_refutation(cx, update)) {
-            return None;
+            return SenderNeeds::Nothing;
         }
         if id == own && self.stands_aside(now, update) {
-            return None;
+            return SenderNeeds::Nothing;
         }
         self.merge(now, update, trust)
     }
 
     /// Merges a claim that has passed all checks, and does what follows from the outcome.
-    fn merge(&mut self, now: Time, update: &Update, trust: Trust) -> Option<MemberId> {
+    fn merge(&mut self, now: Time, update: &Update, trust: Trust) -> SenderNeeds {
         let (id, own_life) = (update.claim.id, self.shared.table.own_life());
         let predecessor = self.live_predecessor(&update.claim);
         let before = self
@@ -169,7 +171,6 @@ impl Engine {
             self.shared.session_count.note(id, record.attributes);
             self.view.replacements.record_changed(&self.shared.config, record);
         }
-        let mut behind = None;
         match merged.outcome {
             Outcome::Changed(change) => {
                 self.apply_change(now, change);
@@ -181,7 +182,6 @@ impl Engine {
                 self.record_member_fact(now, id, change.kind == ChangeKind::Failed);
             }
             Outcome::Known => self.known_claim(now, update),
-            Outcome::Answer => behind = Some(id),
             Outcome::Check => self.detect(now, |detector, cx| detector.verify(cx, update)),
             Outcome::Own(change) => {
                 let accused = matches!(update.claim.status(), Status::Suspect | Status::Failed);
@@ -193,16 +193,15 @@ impl Engine {
             }
             Outcome::Refused(_) => self.shared.stats.claims_refused += 1,
             Outcome::Buried => self.leases.unknown_member_died(&mut self.shared.at(now), update),
-            Outcome::Outdated | Outcome::NeedsAttributes => {}
-        }
-        if merged.attributes_outdated {
-            behind = Some(id);
+            Outcome::Answer | Outcome::Outdated | Outcome::NeedsAttributes => {}
         }
         let changed = matches!(merged.outcome, Outcome::Changed(_) | Outcome::Own(_));
         if merged.attributes_changed && !changed {
             self.attributes_changed(now, id);
         }
-        behind
+        let is_sender_behind =
+            matches!(merged.outcome, Outcome::Answer) || merged.attributes_outdated;
+        if is_sender_behind { SenderNeeds::Correction } else { SenderNeeds::Nothing }
     }
 
     /// Compares the record of a member with the address and the time that it had before a merge.

@@ -10,12 +10,13 @@
 use std::net::SocketAddr;
 
 use headcount_health::PeerHeartbeat;
-use headcount_state::{MemberId, Standing, Status, Time};
-use headcount_wire::{Body, DatagramMessage, DecodeError, Heartbeat, Process, Target};
+use headcount_state::{MemberId, Standing, Status, Time, Update};
+use headcount_wire::{Body, DatagramMessage, DecodeError, Heartbeat, Process, Target, Will};
 
 use crate::detector::observers::investigation::Opinion;
 use crate::detector::observers::query::Query;
 use crate::engine::Engine;
+use crate::engine::apply::SenderNeeds;
 use crate::shared::context::own_record;
 use crate::shared::outbox::{Outgoing, Tunnel};
 use crate::shared::pings::{Ack, Purpose, RelayFor, Via};
@@ -83,19 +84,14 @@ impl Engine {
         }
 
         let answers = !self.shared.config.as_memberlist();
-        let introduces = matches!(body, Body::Ping { target: None, .. });
         // The members about which the sender has older claims than this node.
-        let outdated = updates.iter().filter_map(|update| {
-            if introduces && self.shared.at(now).owner_of_name(update).is_some() {
-                return Some(update.claim.id);
+        let mut outdated = Vec::new();
+        for update in &updates {
+            let needs = self.receive_update(now, heartbeat.sender, &body, update, &proofs);
+            if answers && needs == SenderNeeds::Correction {
+                outdated.push(update.claim.id);
             }
-            let proof = proofs.iter().find(|will| will.member() == update.claim.id);
-            if proof.is_some_and(|will| self.apply_proof(now, update, *will)) {
-                return None;
-            }
-            self.apply_update_from(now, heartbeat.sender, update)
-        });
-        let mut outdated: Vec<MemberId> = outdated.filter(|_| answers).collect();
+        }
         outdated.extend(self.missing_at_sender(now, source, &heartbeat, &body));
         outdated.sort_unstable();
         outdated.dedup();
@@ -125,6 +121,29 @@ impl Engine {
         } else {
             self.shared.stats.corrections_withheld += 1;
         }
+    }
+
+    /// Applies one update of a datagram. `proofs` are the datagram's crash proofs.
+    fn receive_update(
+        &mut self,
+        now: Time,
+        sender: Target,
+        body: &Body,
+        update: &Update,
+        proofs: &[Will],
+    ) -> SenderNeeds {
+        // A process that introduces itself under a name that is in use learns who owns the name.
+        let is_introduction = matches!(body, Body::Ping { target: None, .. });
+        if is_introduction && self.shared.at(now).owner_of_name(update).is_some() {
+            return SenderNeeds::Correction;
+        }
+        if let Some(proof) = proofs.iter().find(|proof| proof.member() == update.claim.id) {
+            let is_applied = self.apply_proof(now, update, *proof);
+            if is_applied {
+                return SenderNeeds::Nothing;
+            }
+        }
+        self.apply_update_from(now, sender, update)
     }
 
     /// The members about which the sender lacks the latest claims, if the answer to its source address may have them.

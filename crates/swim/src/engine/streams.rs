@@ -6,6 +6,7 @@ use headcount_state::{Time, Update};
 use headcount_wire::{FactsMessage, Frame, FrameMessage, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::engine::Engine;
+use crate::engine::apply::SenderNeeds;
 use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::facts::members::Scope;
@@ -295,8 +296,8 @@ impl Engine {
             matches!(self.shared.streams.get(id), Some((Role::Join { skip_gossip: true, .. }, _)));
         self.spread.set_muted(skip_gossip);
         for update in updates {
-            if let Some(member) = self.apply_update(now, update) {
-                self.stream_handlers.outdated(id, member);
+            if self.apply_update(now, update) == SenderNeeds::Correction {
+                self.stream_handlers.outdated(id, update.claim.id);
             }
         }
         self.spread.set_muted(false);

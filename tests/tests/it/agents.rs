@@ -34,6 +34,8 @@ fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
         eventually("b is failed", || statuses(agent) == without);
     }
 
+    // Occupies the old port, unless another test has taken it already.
+    let _occupied = std::net::UdpSocket::bind(&old);
     let b = Agent::start("b", &[&c.gossip]);
     assert_ne!(b.gossip, old);
     for agent in [&a, &b, &c] {

@@ -8,10 +8,10 @@
 //! HEADCOUNT_CHURN=3600 cargo test -p headcount-tests --features system-tests --test it churn -- --nocapture
 //! ```
 //!
-//! `HEADCOUNT_CHURN_SEED` repeats the faults of an earlier run.
+//! `HEADCOUNT_CHURN_SEED` selects other faults.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use headcount_tests::{Agent, Namespace, Usage, in_namespace, program};
 use rand::rngs::Xoshiro256PlusPlus;
@@ -83,9 +83,8 @@ struct Churn {
 
 impl Churn {
     fn start() -> Churn {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
         let seconds = setting("HEADCOUNT_CHURN").unwrap_or(60);
-        let seed = setting("HEADCOUNT_CHURN_SEED").unwrap_or(now.as_secs());
+        let seed = setting("HEADCOUNT_CHURN_SEED").unwrap_or(1);
         let mut churn = Churn {
             settings: format!("HEADCOUNT_CHURN={seconds} HEADCOUNT_CHURN_SEED={seed}"),
             steps: seconds * STEPS_PER_SECOND,

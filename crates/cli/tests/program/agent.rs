@@ -123,6 +123,8 @@ fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
     c.kill();
     let failed = pairs([("a", "alive"), ("b", "alive"), ("c", "failed")]);
     eventually("c is failed", || [&a, &b].into_iter().all(|agent| statuses(agent) == failed));
+    // Occupies the old port, unless another test has taken it already.
+    let _occupied = std::net::UdpSocket::bind(&old);
     let c = Agent::start("c", &["--seed", &a.gossip]);
     assert_ne!(c.gossip, old);
     let alive = pairs([("a", "alive"), ("b", "alive"), ("c", "alive")]);

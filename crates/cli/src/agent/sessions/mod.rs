@@ -439,3 +439,23 @@ fn not_found(id: &str) -> Refusal {
         "PUT creates it",
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_expires_one_ttl_after_its_last_renewal() {
+        let builder = Node::builder("test").bind("127.0.0.1:0");
+        let agent = builder.clone().name("agent").start().await.unwrap();
+        let (sessions, ttl) = (Sessions::start(agent, builder, false, 1), Duration::from_secs(3));
+        for round in 0..4 {
+            let renewed = sessions.renew("job", Settings { ttl: Some(ttl), ..Settings::default() });
+            assert!(renewed.await.is_ok_and(|(is_new, _)| is_new == (round == 0)), "{round}");
+            tokio::time::sleep(ttl * 9 / 10).await;
+        }
+        assert_eq!(sessions.counts().expired.get(), 0);
+        tokio::time::sleep(ttl / 5).await;
+        assert_eq!(sessions.counts().expired.get(), 1);
+    }
+}

@@ -30,9 +30,8 @@ pub(crate) async fn a_restarted_node_replaces_its_failed_member_at_a_new_address
         assert_eq!(node.members().live_len(), 2);
     }
 
-    // Occupies the old port, so that the successor gets another one.
-    let _squatter =
-        loopback_builder("squatter").bind(before.address()).start().await.expect("free");
+    // Occupies the old port, unless another test has taken it already.
+    let _squatter = loopback_builder("squatter").bind(before.address()).start().await;
     let successor = start("c", &[watcher]).await;
     assert_ne!(successor.address(), before.address());
     for node in &nodes[..2] {

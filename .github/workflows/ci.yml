@@ -21,6 +21,10 @@ jobs:
         with:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
+      # Debian 12's Node.js is too old for the browser tests.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       - run: .ci/run

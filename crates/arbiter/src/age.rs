@@ -1,30 +1,30 @@
-//! How old the voters' log is.
+//! The age of the Raft log.
 //!
-//! The log of all voters holds promises. If it is deleted, an earlier leader may still have its seat until its lease
-//! is over. So a new log grants the first seat of a group only when a lease has passed.
+//! If all voters lose their logs, a leader may still hold a lease that the old log granted. So a new log grants a
+//! group's first lease only after one lease duration has passed.
 
 use std::time::Duration;
 
 use headcount_state::Time;
 
-/// The age of the log, among the values of the file.
-pub(crate) const AGE: &str = "age";
+/// The key under which the age is stored.
+pub(crate) const AGE_KEY: &str = "age";
 
-/// The age of the log by the clocks of this voter's processes. It may be older, never younger.
+/// A lower bound on the age of the log: the time that this voter has run with it, across restarts.
 #[derive(Debug)]
 pub(crate) struct Age {
-    /// When this process first had a log, and how old that was.
+    /// When this process first had a log, and the age of the log at that time.
     counted: Option<(Time, Duration)>,
     saved: Duration,
 }
 
 impl Age {
-    /// `saved` is the age that the last process saved. Logs without one are old enough.
+    /// `saved` is the age that the last process saved. The first release saved none, and its logs count as old.
     pub(crate) fn new(saved: Option<Duration>) -> Age {
         Age { counted: None, saved: saved.unwrap_or(Duration::MAX) }
     }
 
-    /// Whether no process has counted yet.
+    /// Whether the log has no age yet, in this process or on disk.
     pub(crate) fn is_new(&self) -> bool {
         self.counted.is_none() && self.saved.is_zero()
     }
@@ -34,7 +34,7 @@ impl Age {
     }
 
     /// Call this while there is a log. Returns the age if it must be saved: whenever it has doubled.
-    pub(crate) fn count(&mut self, now: Time) -> Option<Duration> {
+    pub(crate) fn advance(&mut self, now: Time) -> Option<Duration> {
         self.counted.get_or_insert((now, self.saved));
         let age = self.at(now);
         let is_due = age >= self.saved.saturating_mul(2).max(Duration::from_secs(1));
@@ -56,17 +56,17 @@ mod tests {
     fn a_log_grows_older_over_restarts() {
         let (mut first, mut saved) = (Age::new(Some(Duration::ZERO)), Duration::ZERO);
         assert_eq!(first.at(Time::from_millis(9_000)), Duration::ZERO, "there is no log yet");
-        let saves = (9..=109).filter_map(|s| first.count(Time::from_millis(s * 1_000)));
+        let saves = (9..=109).filter_map(|s| first.advance(Time::from_millis(s * 1_000)));
         assert_eq!(saves.inspect(|age| saved = *age).count(), 7);
         let mut second = Age::new(Some(saved));
-        assert_eq!(second.count(Time::ZERO), None);
+        assert_eq!(second.advance(Time::ZERO), None);
         assert_eq!(second.at(Time::from_millis(1_000)), SECOND * 65);
     }
 
     #[test]
     fn a_log_of_the_first_release_is_old() {
         let mut age = Age::new(None);
-        assert_eq!(age.count(Time::ZERO), None);
+        assert_eq!(age.advance(Time::ZERO), None);
         assert_eq!(age.at(Time::ZERO), Duration::MAX);
     }
 }

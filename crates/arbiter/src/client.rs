@@ -1,4 +1,4 @@
-//! Asks the voters for seats.
+//! Sends requests to the voters.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,15 +10,15 @@ use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 
 use crate::message::{Ask, Reply, Request};
-use crate::network::{CallError, Network, Peers, list};
+use crate::network::{CallError, Network, Peers, format_silent};
 use crate::voters::Voters;
 
-/// The arbiter for members that are no voters.
+/// The arbiter for members that are not voters.
 #[derive(Debug)]
 pub struct Client<N> {
     voters: Voters,
     peers: Peers<N>,
-    /// The position of the voter that answered last. It is asked first.
+    /// The index of the voter that answered last. It is asked first.
     preferred: AtomicUsize,
 }
 
@@ -62,7 +62,8 @@ impl<N: Network> Keeper for Client<N> {
     }
 }
 
-/// Asks the first voter, and with each heartbeat another one, until one has an answer. Also returns its position.
+/// Sends a hedged request: to the voter at index `first`, then to one more voter per heartbeat, until a voter has an
+/// answer or `limit` has passed. Returns that voter's index and reply.
 pub(crate) async fn ask_voters<'a, F, C>(
     voters: &'a Voters,
     first: usize,
@@ -94,7 +95,7 @@ where
                 match reply {
                     Ok(Reply::NoMajority(found)) => {
                         silent.remove(&voters.names[voter]);
-                        // Some voters know more than others.
+                        // Keep the reply that names the most unreachable voters.
                         no_majority = no_majority.into_iter().chain([found]).max_by_key(BTreeMap::len);
                     }
                     Ok(reply) => return Ok((voter, reply)),
@@ -111,7 +112,7 @@ where
         Some(found) if found.is_empty() => {
             ArbiterError::NoMajority("they have not agreed on a leader yet".to_owned())
         }
-        Some(found) => ArbiterError::NoMajority(list(&found)),
-        None => ArbiterError::Unreachable(list(&silent)),
+        Some(found) => ArbiterError::NoMajority(format_silent(&found)),
+        None => ArbiterError::Unreachable(format_silent(&silent)),
     })
 }

@@ -1,8 +1,8 @@
-//! When an earlier leader of the voters can have renewed a lease for the last time.
+//! An upper bound on when an earlier Raft leader last renewed a lease.
 //!
-//! A leader renews a lease only after a majority has answered it. The next leader is elected by a majority too, so one
-//! voter belongs to both. Each voter therefore says with its vote how long it has not heard a leader. The next leader
-//! counts all leases from the latest of these moments.
+//! A Raft leader renews a lease only after a majority has confirmed its leadership. Its successor is elected by a
+//! majority too, so at least one voter belongs to both. Each vote therefore says how long ago the voter last heard from
+//! a Raft leader. The successor counts all leases from the latest of these times.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::state::LeaderId;
 
-/// What a voter knows of earlier leaders.
+/// Tracks a voter's last contact with a Raft leader.
 #[derive(Debug)]
 pub(crate) struct Contact {
     started: Instant,
@@ -21,9 +21,10 @@ pub(crate) struct Contact {
 
 #[derive(Debug, Default)]
 struct Last {
-    /// This voter heard a leader, or led itself. At first that is its start, because it may have heard one just before.
+    /// When this voter last heard from a Raft leader, or acted as one. Initially the start of the voter, because there
+    /// may have been contact just before a restart.
     heard: Time,
-    /// The last election that this voter won or may win, and when any of its voters last heard an earlier leader.
+    /// The last term in which this voter received a vote, and the latest `heard` among those who voted for it.
     election: Option<(LeaderId, Time)>,
 }
 
@@ -32,13 +33,13 @@ impl Contact {
         Contact { started: Instant::now(), last: Mutex::default() }
     }
 
-    /// This clock stands still while the host is suspended. So a lease may end later, never earlier.
+    /// This clock stops while the host is suspended, which can only make a lease expire later.
     pub(crate) fn now(&self) -> Time {
         Time::ZERO + self.started.elapsed()
     }
 
-    /// Call this before a message of the leader is handled, and before this voter makes sure that it leads.
-    pub(crate) fn hear(&self) {
+    /// Call this before handling `AppendEntries`, and before this voter confirms its own Raft leadership.
+    pub(crate) fn record_contact(&self) {
         let now = self.now();
         self.last().heard = now;
     }
@@ -47,19 +48,19 @@ impl Contact {
         self.last().heard
     }
 
-    /// How long this voter has not heard a leader. Call this after it has voted.
+    /// The time since this voter last heard from a Raft leader. Call this after it has voted.
     pub(crate) fn silence(&self) -> Duration {
         self.now().since(self.heard())
     }
 
-    /// Another voter has voted for this one. One of the two last heard an earlier leader at `heard`.
-    pub(crate) fn elected(&self, leader: LeaderId, heard: Time) {
+    /// Records a vote for this voter. `heard` is when this voter or the vote's sender last heard from a Raft leader.
+    pub(crate) fn record_vote(&self, leader: LeaderId, heard: Time) {
         let mut last = self.last();
         let earlier = last.election.filter(|(term, _)| *term == leader);
         last.election = Some((leader, earlier.map_or(heard, |(_, at)| at.max(heard))));
     }
 
-    /// No earlier leader has renewed a lease after this time. If it is too late, leases only end later.
+    /// No earlier Raft leader has renewed a lease after this time. An overestimate is safe: leases only expire later.
     pub(crate) fn last_renewal(&self, leader: LeaderId) -> Time {
         let election = self.last().election.filter(|(term, _)| *term == leader);
         // A single voter elects itself without a vote.

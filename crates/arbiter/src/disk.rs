@@ -1,4 +1,4 @@
-//! The file of a voter.
+//! A voter's database file.
 
 use std::io;
 use std::ops::Bound;
@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::pace::Times;
+use crate::pace::Latencies;
 
 /// The entries of the log, by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -22,16 +22,17 @@ const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
 pub(crate) struct Disk {
     database: Arc<Database>,
     /// How long the last writes took.
-    pub(crate) writes: Times,
+    pub(crate) writes: Latencies,
 }
 
-/// A change of the file. It takes place as a whole or not at all.
+/// A write transaction.
 pub(crate) struct Change<'a>(&'a WriteTransaction);
 
 impl Disk {
     /// Opens the file, or creates it. Blocks.
     pub(crate) fn open(file: &Path) -> Result<Disk, Error> {
-        let disk = Disk { database: Arc::new(Database::create(file)?), writes: Times::default() };
+        let disk =
+            Disk { database: Arc::new(Database::create(file)?), writes: Latencies::default() };
         disk.commit(|change| {
             change.0.open_table(LOG)?;
             change.0.open_table(VALUES)?;
@@ -40,7 +41,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Writes. Blocks.
+    /// Runs `write` in a transaction, and commits it. Blocks.
     pub(crate) fn commit(
         &self,
         write: impl FnOnce(&Change<'_>) -> Result<(), Error>,

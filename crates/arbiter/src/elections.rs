@@ -137,7 +137,7 @@ impl Elections {
 
 /// Owns the voter and publishes its state, until the node stops. It does not keep the node running.
 fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
-    let of_lists = node.problem_reporter();
+    let list_reporter = node.problem_reporter();
     let (reporter, mut events, node) = (node.problem_reporter(), node.events(), node.downgrade());
     async move {
         let mut stopped = pin!(async { while events.next().await.is_some() {} });
@@ -147,7 +147,7 @@ fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
             // The voter logs its problem itself.
             let problem = voter.problem().map(|it| it.to_problem());
             reporter.set_without_log(problem);
-            of_lists.set(compare_lists(&node, &voter.0.voters));
+            list_reporter.set(compare_lists(&node, &voter.0.voters));
             publish(&node, voter.groups());
         }
     }

@@ -26,14 +26,14 @@ pub(crate) struct Inner<N: Network> {
     pub(crate) contact: Arc<Contact>,
     pub(crate) pace: Arc<Pace>,
     pub(crate) age: Mutex<Age>,
-    /// Of the last term in which this voter led the others.
+    /// The last term in which this voter decided requests as the Raft leader, and the clerk of that term.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
     /// The node that knows the bans. A voter on another [`Network`] has none.
     pub(crate) node: OnceLock<WeakNode>,
-    /// This voter will stop. It takes no more claims, so that the next leader has all of the log.
-    /// A request holds the read lock while it is decided.
-    pub(crate) stops: tokio::sync::RwLock<bool>,
+    /// Set before a leadership transfer. The voter then decides no more requests, so that its successor has the whole
+    /// log. A request holds the read lock while it is decided.
+    pub(crate) is_stopping: tokio::sync::RwLock<bool>,
 }
 
 impl<N: Network> Inner<N> {
@@ -41,7 +41,7 @@ impl<N: Network> Inner<N> {
         self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// How old the log is at least. A single voter is for trials, and its log counts as old.
+    /// A lower bound on the age of the log. A single voter is only for trying things out, so its log counts as old.
     pub(crate) fn age(&self) -> Duration {
         if self.voters.names.len() == 1 {
             return Duration::MAX;
@@ -67,7 +67,7 @@ impl<N: Network> Inner<N> {
         node.is_some_and(|node| node.bans().iter().any(|ban| ban.name.as_str() == member))
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_raft_leader(&self) -> bool {
         self.leader().is_some_and(|(id, _)| id == self.id)
     }
 }

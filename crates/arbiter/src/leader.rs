@@ -1,4 +1,4 @@
-//! What the voter that leads the others does with claims, reports and orders.
+//! How the Raft leader handles claims, reports and orders.
 
 use std::sync::PoisonError;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,10 +16,10 @@ use crate::network::{CallError, Network};
 use crate::running::Running;
 use crate::state::{Command, LeaderId, Types};
 
-/// Why there is no answer.
+/// Why this voter cannot decide a request.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Another voter leads the others, or no majority answers.
+    /// This voter is not the Raft leader, or no majority answers.
     NotLeading,
     /// openraft has stopped.
     Stopped(Box<Fatal<u64>>),
@@ -40,16 +40,16 @@ impl From<Fatal<u64>> for Failure {
     }
 }
 
-/// A step of the clerk, and what it rests on.
+/// A decision of the clerk, with the term and the token for which it is valid.
 struct Decided<T> {
     step: Step<T>,
     term: LeaderId,
-    /// The token of the seat.
+    /// The group's token at the time of the decision.
     replaces: Option<Token>,
 }
 
 impl<N: Network> Inner<N> {
-    pub(crate) async fn lead(&self, ask: Ask) -> Result<Reply, Failure> {
+    pub(crate) async fn serve_as_leader(&self, ask: Ask) -> Result<Reply, Failure> {
         match ask {
             Ask::Claim(claim) => self.claim(&claim).await,
             Ask::Report { group, report } => {
@@ -79,14 +79,14 @@ impl<N: Network> Inner<N> {
             let Step::Grant(ledger) = step else { return Ok(reply(step, Reply::Claim)) };
             let last = machine.state().given_back.get(&claim.group).cloned();
             if last.as_ref() == Some(&claim.candidate) {
-                // This may also be an old request that arrives late, and would keep the seat from others.
+                // This may be a delayed request. A grant would block the other candidates for a whole lease.
                 let reason = "it has released this lease, and needs a new term to ask again";
                 return Ok(Reply::Refused(reason.to_owned()));
             }
             if last.is_none() && replaces.is_none() {
                 let free_in = claim.lease.saturating_sub(self.age());
                 if !free_in.is_zero() {
-                    // An earlier log may have granted the seat. Nobody knows to whom.
+                    // A lost log may have granted a lease that is still valid. Its holder is unknown.
                     let holder = Candidate { name: String::new(), term: 0 };
                     let token = Token(0);
                     return Ok(Reply::Claim(Answer::Taken { holder, token, free_in }));
@@ -102,11 +102,12 @@ impl<N: Network> Inner<N> {
                 ledger: ledger.is_kept().then_some(ledger),
             };
             raft.client_write(grant).await?;
-            // Now the log says who has the seat. If somebody else was faster, it is not this candidate.
+            // Decide again: a concurrent claim may have won.
         }
     }
 
-    /// Asks the clerk, and writes what that says to the log, until it says something else.
+    /// Asks the clerk after a linearizable read. Commits each [`Step::Write`] and asks again, until the clerk returns
+    /// another kind of step.
     async fn decide<T>(
         &self,
         group: &str,
@@ -115,12 +116,12 @@ impl<N: Network> Inner<N> {
         let running = self.running();
         let Running { raft, machine, .. } = &running;
         loop {
-            self.contact.hear();
-            // A majority confirms that this voter leads, and the term shows that it led all the time.
-            let term = self.leads_in(raft).await?;
+            self.contact.record_contact();
+            // A majority confirms the Raft leadership. An unchanged term shows that it was not interrupted.
+            let term = self.leader_term(raft).await?;
             running.catch_up(term).await?;
             raft.ensure_linearizable().await?;
-            if self.leads_in(raft).await? != term {
+            if self.leader_term(raft).await? != term {
                 continue;
             }
             let (step, replaces) = {
@@ -141,7 +142,7 @@ impl<N: Network> Inner<N> {
             };
             let Step::Write(account) = step else { return Ok(Decided { step, term, replaces }) };
             let is_first = machine.state().ledgers.is_empty();
-            if is_first && let Some(reason) = self.refuse_ledgers().await {
+            if is_first && let Some(reason) = self.ledger_refusal().await {
                 return Ok(Decided { step: Step::Refuse(reason), term, replaces });
             }
             let group = group.to_owned();
@@ -149,13 +150,13 @@ impl<N: Network> Inner<N> {
         }
     }
 
-    /// Why the log must have no ledgers, unless all voters say that they can read them.
-    pub(crate) async fn refuse_ledgers(&self) -> Option<String> {
+    /// Returns a reason to refuse ledger entries, unless all other voters confirm that they can read them.
+    pub(crate) async fn ledger_refusal(&self) -> Option<String> {
         let hello = Request::Hello { voters: self.voters.names.clone() };
         let limit = self.running().heartbeat * 2;
         let others = self.voters.names.iter().filter(|name| **name != self.name);
         let answers =
-            others.map(async |name| match self.peers.try_call(name, &hello, limit).await {
+            others.map(async |name| match self.peers.call_untracked(name, &hello, limit).await {
                 Ok(Reply::Hello { keeps_ledgers: true, .. }) => None,
                 Ok(_) => Some(format!("{name}: {}", CallError::Older)),
                 Err(error) => Some(format!("{name}: {}", error.to_string().replace("; ", ", "))),
@@ -169,8 +170,8 @@ impl<N: Network> Inner<N> {
         })
     }
 
-    /// The term in which this voter leads the others.
-    async fn leads_in(&self, raft: &Raft<Types>) -> Result<LeaderId, Failure> {
+    /// The current term, if this voter is the Raft leader.
+    async fn leader_term(&self, raft: &Raft<Types>) -> Result<LeaderId, Failure> {
         let vote = raft.with_raft_state(|state| *state.vote_ref()).await?;
         let leader = *vote.leader_id();
         let leads = vote.is_committed() && leader.node_id == self.id;

@@ -1,4 +1,4 @@
-//! The built-in arbiter: a few voters that grant each group's seat to one leader at a time.
+//! The built-in lease service (*arbiter*): a few voters that grant each group's leadership to one member at a time.
 //!
 //! This crate is meant for users who need leader election without an external consensus service.
 //!

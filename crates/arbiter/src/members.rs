@@ -1,4 +1,4 @@
-//! Begins the log when all voters are there for the first time, and admits voters that lost theirs.
+//! A voter's background work: bootstrap, pre-vote, leadership transfer, and readmission of voters that lost their log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,51 +10,51 @@ use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
 use openraft::error::Fatal;
 
-use crate::age::AGE;
+use crate::age::AGE_KEY;
 use crate::inner::Inner;
 use crate::leader::Failure;
 use crate::message::{Reply, Request, VoterRequest};
-use crate::network::{Dialer, Network, list};
-use crate::pace::INTERVAL;
+use crate::network::{Dialer, Network, format_silent};
+use crate::pace::MEASURE_INTERVAL;
 use crate::problem::VoterProblem;
 use crate::running::Running;
 
-/// A voter says that it misses a leader or another voter after this many looks, two heartbeats each, or later if calls take long.
-const PATIENCE: u32 = 10;
+/// A missing Raft leader or voter is reported after this many checks in a row, which are at least two heartbeats apart.
+const PROBLEM_CHECKS: u32 = 10;
 
-/// A lease of this many heartbeats outlasts the election of another voter to lead the others.
+/// A lease of this many heartbeats outlasts a Raft election.
 const LEASE_HEARTBEATS: u32 = 20;
 
-/// Runs until the voter is dropped.
-pub(crate) async fn tend<N: Network>(voter: Weak<Inner<N>>) {
+/// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or openraft fails.
+pub(crate) async fn maintain<N: Network>(voter: Weak<Inner<N>>) {
     let (mut known, mut leaderless, mut incomplete) = (None, 0, 0);
     while let Some(voter) = voter.upgrade() {
-        if let Err(error) = voter.follow_the_network().await {
+        if let Err(error) = voter.adapt_heartbeat().await {
             return voter.problem.set(Some(VoterProblem::Stopped(error.to_string())));
         }
         let limit = voter.running().heartbeat * 10;
         let hears_leader = voter.hears_leader().await.unwrap_or_default();
-        // What takes longer is begun again.
-        let tended = tokio::time::timeout(limit, voter.tend(hears_leader)).await;
-        if let Ok(Err(Failure::Stopped(fatal))) = tended {
+        // After a timeout, the next iteration tries again.
+        let maintained = tokio::time::timeout(limit, voter.maintain_once(hears_leader)).await;
+        if let Ok(Err(Failure::Stopped(fatal))) = maintained {
             return voter.problem.set(Some(VoterProblem::Stopped(fatal.to_string())));
         }
         let leader = voter.leader().filter(|_| hears_leader);
-        leaderless = if leader.is_some() { 0 } else { PATIENCE.min(leaderless + 1) };
+        leaderless = if leader.is_some() { 0 } else { PROBLEM_CHECKS.min(leaderless + 1) };
         // In a problem, the first semicolon begins the remedy.
-        let silent = list(&voter.peers.silent()).replace("; ", ", ");
-        // Only the leader calls all voters all the time.
-        let misses_voters = voter.leads() && !silent.is_empty();
-        incomplete = if misses_voters { PATIENCE.min(incomplete + 1) } else { 0 };
+        let silent = format_silent(&voter.peers.silent()).replace("; ", ", ");
+        // Only the Raft leader calls all voters regularly.
+        let misses_voters = voter.is_raft_leader() && !silent.is_empty();
+        incomplete = if misses_voters { PROBLEM_CHECKS.min(incomplete + 1) } else { 0 };
         voter.problem.set(match (leaderless, incomplete) {
-            (PATIENCE, _) if !silent.is_empty() && !voter.has_log() => {
+            (PROBLEM_CHECKS, _) if !silent.is_empty() && !voter.has_log() => {
                 Some(VoterProblem::NoLog(silent))
             }
-            (PATIENCE, _) => Some(VoterProblem::NoMajority(silent)),
-            (_, PATIENCE) => Some(VoterProblem::Silent(silent)),
+            (PROBLEM_CHECKS, _) => Some(VoterProblem::NoMajority(silent)),
+            (_, PROBLEM_CHECKS) => Some(VoterProblem::Silent(silent)),
             _ => voter.short_lease(),
         });
-        if leaderless == PATIENCE {
+        if leaderless == PROBLEM_CHECKS {
             known = None;
         } else if leader.is_some() && leader != known {
             known = leader.inspect(|(_, name)| tracing::info!("{name} leads the voters"));
@@ -65,11 +65,11 @@ pub(crate) async fn tend<N: Network>(voter: Weak<Inner<N>>) {
     }
 }
 
-/// Measures a slow disk again and again until the voter is dropped: it may only have been busy, and nothing is written
-/// without claims.
+/// Writes to a slow disk periodically to measure it, until the voter is dropped. The disk may only have been busy, and
+/// an idle voter has too few writes to show that it has recovered.
 pub(crate) async fn measure_disk<N: Network>(voter: Weak<Inner<N>>) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(MEASURE_INTERVAL).await;
         let Some(voter) = voter.upgrade() else { return };
         if voter.pace.has_slow_disk() {
             voter.save_age(voter.age()).await;
@@ -78,13 +78,13 @@ pub(crate) async fn measure_disk<N: Network>(voter: Weak<Inner<N>>) {
 }
 
 impl<N: Network> Inner<N> {
-    async fn tend(&self, hears_leader: bool) -> Result<(), Failure> {
+    async fn maintain_once(&self, hears_leader: bool) -> Result<(), Failure> {
         if !hears_leader && !self.running().raft.is_initialized().await? {
-            return self.begin().await;
+            return self.bootstrap().await;
         }
-        self.count_age().await;
-        if self.leads() {
-            self.admit().await
+        self.advance_age().await;
+        if self.is_raft_leader() {
+            self.readmit_voters().await
         } else if !hears_leader {
             self.pre_vote().await
         } else {
@@ -94,7 +94,7 @@ impl<N: Network> Inner<N> {
 
     fn short_lease(&self) -> Option<VoterProblem> {
         let Running { machine, heartbeat, .. } = self.running();
-        // A quick network allows short leases to those who know what they do.
+        // Warn only if slow calls or writes have raised the heartbeat. Otherwise a short lease is the user's choice.
         if heartbeat <= self.voters.heartbeat {
             return None;
         }
@@ -104,8 +104,8 @@ impl<N: Network> Inner<N> {
         (lease < least).then(|| VoterProblem::ShortLease { group: group.clone(), lease, least })
     }
 
-    /// Starts openraft with another heartbeat if calls or writes take too long for this one, or much less.
-    async fn follow_the_network(&self) -> io::Result<()> {
+    /// Restarts openraft with a longer or shorter heartbeat, if the measured latencies call for it.
+    async fn adapt_heartbeat(&self) -> io::Result<()> {
         let present = self.running();
         let Some(heartbeat) = self.pace.change(present.heartbeat) else { return Ok(()) };
         tracing::info!(
@@ -121,11 +121,11 @@ impl<N: Network> Inner<N> {
         Ok(())
     }
 
-    async fn count_age(&self) {
+    async fn advance_age(&self) {
         let now = self.contact.now();
         let (is_new, due) = {
             let mut age = self.age.lock().unwrap_or_else(PoisonError::into_inner);
-            (age.is_new(), age.count(now))
+            (age.is_new(), age.advance(now))
         };
         if is_new && self.voters.names.len() > 1 {
             tracing::info!(
@@ -140,11 +140,11 @@ impl<N: Network> Inner<N> {
 
     async fn save_age(&self, age: Duration) {
         // If this fails, openraft's next write fails too, and says why.
-        let _ = self.disk.write(move |change| change.set(AGE, &age)).await;
+        let _ = self.disk.write(move |change| change.set(AGE_KEY, &age)).await;
     }
 
-    /// Lets openraft begin an election only if a majority misses a leader (pre-vote, section 9.6 of the Raft
-    /// thesis). Otherwise a voter that was cut off would depose the leader when it is back.
+    /// Lets openraft start an election only if a majority has lost contact with the Raft leader (pre-vote, section 9.6
+    /// of the Raft thesis). Otherwise a partitioned voter would depose the leader when it reconnects.
     async fn pre_vote(&self) -> Result<(), Failure> {
         let membership =
             self.running().raft.metrics().borrow().membership_config.membership().clone();
@@ -167,14 +167,14 @@ impl<N: Network> Inner<N> {
         Ok(())
     }
 
-    /// Asks a voter that has the whole log to stand for election, until another one leads. Of three voters, the candidate
-    /// and this one are a majority.
+    /// Leadership transfer: asks an up-to-date voter to start an election, until another voter leads. With three
+    /// voters, that candidate and this voter are a majority.
     pub(crate) async fn hand_over(&self) {
         while self.voters.names.len() > 1 {
-            if self.leads() {
-                if let Some((id, name)) = self.up_to_date() {
+            if self.is_raft_leader() {
+                if let Some((id, name)) = self.up_to_date_follower() {
                     let request = Request::Voter(id, VoterRequest::Lead);
-                    // If it does not answer, this voter goes on.
+                    // After a failure, the loop tries again.
                     let _ = self.peers.call(&name, &request, self.running().heartbeat * 2).await;
                 }
             } else if self.leader().is_some() {
@@ -184,8 +184,8 @@ impl<N: Network> Inner<N> {
         }
     }
 
-    /// Another voter that has all of this leader's log. Without it, it would only depose this one.
-    fn up_to_date(&self) -> Option<(u64, String)> {
+    /// Another voter that has this leader's whole log. A voter that lags could depose this leader and then fail to win.
+    fn up_to_date_follower(&self) -> Option<(u64, String)> {
         let metrics = self.running().raft.metrics();
         let metrics = metrics.borrow();
         let matched = metrics.replication.iter().flatten();
@@ -196,11 +196,11 @@ impl<N: Network> Inner<N> {
         Some((*id, name.clone()))
     }
 
-    /// Whether this voter heard its leader lately, or leads a majority itself. openraft sends something every three
-    /// heartbeats.
+    /// Whether this voter has recently heard from the Raft leader or, as the leader, from a majority. openraft sends a
+    /// message every three heartbeats.
     pub(crate) async fn hears_leader(&self) -> Result<bool, Fatal<u64>> {
         let lately = self.running().heartbeat * 5;
-        if self.leads() {
+        if self.is_raft_leader() {
             let metrics = self.running().raft.metrics();
             let since_ack = metrics.borrow().millis_since_quorum_ack;
             return Ok(since_ack.is_some_and(|ms| Duration::from_millis(ms) < lately));
@@ -212,9 +212,9 @@ impl<N: Network> Inner<N> {
         Ok(heard.await?.is_some_and(|heard| heard.elapsed() < lately))
     }
 
-    /// The first voter of the list begins the log, if nobody has one. If others have one, this voter has lost
-    /// its own, and their leader admits it again.
-    async fn begin(&self) -> Result<(), Failure> {
+    /// The first voter in the list initializes Raft, once all voters report an empty log. If another voter has a log,
+    /// this voter waits for the Raft leader to replicate it.
+    async fn bootstrap(&self) -> Result<(), Failure> {
         let mut members = BTreeMap::from([(self.id, self.name.clone())]);
         for name in self.voters.names.iter().filter(|name| **name != self.name) {
             if let Some((id, true)) = self.identify(name).await {
@@ -236,14 +236,14 @@ impl<N: Network> Inner<N> {
         }
     }
 
-    /// Replaces each voter that answers with a new id. It gets the log first, and votes after that.
-    async fn admit(&self) -> Result<(), Failure> {
+    /// Replaces each voter that answers with a new id, because it has lost its log. It catches up as a learner first.
+    async fn readmit_voters(&self) -> Result<(), Failure> {
         let membership =
             self.running().raft.metrics().borrow().membership_config.membership().clone();
         let old: BTreeSet<u64> = membership.voter_ids().collect();
         let learners: BTreeSet<u64> = membership.learner_ids().collect();
         if !learners.is_empty() {
-            // Another leader did not finish to admit them.
+            // These learners are left over from an interrupted admission.
             self.running()
                 .raft
                 .change_membership(ChangeMembers::RemoveNodes(learners), false)
@@ -256,7 +256,7 @@ impl<N: Network> Inner<N> {
             }
             if let Some((new_id, _)) = self.identify(name).await.filter(|(new_id, _)| new_id != id)
             {
-                // Not a `Problem`: the voters mend it by themselves.
+                // Not a `Problem`: the voters repair this by themselves.
                 tracing::event!(
                     tracing::Level::WARN,
                     "the voter {name} has lost its log, and gets it from the others"

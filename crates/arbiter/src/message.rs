@@ -1,4 +1,4 @@
-//! What voters and clients say to each other, as JSON.
+//! The JSON messages between voters and clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::voters::Voters;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks who the voter is. Voters ask this when one of them has no log.
+    /// Asks for the voter's id and capabilities. Also used to measure latency.
     Hello { voters: Vec<String> },
-    /// From one voter to the one with this id.
+    /// From another voter, addressed to the voter with this id.
     Voter(u64, VoterRequest),
-    /// To the voter that leads the others, or to another one, which passes it on.
+    /// A client's request. A follower forwards it to the Raft leader.
     Ask(Ask),
 }
 
@@ -31,11 +31,11 @@ pub(crate) enum VoterRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(Vote<u64>, State),
-    /// Asks whether the voter misses a leader too.
+    /// Asks whether the recipient has also lost contact with the Raft leader.
     PreVote,
-    /// From the voter that leads the others: it will stop, and another one should lead.
+    /// Leadership transfer (Raft's `TimeoutNow`): the recipient should start an election.
     Lead,
-    /// Passed on to the leader.
+    /// A client's request, forwarded to the Raft leader.
     Ask(Ask),
 }
 
@@ -65,15 +65,15 @@ pub(crate) enum Reply {
     Hello {
         id: u64,
         is_new: bool,
-        /// The heartbeat that this voter needs for its calls and writes. Voters of the first release do not say it.
+        /// The heartbeat that this voter needs for its calls and writes. The first release does not send it.
         #[serde(default)]
         needs: Option<Duration>,
-        /// This voter can read ledgers in the log. Those of the first release cannot.
+        /// This voter can read ledgers in the log. The first release cannot.
         #[serde(default)]
         keeps_ledgers: bool,
     },
     Append(AppendEntriesResponse<u64>),
-    /// Also says how long the voter has not heard a leader.
+    /// The vote, and the time since the voter last heard from a Raft leader.
     Vote(VoteResponse<u64>, Duration),
     Snapshot(SnapshotResponse<u64>),
     PreVote(bool),
@@ -85,7 +85,7 @@ pub(crate) enum Reply {
     NoMajority(BTreeMap<String, String>),
     /// The request asks for something that is not allowed.
     Refused(String),
-    /// This voter has no answer. Another one may have.
+    /// This voter cannot handle the request. Another voter may be able to.
     Failed(String),
 }
 
@@ -94,7 +94,8 @@ impl Ask {
         Ask::Order { group: group.to_owned(), order: order.clone(), id: SysRng.try_next_u64().ok() }
     }
 
-    /// How long to wait for an answer. Leaders wait for a quarter of the lease, and should hear the reason.
+    /// How long to wait for an answer. A lease holder gives up after a quarter of the lease, so a claim times out
+    /// earlier, with an error that names the cause.
     pub(crate) fn limit(&self, voters: &Voters) -> Duration {
         match self {
             Ask::Claim(claim) => claim.lease / 5,

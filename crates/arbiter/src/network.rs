@@ -1,4 +1,4 @@
-//! How a voter calls the others.
+//! Calls to voters, and openraft's transport on top of them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +16,10 @@ use crate::contact::Contact;
 use crate::message::{Reply, Request, VoterRequest};
 use crate::state::Types;
 
-/// How the answer to an unknown request begins, in all releases.
+/// The prefix of the error for an unknown request, in all releases.
 pub(crate) const UNREADABLE: &str = "unreadable request";
 
-/// Why a call to a voter has no result. Other voters and operators get the text.
+/// Why a call to a voter failed. The text is sent to other voters and shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("no answer")]
@@ -44,8 +44,8 @@ impl CallError {
 
 /// Carries requests to voters.
 pub trait Network: Send + Sync + 'static {
-    /// Passes the request to [`Voter::answer`](crate::Voter::answer) of this voter, and returns its answer.
-    /// Fails if the voter cannot be reached. The caller stops waiting by itself.
+    /// Passes the request to [`Voter::answer`](crate::Voter::answer) of the named voter, and returns its answer. Fails
+    /// if the voter cannot be reached. The caller applies its own timeout.
     fn call(
         &self,
         voter: &str,
@@ -57,7 +57,7 @@ pub trait Network: Send + Sync + 'static {
 #[derive(Debug)]
 pub(crate) struct Peers<N> {
     network: N,
-    /// The time between two heartbeats of the voter that leads the others.
+    /// The configured minimum heartbeat.
     pub(crate) heartbeat: Duration,
     silent: Mutex<BTreeMap<String, String>>,
 }
@@ -73,10 +73,11 @@ impl<N: Network> Peers<N> {
         request: &Request,
         limit: Duration,
     ) -> Result<Reply, CallError> {
-        let result = self.try_call(voter, request, limit).await;
+        let result = self.call_untracked(voter, request, limit).await;
         match &result {
             Ok(_) => self.silent().remove(voter),
-            // It votes nevertheless.
+            // An older voter that does not know this client request still takes part in Raft, so it is not marked as
+            // silent.
             Err(CallError::Older)
                 if matches!(request, Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))) =>
             {
@@ -87,8 +88,8 @@ impl<N: Network> Peers<N> {
         result
     }
 
-    /// Calls a voter, and remembers nothing.
-    pub(crate) async fn try_call(
+    /// Calls a voter without recording whether it answered.
+    pub(crate) async fn call_untracked(
         &self,
         voter: &str,
         request: &Request,
@@ -110,8 +111,8 @@ impl<N: Network> Peers<N> {
     }
 }
 
-/// Each voter with the reason why it does not answer.
-pub(crate) fn list(silent: &BTreeMap<String, String>) -> String {
+/// Formats the silent voters, each with its reason.
+pub(crate) fn format_silent(silent: &BTreeMap<String, String>) -> String {
     let reasons: Vec<_> = silent.iter().map(|(voter, why)| format!("{voter}: {why}")).collect();
     reasons.join("; ")
 }
@@ -149,7 +150,7 @@ impl<N: Network> Peer<N> {
     }
 }
 
-/// A little less than openraft waits, so that this end of the call hears why there is no answer.
+/// Slightly less than openraft's timeout, so that the failure is recorded before openraft cancels the call.
 fn limit(option: &RPCOption) -> Duration {
     option.hard_ttl() * 7 / 8
 }
@@ -183,7 +184,7 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
             Reply::Vote(response, silence) => {
                 if response.vote_granted {
                     let heard = heard.max(self.contact.now() - silence);
-                    self.contact.elected(candidate, heard);
+                    self.contact.record_vote(candidate, heard);
                 }
                 Ok(response)
             }
@@ -209,7 +210,7 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
         }
     }
 
-    /// A voter that is back hears its leader at once, before it wants to lead the others itself.
+    /// A short, constant delay, so that a returning voter hears from the Raft leader before it starts an election.
     fn backoff(&self) -> Backoff {
         Backoff::new(std::iter::repeat(self.peers.heartbeat))
     }

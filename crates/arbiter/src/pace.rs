@@ -1,4 +1,4 @@
-//! The heartbeat of the voters follows from what their calls and writes take.
+//! Adapts the Raft heartbeat to the measured latency of calls and disk writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -12,39 +12,39 @@ use crate::network::{Network, Peers};
 /// This many measurements must agree, so that a busy moment changes nothing.
 const MEASUREMENTS: usize = 3;
 
-/// The longest heartbeat.
+/// The heartbeat stops doubling once it has reached this value.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// How often the call to another voter is measured.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
+/// How often the latency of each other voter, and of a slow disk, is measured.
+pub(crate) const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What this voter has measured, and what the others need.
+/// This voter's measured latencies, and the heartbeats that the other voters need.
 #[derive(Debug)]
 pub(crate) struct Pace {
     shortest: Duration,
     calls: Mutex<BTreeMap<String, Peer>>,
-    writes: Times,
+    writes: Latencies,
 }
 
 #[derive(Debug, Default)]
 struct Peer {
-    calls: Times,
-    /// The heartbeat that this voter needs itself.
+    calls: Latencies,
+    /// The heartbeat that the peer needs for its own calls and writes.
     needs: Duration,
 }
 
 /// The last measurements.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Times(Arc<Mutex<VecDeque<Duration>>>);
+pub(crate) struct Latencies(Arc<Mutex<VecDeque<Duration>>>);
 
-impl Times {
+impl Latencies {
     pub(crate) fn add(&self, took: Duration) {
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         times.truncate(MEASUREMENTS - 1);
         times.push_front(took);
     }
 
-    /// The quickest measurement, and the slowest. Zero until there are enough.
+    /// The minimum and the maximum. Both are zero until there are [`MEASUREMENTS`] samples.
     fn range(&self) -> (Duration, Duration) {
         let times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let range = times.iter().min().zip(times.iter().max());
@@ -54,8 +54,8 @@ impl Times {
 }
 
 impl Pace {
-    /// `writes` are those of this voter's disk.
-    pub(crate) fn new(shortest: Duration, writes: Times) -> Pace {
+    /// `shortest` is the configured heartbeat, and `writes` are the latencies of this voter's disk.
+    pub(crate) fn new(shortest: Duration, writes: Latencies) -> Pace {
         Pace { shortest, calls: Mutex::default(), writes }
     }
 
@@ -64,8 +64,8 @@ impl Pace {
         self.range().0
     }
 
-    /// The heartbeat that it needs by the quickest measurements, and by the slowest. It waits 1.75 of them for an answer.
-    /// A call over a new connection takes three round trips, and a voter may write twice before it answers.
+    /// The heartbeat that this voter needs, by its fastest and by its slowest samples. A Raft call times out after 1.75
+    /// heartbeats, which must cover three round trips for a new connection and two disk writes by the recipient.
     fn range(&self) -> (Duration, Duration) {
         let needs = |call: Duration, write: Duration| call * 7 / 4 + write * 3 / 2;
         let (mut quickest, mut slowest) = (Duration::ZERO, Duration::ZERO);
@@ -77,24 +77,24 @@ impl Pace {
         (needs(quickest, writes.0), needs(slowest, writes.1))
     }
 
-    /// The heartbeat to change to: a longer one if all measurements need that, and a shorter one if none needs the
-    /// present one.
+    /// The new heartbeat, if it should change. It grows if even the fastest samples need more than `present`, and
+    /// shrinks if even the slowest need less.
     pub(crate) fn change(&self, present: Duration) -> Option<Duration> {
         let others = self.calls().values().map(|peer| peer.needs).max().unwrap_or_default();
         let (least, most) = self.range();
-        let longer = self.step(least.max(others));
-        // Some room, so that it does not change to and fro.
-        let shorter = self.step(most.max(others) * 5 / 4);
+        let longer = self.round_up(least.max(others));
+        // A margin against oscillation.
+        let shorter = self.round_up(most.max(others) * 5 / 4);
         (longer > present).then_some(longer).or((shorter < present).then_some(shorter))
     }
 
-    /// Whether the disk is so slow that it should be measured again. Without claims nothing is written.
+    /// Whether a recent write was too slow for the configured heartbeat.
     pub(crate) fn has_slow_disk(&self) -> bool {
         self.writes.range().1 * 3 / 2 > self.shortest
     }
 
-    /// The shortest heartbeat, or its double, and so on. So all voters come to the same one.
-    fn step(&self, needs: Duration) -> Duration {
+    /// Rounds up to the configured heartbeat times a power of two, so that all voters arrive at the same value.
+    fn round_up(&self, needs: Duration) -> Duration {
         let mut heartbeat = self.shortest;
         while heartbeat < needs.min(LONGEST) {
             heartbeat *= 2;
@@ -107,7 +107,7 @@ impl Pace {
     }
 }
 
-/// Measures calls to another voter until this one is dropped.
+/// Measures the latency of calls to the voter `name`, until `pace` is dropped.
 pub(crate) async fn measure<N: Network>(
     pace: Weak<Pace>,
     peers: Arc<Peers<N>>,
@@ -116,10 +116,10 @@ pub(crate) async fn measure<N: Network>(
 ) {
     while pace.strong_count() > 0 {
         let begun = Instant::now();
-        // Not as other calls are made: this one says nothing about whether the voter answers in time.
-        let answer = peers.try_call(&name, &hello, INTERVAL).await;
+        // This timeout differs from Raft's, so the result must not change which voters count as silent.
+        let answer = peers.call_untracked(&name, &hello, MEASURE_INTERVAL).await;
         let Some(pace) = pace.upgrade() else { return };
-        let mut pause = INTERVAL;
+        let mut pause = MEASURE_INTERVAL;
         if let Ok(Reply::Hello { needs, .. }) = answer {
             let mut calls = pace.calls();
             let peer = calls.entry(name.clone()).or_default();
@@ -141,7 +141,7 @@ mod tests {
     const BEAT: Duration = Duration::from_millis(50);
 
     fn pace(call_ms: u64, write_ms: u64) -> Pace {
-        let pace = Pace::new(BEAT, Times::default());
+        let pace = Pace::new(BEAT, Latencies::default());
         for _ in 0..MEASUREMENTS {
             pace.calls()
                 .entry("b".to_owned())

@@ -22,9 +22,9 @@ pub enum VoterProblem {
         /// The shortest lease that outlasts the failure of a voter.
         least: Duration,
     },
-    /// This voter leads a majority, and does not reach the others.
+    /// This voter is the Raft leader and has a majority, but these voters do not answer.
     Silent(String),
-    /// This voter has ended, usually because it cannot write to its disk.
+    /// This voter has stopped, usually because it cannot write to its disk.
     Stopped(String),
     /// This voter has no Raft log yet, and these voters do not answer. A new log needs all of them.
     NoLog(String),
@@ -81,7 +81,7 @@ impl CurrentProblem {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Logs the problem if it is of another kind than the last.
+    /// Stores the problem, and logs it if its kind has changed.
     pub(crate) fn set(&self, problem: Option<VoterProblem>) {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(new) = &problem

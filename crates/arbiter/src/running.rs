@@ -1,4 +1,4 @@
-//! openraft, as it runs with one heartbeat. It reads its times only when it starts.
+//! One instance of openraft. Its timeouts are fixed at its start, so a new heartbeat needs a new instance.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::storage::Machine;
 /// Entries of the log between two snapshots, and how many are kept after one.
 const LOG_LENGTH: u64 = 100;
 
-/// Clones are the same.
+/// Clones refer to the same instance.
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) raft: Raft<Types>,
@@ -27,7 +27,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts from the disk. Nothing else may write there.
+    /// Starts from the state on disk. An earlier instance must have been shut down.
     pub(crate) async fn start<N: Network>(
         id: u64,
         disk: Disk,
@@ -35,8 +35,8 @@ impl Running {
         heartbeat: Duration,
     ) -> io::Result<Running> {
         let beat = u64::try_from(heartbeat.as_millis()).unwrap_or(u64::MAX);
-        // openraft waits one of its intervals for an answer, and sends a heartbeat every 1.5 of them. Two fit into the
-        // time after which the others elect another leader, with as few messages as possible.
+        // openraft waits one `heartbeat_interval` for an answer, and sends a heartbeat every 1.5 intervals. With these
+        // values, two of these messages fit into the time after which followers start an election.
         let config = openraft::Config {
             cluster_name: "arbiter".to_owned(),
             heartbeat_interval: beat.saturating_mul(2),
@@ -46,7 +46,7 @@ impl Running {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(LOG_LENGTH),
             max_in_snapshot_log_to_keep: LOG_LENGTH,
             replication_lag_threshold: LOG_LENGTH * 2,
-            // Only after a pre-vote.
+            // Elections are enabled only after a successful pre-vote.
             enable_elect: false,
             ..openraft::Config::default()
         };

@@ -11,11 +11,11 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
 
-use crate::age::{AGE, Age};
+use crate::age::{AGE_KEY, Age};
 use crate::contact::Contact;
 use crate::disk::Disk;
 use crate::inner::Inner;
-use crate::members::{measure_disk, tend};
+use crate::members::{maintain, measure_disk};
 use crate::message::Request;
 use crate::network::{Dialer, Network, Peers};
 use crate::pace::{Pace, measure};
@@ -25,7 +25,7 @@ use crate::state::LeaderId;
 use crate::voter::Voter;
 use crate::voters::Voters;
 
-/// The format of the file. The first release wrote no number, and ignores it.
+/// The format version of the file. The first release neither writes nor reads it.
 const FORMAT: u32 = 1;
 
 /// Why a voter does not start.
@@ -45,10 +45,10 @@ pub enum StartError {
     File {
         /// The file.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
-    /// Its directory is that of another voter, or of another list.
+    /// Its directory belongs to another voter, or was created with another list of voters.
     #[error(
         "{file} belongs to {owner}; give each voter its own directory. If you have corrected this voter's list to match \
          the other voters, delete the file. For a new list, see \"Changing the voters\" in docs/leaders.md"
@@ -56,10 +56,10 @@ pub enum StartError {
     Foreign {
         /// The file.
         file: PathBuf,
-        /// Whose it is.
+        /// The voter and the list that the file names.
         owner: String,
     },
-    /// A newer program has written its file.
+    /// A newer release has written its file.
     #[error(
         "{file} has format {format}, and this release knows formats up to {known}: start the newer release again; or \
          move the file away, and the other voters give this one their log", known = FORMAT
@@ -72,10 +72,10 @@ pub enum StartError {
     },
 }
 
-/// What a voter remembers of itself.
+/// Identifies the voter that owns a file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Identity {
-    /// Drawn when the file is created.
+    /// The Raft node id, chosen at random when the file is created.
     id: u64,
     name: String,
     voters: Vec<String>,
@@ -137,9 +137,9 @@ impl<N: Network> Voter<N> {
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
             node: OnceLock::new(),
-            stops: tokio::sync::RwLock::new(false),
+            is_stopping: tokio::sync::RwLock::new(false),
         });
-        tokio::spawn(tend(Arc::downgrade(&voter)));
+        tokio::spawn(maintain(Arc::downgrade(&voter)));
         tokio::spawn(measure_disk(Arc::downgrade(&voter)));
         Ok(Voter(voter))
     }
@@ -153,7 +153,7 @@ fn to_io(error: redb::Error) -> io::Error {
     }
 }
 
-/// What the file of a voter says when it starts.
+/// The result of opening a voter's file.
 enum Opened {
     Voter { disk: Disk, identity: Identity, age: Option<Duration> },
     Newer(u32),
@@ -170,12 +170,12 @@ fn open(file: &Path, new: &Identity) -> Result<Opened, redb::Error> {
         return Ok(Opened::Newer(format));
     }
     if let Some(identity) = disk.value(IDENTITY)? {
-        let age = disk.value(AGE)?;
+        let age = disk.value(AGE_KEY)?;
         return Ok(Opened::Voter { disk, identity, age });
     }
     disk.commit(|change| {
         change.set(FORMAT_KEY, &FORMAT)?;
-        change.set(AGE, &Duration::ZERO)?;
+        change.set(AGE_KEY, &Duration::ZERO)?;
         change.set(IDENTITY, new)
     })?;
     Ok(Opened::Voter { disk, identity: new.clone(), age: Some(Duration::ZERO) })

@@ -1,4 +1,4 @@
-//! What the voters agree on: who has which seat, and the ledgers of groups.
+//! The Raft state machine: the lease holder and the ledger of each group.
 
 use std::collections::{BTreeMap, btree_map};
 use std::time::Duration;
@@ -9,44 +9,44 @@ use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// A voter's id is drawn when its log is created, and its node is its name. So a voter that has lost its
-    /// log is another one to the rest.
+    /// A voter's node id is chosen at random when its log is created, and `Node` is its name. So a voter that has lost
+    /// its log is a new node to Raft.
     pub(crate) Types: D = Command, R = Option<Token>, Node = String, SnapshotData = State
 );
 
-/// A Raft term, and the voter that leads the others in it.
+/// A Raft term and its leader.
 pub(crate) type LeaderId = CommittedLeaderId<u64>;
 
 /// An entry of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Grants a seat. Does nothing if the voter that decided this does not lead any more, or if the seat has
-    /// changed since: a voter may have been suspended between its decision and this entry.
+    /// Grants a lease. Does nothing if the Raft term, the group's token or its ledger has changed since the decision:
+    /// the Raft leader may have stalled before it appended this entry.
     Grant {
         group: String,
         holder: Candidate,
         lease: Duration,
         replaces: Option<Token>,
         decided_by: LeaderId,
-        /// By the clock of the voter that decided.
+        /// The time of the decision, by the Raft leader's clock.
         unix_ms: u64,
-        /// Only for a group that has one.
+        /// `None` if the group has no stored ledger.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ledger: Option<Ledger>,
     },
     /// Removes a seat, if it still has this token.
     Release { group: String, token: Token },
-    /// Changes a ledger, and perhaps ends the seat, on the conditions of a grant. The first release cannot read it.
+    /// Replaces a group's ledger and seat, on the same conditions as `Grant`. The first release cannot read it.
     Keep { group: String, account: Account, replaces: Option<Token>, decided_by: LeaderId },
 }
 
-/// The result of all entries up to one.
+/// The state after all entries up to `applied`. It is also the snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) applied: Option<LogId<u64>>,
     pub(crate) membership: StoredMembership<u64, String>,
     pub(crate) seats: BTreeMap<String, GrantedSeat>,
-    /// The last leaders of groups whose seats were given back.
+    /// The last holder of each group whose lease was released, until the next grant.
     pub(crate) given_back: BTreeMap<String, Candidate>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) ledgers: BTreeMap<String, Ledger>,

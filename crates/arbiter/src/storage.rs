@@ -27,7 +27,7 @@ const SNAPSHOT: &str = "snapshot";
 /// A snapshot that is not on disk after this time has failed.
 const SNAPSHOT_WRITE_TIME: Duration = Duration::from_secs(60);
 
-/// The log, and what this voter has promised to candidates.
+/// The Raft log and this voter's vote.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     disk: Disk,
@@ -99,7 +99,7 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
-/// The state, in memory. After a restart it begins with the last snapshot.
+/// The state machine, in memory. After a restart it begins with the last snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     disk: Disk,
@@ -132,8 +132,8 @@ impl Machine {
     async fn save(&self, state: State) -> Result<()> {
         let last = state.applied.map(|applied| applied.index);
         let save = move |change: &crate::disk::Change<'_>| {
-            // openraft may still write a snapshot after it has stopped, when it runs again with another heartbeat. The
-            // log may no longer have what lies between an earlier snapshot and a later one.
+            // After a change of the heartbeat, the stopped instance of openraft may still write a snapshot. That must
+            // not replace a newer snapshot, because the entries between the two may have been purged.
             let saved: Option<State> = change.value(SNAPSHOT)?;
             if saved.is_none_or(|saved| saved.applied <= state.applied) {
                 change.set(SNAPSHOT, &state)?;
@@ -234,7 +234,7 @@ mod tests {
         }
     }
 
-    /// openraft starts both at once when it gets a snapshot from the leader.
+    /// openraft starts the purge and the installation concurrently when it gets a snapshot from the leader.
     #[tokio::test(start_paused = true)]
     async fn entries_are_purged_only_when_their_snapshot_is_on_disk() {
         let directory = tempfile::tempdir().unwrap();

@@ -46,20 +46,20 @@ impl<N: Network> Voter<N> {
         })
     }
 
-    /// The voter that leads the others, as far as this one knows.
+    /// The Raft leader, as far as this voter knows.
     pub fn leader(&self) -> Option<String> {
         self.0.leader().map(|(_, name)| name)
     }
 
-    /// What keeps the voters from granting seats, or from keeping them, and what to do.
+    /// The current problem that prevents or endangers leases, if there is one.
     pub fn problem(&self) -> Option<VoterProblem> {
         self.0.problem.get()
     }
 
-    /// The groups with a ledger, as far as this voter knows. Only the one that leads the others knows their members.
+    /// The groups with a ledger, as far as this voter knows. Only the Raft leader knows their candidates.
     pub fn groups(&self) -> BTreeMap<String, Status> {
         let (now, machine, leads) =
-            (self.0.contact.now(), self.0.running().machine, self.0.leads());
+            (self.0.contact.now(), self.0.running().machine, self.0.is_raft_leader());
         let (own, empty) =
             (self.0.clerk.lock().unwrap_or_else(PoisonError::into_inner), Clerk::new(now));
         let (clerk, state) = (if leads { &own.1 } else { &empty }, machine.state());
@@ -68,13 +68,13 @@ impl<N: Network> Voter<N> {
         state.ledgers.keys().map(status).collect()
     }
 
-    /// If this voter leads the others, lets another one do that. Call this before the process ends, so that claims are
-    /// answered without a pause.
+    /// If this voter is the Raft leader, transfers that role to another voter. Call this before the process exits, so
+    /// that claims need not wait for an election timeout.
     pub async fn hand_over(&self) {
-        // Waits for the requests under way. One that is logged after a successor was chosen would cost it the election.
-        *self.0.stops.write().await = true;
+        // Waits for requests in flight. An entry appended after the successor is chosen would cost it the election.
+        *self.0.is_stopping.write().await = true;
         let limit = self.0.running().heartbeat * 20;
-        // Otherwise the others notice by themselves.
+        // If the transfer times out, an ordinary election follows when this voter stops.
         let _ = tokio::time::timeout(limit, self.0.hand_over()).await;
     }
 
@@ -85,7 +85,7 @@ impl<N: Network> Voter<N> {
         let request = Request::Ask(ask.clone());
         let call = async |voter: &str| match voter == name {
             true => match self.0.serve(ask.clone(), true).await {
-                // As from any other voter: it may only be changing its heartbeat.
+                // Retry, as for a remote voter: openraft may only be restarting with a new heartbeat.
                 Reply::Failed(reason) => Err(CallError::from_reason(reason)),
                 reply => Ok(reply),
             },
@@ -147,7 +147,7 @@ impl<N: Network> Inner<N> {
         let reply = match request {
             VoterRequest::Ask(ask) => return self.serve(ask, false).await,
             VoterRequest::Append(request) => {
-                self.contact.hear();
+                self.contact.record_contact();
                 raft.append_entries(request).await.map(Reply::Append)
             }
             VoterRequest::Vote(request) => {
@@ -170,23 +170,28 @@ impl<N: Network> Inner<N> {
         reply.unwrap_or_else(|error| stopped(&error))
     }
 
-    /// Answers if this voter leads the others, and else may ask the one that does.
+    /// Decides the request if this voter is the Raft leader. Otherwise forwards it to the leader, if `may_forward`.
     async fn serve(&self, mut ask: Ask, may_forward: bool) -> Reply {
-        // Each voter on the way checks, because the one that decides may run an earlier release.
+        // Forwarding voters check bans too, because the Raft leader may run an earlier release that does not.
         match &mut ask {
             Ask::Claim(Claim { candidate, .. }) if self.is_banned(&candidate.name) => {
                 return Reply::Refused(format!("{} is banned", candidate.name));
             }
-            // Its position still counts, but no election may wait for its claim.
+            // A banned member's position still counts, but the member must not be chosen as the next leader.
             Ask::Report { report, .. } => report.stands &= !self.is_banned(&report.member),
             _ => {}
         }
         let limit = self.running().heartbeat * 5;
         let reply = match self.leader() {
             Some((id, _)) if id == self.id => {
-                let stops = self.stops.read().await;
-                let decide =
-                    async { if *stops { Err(Failure::NotLeading) } else { self.lead(ask).await } };
+                let is_stopping = self.is_stopping.read().await;
+                let decide = async {
+                    if *is_stopping {
+                        Err(Failure::NotLeading)
+                    } else {
+                        self.serve_as_leader(ask).await
+                    }
+                };
                 match tokio::time::timeout(limit, decide).await {
                     Ok(Ok(reply)) => Some(reply),
                     Ok(Err(Failure::Stopped(fatal))) => Some(stopped(&fatal)),
@@ -196,7 +201,7 @@ impl<N: Network> Inner<N> {
             Some((id, name)) if may_forward => {
                 let request = Request::Voter(id, VoterRequest::Ask(ask));
                 match self.peers.call(&name, &request, limit).await {
-                    Err(CallError::Older) => self.refuse_ledgers().await.map(Reply::Refused),
+                    Err(CallError::Older) => self.ledger_refusal().await.map(Reply::Refused),
                     reply => reply.ok(),
                 }
             }

@@ -12,7 +12,7 @@ pub struct Voters {
     pub(crate) heartbeat: Duration,
 }
 
-/// A list of voters that is refused.
+/// The number of voters is not 1, 3 or 5.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0} voters are no good choice: name 3, which go on if one fails, 5, which go on if two fail, or 1 to try it out"
@@ -32,9 +32,9 @@ impl Voters {
         }
     }
 
-    /// Changes the shortest heartbeat, by which the voters count: 50 ms if not set, at least 10 ms and at most 10 s. They
-    /// measure what calls and writes to the disk take, and use a longer one where that is needed. The one that leads the
-    /// others tells them so every three heartbeats. They replace it when it was silent for 7 to 8 of them.
+    /// Sets the minimum heartbeat, the unit of the voters' timeouts: 50 ms by default, and clamped to between 10 ms and
+    /// 10 s. The voters use a longer heartbeat if their calls or disk writes are slow. The Raft leader contacts its
+    /// followers every three heartbeats, and is replaced after 7 to 8 heartbeats of silence.
     pub fn heartbeat(self, heartbeat: Duration) -> Voters {
         let heartbeat = heartbeat.clamp(Duration::from_millis(10), Duration::from_secs(10));
         Voters { heartbeat, ..self }

@@ -1,23 +1,23 @@
-//! What the rules for a service are, and what they ask of the guard.
+//! The configuration of the state machine, and the actions that it asks of the watchdog.
 
 use std::time::Duration;
 
 use headcount_lead::ledger::{Report, Rule};
 use headcount_lead::{Claim, Fitness, Token};
 
-/// What the user has chosen.
+/// The options of `headcount lead`.
 #[derive(Clone, Debug)]
 pub struct Rules {
     pub group: String,
     pub lease: Duration,
     pub command_timeout: Duration,
     pub follow_timeout: Duration,
-    /// There is an `--on-follow`.
+    /// Whether `--on-follow` is set.
     pub follows: bool,
-    /// There is a `--fence`.
+    /// Whether `--fence` is set.
     pub fences: bool,
     pub min_fitness: Option<Fitness>,
-    /// There is a `--position`.
+    /// The replication settings, if `--position` is set.
     pub replication: Option<Rule>,
 }
 
@@ -28,25 +28,25 @@ pub struct Leader {
     pub token: Token,
 }
 
-/// A command of the user.
+/// A command that the user has configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hook {
-    /// With the token if the service leads.
+    /// Carries the token if the service leads.
     Check(Option<Token>),
     Fitness,
-    /// With the round of a vacant seat, the service first stops receiving.
+    /// If this carries the round of a vacancy, the service must stop replicating before it measures its position.
     Position(Option<u64>),
-    /// With the timeline, if positions decide.
+    /// Carries the timeline to lead on, if elections use positions.
     Promote(Token, Option<u64>),
-    /// With the time left.
+    /// Carries the time left for the demotion.
     Demote(Reason, Duration),
     Follow(Leader),
     Fence,
 }
 
 impl Hook {
-    /// Whether the hook must wait until the duty is on the disk: after a restart, the service that it changes must not
-    /// be left alone. A demotion never waits.
+    /// Whether the [`Duty`](crate::Duty) must be saved before this hook runs. Otherwise a restart could read an old
+    /// duty, and leave the changed service unmanaged. A demotion never waits for the disk.
     pub fn needs_saved_duty(&self) -> bool {
         matches!(self, Hook::Promote(..) | Hook::Follow(_) | Hook::Position(Some(_)))
     }
@@ -67,17 +67,17 @@ impl Hook {
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Call `Service::ended` with the result.
+    /// Run the hook, and call `Service::ended` with the result.
     Run(Hook),
-    /// Kill the running command and its process group. Its result follows.
+    /// Kill the running hook and its process group. `Service::ended` must still be called.
     End,
-    /// Call `Service::answered` with the answer, or with an error after this time.
+    /// Send the claim. Call `Service::answered` with the answer, or with an error after this timeout.
     Claim(Claim, Fitness, Duration),
-    /// Call `Service::advised` with the answer, or with an error within a lease.
+    /// Send the report. Call `Service::advised` with the answer, or with an error within a lease.
     Report(Report),
-    /// Forget the last claim. No answer follows.
+    /// Cancel the claim in flight, and do not call `Service::answered` for it.
     Withdraw,
-    /// Give the seat back, and call `Service::released`.
+    /// Release the lease, and call `Service::released`.
     Release(Token),
     /// Write a line to the log.
     Say(String),
@@ -88,7 +88,7 @@ pub enum Action {
 /// Why a service is demoted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reason {
-    /// Nobody knows what it is.
+    /// The service's role is unknown or unexpected, as at startup or after a pause.
     #[default]
     Start,
     Resign,

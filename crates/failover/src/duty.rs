@@ -2,13 +2,14 @@
 
 use headcount_lead::Token;
 
-/// Whether commands may change the service.
+/// Whether hooks may change the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// Not before its group has a first leader: it may be the primary that is to be taken over.
+    /// The group has had no leader yet. The service is left alone, because it may be the existing primary.
     New,
+    /// Hooks promote and demote the service.
     Active,
-    /// Not during the pause. The leader has its term and its token.
+    /// The group is paused, so the service is left alone. On the leader, this holds its term and token.
     Paused(Option<(u64, Token)>),
 }
 

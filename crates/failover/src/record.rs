@@ -1,4 +1,4 @@
-//! What the guard writes down about the seat, for the process that comes after it.
+//! The lease as the watchdog saves it, so that the next watchdog can continue the leadership or the demotion.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,20 +6,20 @@ use std::str::FromStr;
 use headcount_lead::Token;
 use headcount_state::Time;
 
-/// The seat of a service that is not demoted. All times are since boot.
+/// The lease of a service that has not been demoted yet. All times are since boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     pub term: u64,
     pub token: Token,
-    /// The service leads until then.
+    /// When the service must stop leading.
     pub until: Time,
-    /// Another can lead from then on.
+    /// When the lease expires, so that another candidate can lead.
     pub free_at: Time,
     /// `--on-promote` has succeeded, and nothing has ended the leadership.
     pub is_promoted: bool,
 }
 
-/// A record, and until when its guard counts as [alive](crate::Service::alive_until).
+/// A saved record, with the watchdog's [liveness timestamp](crate::Service::alive_until).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     pub at: Time,

@@ -1,18 +1,18 @@
-//! When to try again what has failed.
+//! Exponential backoff for failed hooks.
 
 use std::time::Duration;
 
 use headcount_state::Time;
 
-/// The pause after the first failure. Each further one doubles it.
-const FIRST: Duration = Duration::from_millis(50);
-const LONGEST: Duration = Duration::from_secs(5);
+/// The delay after the first failure. Each further failure doubles it.
+const DELAY_MIN: Duration = Duration::from_millis(50);
+const DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// Pauses that grow with each failure.
+/// The time of the next attempt, and the current delay.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retry {
     at: Time,
-    pause: Duration,
+    delay: Duration,
 }
 
 impl Retry {
@@ -21,7 +21,7 @@ impl Retry {
     }
 
     pub(crate) fn failed(&mut self, now: Time) {
-        self.pause = (self.pause * 2).clamp(FIRST, LONGEST);
-        self.at = now + self.pause;
+        self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
+        self.at = now + self.delay;
     }
 }

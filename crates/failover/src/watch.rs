@@ -1,4 +1,4 @@
-//! What `headcount lead` decides about its guard. It has no clock and does no I/O.
+//! Decides when `headcount lead` replaces a stalled watchdog (*guard*). It has no clock and does no I/O.
 
 use std::time::Duration;
 
@@ -6,25 +6,26 @@ use headcount_state::Time;
 
 use crate::record::Written;
 
-/// The guard writes this often while its service may lead. So a longer silence has a reason.
-const SILENCE: Duration = Duration::from_millis(100);
+/// While its service may be a primary, a healthy watchdog saves its record at least this often.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The silence may take this part of a lease longer.
-const PATIENCE: u32 = 10;
+/// A write may be late by `lease / SLACK_DIVISOR` before the watchdog counts as stalled.
+const SLACK_DIVISOR: u32 = 10;
 
-/// The start of a guard may take this many times as long as a silence.
+/// The stall timeout is multiplied by this until a new watchdog has written for the first time.
 const START_FACTOR: u32 = 4;
 
-/// After a guard has run for this many leases, the stalls of earlier guards are forgotten.
-const CALM_LEASES: u32 = 100;
+/// After a watchdog has run for this many leases, the stalls of its predecessors are forgotten.
+const STALL_MEMORY_LEASES: u32 = 100;
 
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Wait,
-    /// The guard is stalled. Kill it and call [`Watch::killed`]. The next guard renews the lease or demotes the service.
+    /// The watchdog has stalled. Kill it and call [`Watch::killed`]. Its successor renews the lease or demotes the
+    /// service.
     Kill,
-    /// The time to stop is over. The guard goes on alone.
+    /// The shutdown has timed out. Exit, and leave the watchdog running.
     Leave,
 }
 
@@ -32,9 +33,9 @@ pub enum Step {
 pub struct Watch {
     lease: Duration,
     command_timeout: Duration,
-    /// When the present guard was started.
+    /// When the current watchdog was started.
     started: Time,
-    /// The guards that were killed lately. Each doubles the patience, because a new guard does not help a slow host.
+    /// How many watchdogs were killed recently. Each doubles the timeout, because a restart does not help a slow host.
     stalls: u32,
     stop_by: Option<Time>,
 }
@@ -48,17 +49,17 @@ impl Watch {
         self.started = now;
     }
 
-    /// The present guard was killed after [`Step::Kill`].
+    /// The current watchdog was killed after [`Step::Kill`].
     pub fn killed(&mut self, now: Time) {
         self.stalls = self.recent_stalls(now).saturating_add(1);
     }
 
-    /// The program ends when the service is demoted, but within this time in any case.
+    /// Starts the shutdown, which waits for the demotion for at most the command timeout plus one lease.
     pub fn stop(&mut self, now: Time) {
         self.stop_by.get_or_insert(now + self.command_timeout + self.lease);
     }
 
-    /// `written` is what the guard last wrote about its seat.
+    /// Decides what to do. `written` is the record that a watchdog last saved.
     pub fn look(&self, now: Time, written: Option<Written>) -> Step {
         if self.stop_by.is_some_and(|by| by <= now) {
             return Step::Leave;
@@ -67,23 +68,23 @@ impl Watch {
         if is_stalled { Step::Kill } else { Step::Wait }
     }
 
-    /// When the guard counts as stalled, unless it writes again.
+    /// When the watchdog counts as stalled, unless it writes again.
     fn deadline(&self, now: Time, Written { at, record }: Written) -> Time {
-        let least = SILENCE + self.lease / PATIENCE;
-        let patience = least.saturating_mul(2_u32.saturating_pow(self.recent_stalls(now)));
+        let base_timeout = WRITE_INTERVAL + self.lease / SLACK_DIVISOR;
+        let timeout = base_timeout.saturating_mul(2_u32.saturating_pow(self.recent_stalls(now)));
         if at < self.started {
-            // The guard may only be slow to start, and the next one would be as slow.
-            return record.until.max(self.started + patience.saturating_mul(START_FACTOR));
+            // The watchdog may only be slow to start, and a replacement would be as slow.
+            return record.until.max(self.started + timeout.saturating_mul(START_FACTOR));
         }
-        // A guard that starts later than this may not renew the lease in time.
-        let last_chance = record.until - least;
-        if at + least >= record.free_at {
-            at + patience
-        } else if at + least > last_chance {
+        // A replacement that starts later than this may not renew the lease in time.
+        let last_chance = record.until - base_timeout;
+        if at + base_timeout >= record.free_at {
+            at + timeout
+        } else if at + base_timeout > last_chance {
             // Earlier stalls must not use up the time for the demotion and the fence.
-            record.until.max(at + least).min(at + patience)
+            record.until.max(at + base_timeout).min(at + timeout)
         } else if record.is_promoted {
-            last_chance.min(at + patience)
+            last_chance.min(at + timeout)
         } else {
             // A replacement would kill the running promotion or demotion, which may still succeed.
             last_chance
@@ -91,6 +92,6 @@ impl Watch {
     }
 
     fn recent_stalls(&self, now: Time) -> u32 {
-        if now.since(self.started) < self.lease * CALM_LEASES { self.stalls } else { 0 }
+        if now.since(self.started) < self.lease * STALL_MEMORY_LEASES { self.stalls } else { 0 }
     }
 }

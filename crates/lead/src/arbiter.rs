@@ -1,29 +1,28 @@
-//! What an arbiter does: it grants the seat of a group to one candidate at a time.
+//! The interface of the lease service (*arbiter*), which grants a group's leadership to one candidate at a time.
 
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A member that asks for a seat.
+/// A member that competes for leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Candidate {
     /// The member.
     pub name: String,
-    /// A random number. It takes a new one after each seat that it has lost or given back, so that it never leads twice
-    /// with the same token.
+    /// A random id of this candidacy, unrelated to Raft terms. The candidate changes it after it loses or releases a
+    /// lease, so that it never leads twice with the same token.
     pub term: u64,
 }
 
-/// Asks for the seat of a group, or to keep it.
+/// A request to acquire or renew the lease of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The group.
     pub group: String,
     /// The candidate.
     pub candidate: Candidate,
-    /// The seat is granted for this time. The candidate counts it from before it asked, the arbiter from when it
-    /// agreed.
+    /// The duration of the lease. The candidate counts it from before it sent the claim, the arbiter from the grant.
     pub lease: Duration,
 }
 
@@ -42,11 +41,11 @@ impl fmt::Display for Token {
 /// The answer to a [`Claim`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// The candidate has the seat. The token is the same as long as it keeps it.
+    /// The candidate holds the lease. Renewals return the same token.
     Granted(Token),
-    /// The candidate still has the seat, but an operator asks for it back. Arbiters never answer this themselves.
+    /// The candidate still holds the lease, but is asked to release it. Arbiters never return this themselves.
     Resign,
-    /// Another one has it.
+    /// The lease is not available, usually because another candidate holds it.
     Taken {
         /// The present leader.
         holder: Candidate,
@@ -57,7 +56,7 @@ pub enum Answer {
     },
 }
 
-/// Why an arbiter gave no answer. The seat may have been granted nevertheless.
+/// Why a request to an arbiter failed. The lease may have been granted nevertheless.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArbiterError {
@@ -72,14 +71,14 @@ pub enum ArbiterError {
     Refused(String),
 }
 
-/// Grants each group's seat to one candidate at a time, and never again before the lease of the last one is over.
+/// A lease service. It grants a group's lease only after the previous lease has expired or been released.
 ///
 /// All requests may be repeated, and may take effect late.
 pub trait Arbiter: Send + Sync + 'static {
-    /// Asks for a seat, or to keep it. The holder of a seat gets the same token again.
+    /// Acquires or renews a lease. A renewal returns the same token.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Answer, ArbiterError>> + Send;
 
-    /// Gives a seat back before its lease is over. Only its holder may do this. Does nothing if another one has it.
+    /// Releases a lease before it expires. Only its holder may call this. Does nothing if the token is out of date.
     fn release(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! What a candidate does: it asks for the seat of a group, and keeps it once it has it.
+//! The candidate's side of leader election: when to request and renew the lease, and when to stop leading.
 
 use std::time::Duration;
 
@@ -6,19 +6,19 @@ use headcount_state::Time;
 
 use crate::arbiter::{Answer, ArbiterError, Claim, Token};
 
-/// A holder renews after this part of a lease.
-const RENEWAL: u32 = 4;
+/// The holder renews every `lease / RENEWAL_DIVISOR`.
+const RENEWAL_DIVISOR: u32 = 4;
 
-/// An answer is late when this part of a lease has passed.
-const LATE: u32 = 2;
+/// A candidate does not lead on a grant that took `lease / LATE_DIVISOR` or longer to arrive.
+const LATE_DIVISOR: u32 = 2;
 
-/// After an error, a candidate asks again when this part of a lease has passed.
-const RETRY: u32 = 10;
+/// A failed claim is retried after `lease / RETRY_DIVISOR`.
+const RETRY_DIVISOR: u32 = 10;
 
 /// With a lease of zero, a candidate would otherwise ask without ever yielding.
 const RETRY_TIME_MIN: Duration = Duration::from_millis(1);
 
-/// An arbiter that waits for nothing answers within this time.
+/// The time allowed for the request itself, in addition to the wait for the lease to become free.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// How long before the end of its lease a leader stops leading: a fifth of the lease. This covers the demotion, and a
@@ -27,14 +27,14 @@ pub fn lease_margin(lease: Duration) -> Duration {
     lease / 5
 }
 
-/// The rules of a candidate, without I/O. A driver sends what [`Campaign::poll_claim`] returns, one claim at a time,
-/// and passes on the answers. All times are of a clock that goes on while the host is suspended.
+/// The state machine of a candidate, without I/O. A driver sends what [`Campaign::poll_claim`] returns, one claim at a
+/// time, and passes on the answers. Its clock must keep running while the host is suspended.
 #[derive(Clone, Debug)]
 pub struct Campaign {
     claim: Claim,
     state: State,
-    /// When the claim without an answer was sent.
-    asked: Option<Time>,
+    /// When the claim in flight was sent.
+    sent_at: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,46 +45,55 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Lease {
-    /// The holder stops leading.
+    /// When the holder stops leading.
     until: Time,
-    /// The arbiter may grant the seat to another.
+    /// When the arbiter may grant the lease to another candidate.
     free_at: Time,
     renew_at: Time,
 }
 
 impl Lease {
-    fn new(asked: Time, lease: Duration) -> Lease {
-        let free_at = asked + lease;
-        Lease { until: free_at - lease_margin(lease), free_at, renew_at: asked + lease / RENEWAL }
+    fn new(sent_at: Time, lease: Duration) -> Lease {
+        let free_at = sent_at + lease;
+        Lease {
+            until: free_at - lease_margin(lease),
+            free_at,
+            renew_at: sent_at + lease / RENEWAL_DIVISOR,
+        }
     }
 }
 
 impl Campaign {
     /// A candidate that asks at once.
     pub fn new(claim: Claim) -> Campaign {
-        Campaign { claim, state: State::Waiting { ask_at: Time::ZERO }, asked: None }
+        Campaign { claim, state: State::Waiting { ask_at: Time::ZERO }, sent_at: None }
     }
 
-    /// A candidate that already has the seat, since another process asked with the same claim. It renews at once.
+    /// A candidate that already holds the lease, such as from an earlier process with the same claim. It renews at
+    /// once.
     pub fn resume(claim: Claim, token: Token, until: Time) -> Campaign {
         let free_at = until + lease_margin(claim.lease);
         let lease = Lease { until, free_at, renew_at: Time::ZERO };
-        Campaign { claim, state: State::Leading { token, lease, must_resign: false }, asked: None }
+        Campaign {
+            claim,
+            state: State::Leading { token, lease, must_resign: false },
+            sent_at: None,
+        }
     }
 
     /// The claim to send now, if one is due.
     pub fn poll_claim(&mut self, now: Time) -> Option<&Claim> {
-        if self.asked.is_some() || self.next_claim().is_none_or(|at| now < at) {
+        if self.sent_at.is_some() || self.next_claim().is_none_or(|at| now < at) {
             return None;
         }
-        self.asked = Some(now);
+        self.sent_at = Some(now);
         Some(&self.claim)
     }
 
     /// When to call [`Campaign::poll_claim`]. `None`: after the next answer.
     pub fn next_claim(&self) -> Option<Time> {
         match self.state {
-            _ if self.asked.is_some() => None,
+            _ if self.sent_at.is_some() => None,
             State::Waiting { ask_at } => Some(ask_at),
             State::Leading { lease, .. } => Some(lease.renew_at),
         }
@@ -93,22 +102,22 @@ impl Campaign {
     /// Wait this long for an answer. Then pass an error to [`Campaign::answered`].
     pub fn answer_timeout(&self) -> Duration {
         match self.state {
-            State::Leading { .. } => self.claim.lease / RENEWAL,
-            // The answer may come when the seat is free.
+            State::Leading { .. } => self.claim.lease / RENEWAL_DIVISOR,
+            // The answer may be held back until the lease is free.
             State::Waiting { .. } => self.claim.lease.saturating_mul(2).saturating_add(ANSWER_TIME),
         }
     }
 
-    /// Takes in the answer to the last claim.
+    /// Handles the answer to the last claim.
     pub fn answered(&mut self, now: Time, answer: Result<Answer, ArbiterError>) {
-        let Some(asked) = self.asked.take() else { return };
+        let Some(sent_at) = self.sent_at.take() else { return };
         let time = self.claim.lease;
         match (&mut self.state, answer) {
             (State::Waiting { .. }, Ok(Answer::Granted(token))) => {
-                // After a late answer, little of the lease is left. The next one has the same token.
-                self.state = match now < asked + time / LATE {
+                // A late grant leaves little of the lease, so renew it before leading. The token stays the same.
+                self.state = match now < sent_at + time / LATE_DIVISOR {
                     true => {
-                        let lease = Lease::new(asked, time);
+                        let lease = Lease::new(sent_at, time);
                         State::Leading { token, lease, must_resign: false }
                     }
                     false => State::Waiting { ask_at: now },
@@ -117,28 +126,31 @@ impl Campaign {
             (State::Waiting { ask_at }, Ok(Answer::Taken { free_in, .. })) => {
                 *ask_at = now + free_in;
             }
-            // It has the seat since a late answer, and must not keep it.
+            // This candidate holds the lease but does not lead yet, as after a late grant. Let the lease expire.
             (State::Waiting { ask_at }, Ok(Answer::Resign)) => {
                 *ask_at = now + time.saturating_mul(2)
             }
-            (State::Waiting { ask_at }, Err(_)) => *ask_at = now + RETRY_TIME_MIN.max(time / RETRY),
-            // The leadership has ended at the deadline, and its holder may have noticed that.
+            (State::Waiting { ask_at }, Err(_)) => {
+                *ask_at = now + RETRY_TIME_MIN.max(time / RETRY_DIVISOR)
+            }
+            // The leadership ended at the deadline. The holder may have acted on that, so a late renewal must not
+            // revive it.
             (State::Leading { lease, .. }, Ok(Answer::Granted(_) | Answer::Resign))
                 if now >= lease.until =>
             {
-                lease.renew_at = now + time / RETRY;
+                lease.renew_at = now + time / RETRY_DIVISOR;
             }
             (State::Leading { token, lease, .. }, Ok(Answer::Granted(same))) if same == *token => {
-                *lease = Lease::new(asked, time);
+                *lease = Lease::new(sent_at, time);
             }
-            // The lease goes on until all work of the leader has stopped.
+            // Keep renewing until the leader has stopped its work.
             (State::Leading { must_resign, lease, .. }, Ok(Answer::Resign)) => {
                 *must_resign = true;
-                *lease = Lease::new(asked, time);
+                *lease = Lease::new(sent_at, time);
             }
-            // Another one has the seat, or this candidate has it anew.
+            // The lease is lost: it is taken, or was granted again with a new token.
             (State::Leading { lease, .. }, Ok(_)) => (lease.until, lease.free_at) = (now, now),
-            (State::Leading { lease, .. }, Err(_)) => lease.renew_at = now + time / RETRY,
+            (State::Leading { lease, .. }, Err(_)) => lease.renew_at = now + time / RETRY_DIVISOR,
         }
     }
 
@@ -159,8 +171,8 @@ impl Campaign {
         }
     }
 
-    /// When the arbiter may grant the seat to another candidate, unless this one can renew its lease. All work of the
-    /// leader must have stopped by then.
+    /// When the arbiter may grant the lease to another candidate, unless it is renewed. All work of the leader must
+    /// have stopped by then.
     pub fn free_at(&self) -> Option<Time> {
         match self.state {
             State::Leading { lease, .. } => Some(lease.free_at),
@@ -168,7 +180,7 @@ impl Campaign {
         }
     }
 
-    /// Whether the leader was asked to give its seat back.
+    /// Whether the leader was asked to resign.
     pub fn must_resign(&self) -> bool {
         matches!(self.state, State::Leading { must_resign: true, .. })
     }

@@ -1,4 +1,4 @@
-//! A clock that goes on while the host is suspended, because leases do.
+//! A clock that keeps running while the host is suspended, because leases expire during that time too.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,9 +24,10 @@ impl Clock {
     }
 }
 
-/// How long the host was suspended, plus a constant. Never falls.
+/// How long the host was suspended, plus a constant. Never decreases.
 fn suspended() -> Duration {
-    /// Smaller changes add up until they count, so that the noise of reading two clocks does not move a paused one.
+    /// Growth is ignored until it exceeds this, so that the jitter of reading two clocks does not advance a test's
+    /// paused clock.
     const NOISE_US: u64 = 5_000;
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     static KNOWN_US: AtomicU64 = AtomicU64::new(0);
@@ -47,15 +48,14 @@ pub fn time_since_boot() -> Time {
 
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;
-    // Elsewhere, as on macOS, this one goes on.
+    // On macOS, the monotonic clock keeps running during a suspension.
     #[cfg(not(target_os = "linux"))]
     let clock = ClockId::Monotonic;
     Time::ZERO + Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// On other systems the monotonic clock is all there is.
+/// The monotonic time since the first call. On this platform, it stands in for the time since boot.
 #[cfg(not(unix))]
-/// The time since boot, suspensions included.
 pub fn time_since_boot() -> Time {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     Time::ZERO + START.elapsed()

@@ -1,5 +1,5 @@
-//! What gossip adds to an arbiter: all members know who leads, the fittest candidate asks first, and it asks at once
-//! when the leader gives its seat back.
+//! What gossip adds to an arbiter: all members learn who leads, the candidate with the highest priority asks first, and
+//! candidates notice at once when the leader releases its lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,26 +15,26 @@ use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::fitness::Fitness;
 use crate::ledger::{Advice, Keeper, Order, Report, Status};
 
-/// Each fitter candidate has this part of a lease to ask first. Together they have one lease at most.
-const HEAD_START: u32 = 10;
+/// A candidate delays its claim by `lease / HEAD_START_DIVISOR` for each fitter candidate, and by one lease at most.
+const HEAD_START_DIVISOR: u32 = 10;
 
-/// The longest name of a group. It is a part of keys.
+/// The maximum length of a group's name, which becomes part of keys in the store.
 const GROUP_BYTES: usize = 200;
 
 /// Over a hundred years. Multiples of such a lease overflow no clock.
 const LEASE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// A candidate counts for so many leases after its last claim.
+/// A candidate's key expires this many leases after its last claim.
 const CANDIDATE_LEASES: u32 = 4;
 
-/// A leader that is asked to resign has this time to notice, which it does when it renews. The longest lease of an
+/// How long a request to resign stays in the store. The leader sees it at its next renewal, and the longest lease of an
 /// agent is renewed every 150 s.
-const RESIGN_TIME: Duration = Duration::from_secs(160);
+const RESIGN_REQUEST_TTL: Duration = Duration::from_secs(160);
 
-/// In place of a fitness, marks a leader that was asked to resign.
+/// The value of the candidate key, in place of a fitness, for a leader that was asked to resign.
 const RESIGNED: &str = "resigned";
 
-/// That mark lasts for so many leases after the leader's last renewal.
+/// [`RESIGNED`] expires this many leases after the leader's last renewal.
 const RESIGNED_LEASES: u32 = 2;
 
 /// 1 January 2020, in Unix milliseconds.
@@ -49,11 +49,11 @@ pub struct Leader {
     pub member: String,
     /// Its token. Each new leader has a larger one.
     pub token: Token,
-    /// Since when, in Unix milliseconds.
+    /// When it became the leader, in Unix milliseconds.
     pub since_ms: u64,
 }
 
-/// What a leader tells all members.
+/// The value of the key `leader/GROUP`, with which a leader announces itself.
 #[derive(Serialize, Deserialize)]
 struct Notice {
     token: Token,
@@ -64,12 +64,12 @@ struct Notice {
 }
 
 impl Notice {
-    /// `None` for a key of the application. Another member may run an earlier release, whose notices are recognized
-    /// by a real time in either field: the voters' tokens are Unix times, too.
+    /// `None` if the value belongs to the application. Members of earlier releases omit `is_lease`, so their notices
+    /// are recognized by a plausible Unix time in `since_ms` or in `token`, which the voters derive from the clock.
     fn read(value: &[u8], is_own: bool) -> Option<Notice> {
         let notice: Notice = serde_json::from_slice(value).ok()?;
-        let is_earlier = !is_own && notice.since_ms.max(notice.token.0) >= EARLIEST_MS;
-        (notice.is_lease || is_earlier).then_some(notice)
+        let is_legacy = !is_own && notice.since_ms.max(notice.token.0) >= EARLIEST_MS;
+        (notice.is_lease || is_legacy).then_some(notice)
     }
 
     fn to_json(&self) -> String {
@@ -77,7 +77,7 @@ impl Notice {
     }
 }
 
-/// An arbiter, and the members that compete for its seats.
+/// Wraps an arbiter, and uses gossip to announce leaders and to order candidates by priority.
 #[derive(Debug)]
 pub struct Contest<A> {
     node: Node,
@@ -93,7 +93,7 @@ impl<A> Clone for Contest<A> {
 }
 
 impl<A: Arbiter> Contest<A> {
-    /// Competes as the member that `node` is.
+    /// Competes on behalf of `node`.
     pub fn new(node: Node, arbiter: Arc<A>) -> Contest<A> {
         Contest { problem: Arc::new(node.problem_reporter()), node, arbiter }
     }
@@ -103,7 +103,7 @@ impl<A: Arbiter> Contest<A> {
         &self.arbiter
     }
 
-    /// Asks for a seat, or to keep it. If another member has it, this waits up to a lease until it is free. The
+    /// Acquires or renews a lease. If another member holds it, this waits up to one lease for it to become free. The
     /// candidate with the highest fitness asks first.
     ///
     /// # Errors
@@ -123,26 +123,26 @@ impl<A: Arbiter> Contest<A> {
         if self.node.condition().standing == Standing::Evicted {
             return Err(ArbiterError::Refused("this member is evicted".to_owned()));
         }
-        let mut has_waited = false;
+        let mut has_resigned = false;
         if own_notice(&self.node, group).is_none() {
-            has_waited = self.let_others_go_first(group, lease).await;
-            self.stand(claim, fitness)?;
+            has_resigned = self.let_others_go_first(group, lease).await;
+            self.announce_candidate(claim, fitness)?;
         }
         let before = leader(&self.node, group);
         let answer = match self.arbiter.claim(claim).await? {
-            Answer::Taken { token, free_in, .. } if !has_waited => {
-                self.stand(claim, fitness)?;
-                // A dead leader keeps its seat until its lease is over.
-                let _ = timeout(free_in, gone(&self.node, group, token, before)).await;
-                let fitter = self.fitter_candidates(group, fitness).min(HEAD_START);
-                sleep(fitter * (lease / HEAD_START)).await;
+            Answer::Taken { token, free_in, .. } if !has_resigned => {
+                self.announce_candidate(claim, fitness)?;
+                // If the leader dies, its lease must expire first.
+                let _ = timeout(free_in, leader_gone(&self.node, group, token, before)).await;
+                let fitter = self.fitter_candidates(group, fitness).min(HEAD_START_DIVISOR);
+                sleep(fitter * (lease / HEAD_START_DIVISOR)).await;
                 self.arbiter.claim(claim).await?
             }
             answer => answer,
         };
         Ok(match answer {
-            Answer::Granted(token) => self.announce(claim, token),
-            // The candidate asks again at once, and waits here.
+            Answer::Granted(token) => self.announce_leader(claim, token),
+            // The candidate should retry at once, because this function does the waiting.
             Answer::Taken { holder, token, .. } => {
                 Answer::Taken { holder, token, free_in: Duration::ZERO }
             }
@@ -166,9 +166,9 @@ impl<A: Arbiter> Contest<A> {
         }
     }
 
-    /// Tells all members that this one is a candidate. Fails without room for a leader's notice: two such candidates
-    /// could take the lease in turn, and keep it from all others.
-    fn stand(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
+    /// Announces this member as a candidate. Fails if its store has no room for a leader's notice: two such candidates
+    /// could take the lease in turn without ever leading, and starve the other candidates.
+    fn announce_candidate(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
         let (key, time) = (candidate_key(&claim.group), claim.lease * CANDIDATE_LEASES);
         let (store, mut announcement) = (self.node.store(), Batch::default());
         let longest = Notice { token: Token(u64::MAX), since_ms: unix_ms(), is_lease: true };
@@ -187,8 +187,8 @@ impl<A: Arbiter> Contest<A> {
         }
     }
 
-    /// Tells all members that this one leads, and returns the answer for the candidate.
-    fn announce(&self, claim: &Claim, token: Token) -> Answer {
+    /// Announces this member as the leader, and returns the answer for the candidate.
+    fn announce_leader(&self, claim: &Claim, token: Token) -> Answer {
         let (store, group, lease) = (self.node.store(), &claim.group, claim.lease);
         let (key, mut batch) = (resign_key(group), Batch::default());
         let mut requests = store.prefix(&key).into_iter();
@@ -218,8 +218,8 @@ impl<A: Arbiter> Contest<A> {
         self.problem.set(Some(problem.with_remedy("make room among the keys of this member")));
     }
 
-    /// A member that was asked to resign would ask again before the others know that the seat is free. So it waits up
-    /// to a lease for one of them to lead. Returns whether it has waited.
+    /// After this member has resigned, waits up to one lease for another candidate to lead. Otherwise it would win
+    /// again before the other candidates know that the lease is free. Returns whether this member has resigned.
     async fn let_others_go_first(&self, group: &str, lease: Duration) -> bool {
         let (node, key) = (&self.node, candidate_key(group));
         if node.store().get(node.name(), &key).is_none_or(|value| value != RESIGNED) {
@@ -234,7 +234,7 @@ impl<A: Arbiter> Contest<A> {
         true
     }
 
-    /// Gives a seat back. Other candidates notice at once.
+    /// Releases a lease. Other candidates notice at once.
     ///
     /// # Errors
     /// As [`Arbiter::release`].
@@ -248,7 +248,7 @@ impl<A: Arbiter> Contest<A> {
         released
     }
 
-    /// How many other candidates are fitter. Of equal ones, the first in the alphabet is.
+    /// How many other candidates have a higher fitness. A tie goes to the name that sorts first.
     fn fitter_candidates(&self, group: &str, fitness: Fitness) -> u32 {
         let fitter = candidates(&self.node, group).into_iter().filter(|(member, theirs)| {
             let own = self.node.name();
@@ -270,7 +270,7 @@ impl<A: Keeper> Keeper for Contest<A> {
     }
 }
 
-/// The members that wait for the seat of a group, each with its fitness.
+/// The members that wait for the leadership of a group, each with its fitness.
 pub(crate) fn candidates(node: &Node, group: &str) -> Vec<(String, Fitness)> {
     let key = candidate_key(group);
     let keys = node.store().prefix(&key).into_iter().filter(|(_, it, _)| **it == *key);
@@ -289,9 +289,9 @@ fn check_group(group: &str) -> Result<(), ArbiterError> {
     Ok(())
 }
 
-/// Waits until a leader is gone that has been there, perhaps only `before` the arbiter answered. It has given its seat
-/// back, or is dead.
-async fn gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
+/// Waits until the leader with `token` disappears from gossip, because it has released its lease or died. Its notice
+/// may not have arrived yet, so it must be seen first. `before` is the leader that was known before the claim.
+async fn leader_gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
     let has_token = |leader: Option<Leader>| leader.is_some_and(|leader| leader.token == token);
     let (mut was_there, mut changes) = (has_token(before), node.store().watch(&leader_key(group)));
     loop {
@@ -306,13 +306,13 @@ async fn gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
 /// The leaders that this node knows of, sorted by group.
 pub fn leaders(node: &Node) -> Vec<Leader> {
     let mut leaders: Vec<Leader> = Vec::new();
-    for (member, key, value) in node.store().prefix(LEADER) {
+    for (member, key, value) in node.store().prefix(LEADER_PREFIX) {
         let notice = Notice::read(&value, member.as_str() == node.name());
         let Some(Notice { token, since_ms, .. }) = notice else { continue };
-        let group = key[LEADER.len()..].to_owned();
+        let group = key[LEADER_PREFIX.len()..].to_owned();
         leaders.push(Leader { group, member: member.to_string(), token, since_ms });
     }
-    // An earlier leader may not have noticed yet.
+    // A former leader may still announce itself, so the highest token wins.
     leaders.sort_by(|a, b| (&a.group, b.token).cmp(&(&b.group, a.token)));
     leaders.dedup_by(|a, b| a.group == b.group);
     leaders
@@ -323,7 +323,7 @@ pub fn leader(node: &Node, group: &str) -> Option<Leader> {
     leaders(node).into_iter().find(|leader| leader.group == group)
 }
 
-/// Follows who leads each group, as far as a node knows.
+/// A stream of leader changes in all groups, as one node sees them.
 #[derive(Debug)]
 pub struct LeaderChanges {
     node: Node,
@@ -332,13 +332,13 @@ pub struct LeaderChanges {
 }
 
 impl LeaderChanges {
-    /// Tells what changes from now on.
+    /// Subscribes to changes after this call.
     pub fn new(node: &Node) -> LeaderChanges {
-        let store = node.store().watch(LEADER);
+        let store = node.store().watch(LEADER_PREFIX);
         LeaderChanges { known: by_group(node), node: node.clone(), store }
     }
 
-    /// The next group with another leader, or without one. `None` once the node has stopped. Cancel safe.
+    /// Waits until a group gets a new leader or loses its leader. `None` once the node has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<(String, Option<Leader>)> {
         loop {
             let now = by_group(&self.node);
@@ -361,20 +361,20 @@ fn by_group(node: &Node) -> BTreeMap<String, Leader> {
     leaders(node).into_iter().map(|leader| (leader.group.clone(), leader)).collect()
 }
 
-/// Asks the leader of a group to give its seat back to another candidate. Returns who that is; `None` if nobody leads.
+/// Asks the leader of a group to resign. Returns the leader that was asked, or `None` if nobody leads.
 ///
 /// # Errors
 /// The group's name is too long.
 pub fn ask_to_resign(node: &Node, group: &str) -> Result<Option<Leader>, headcount::store::Error> {
     let Some(leader) = leader(node, group) else { return Ok(None) };
-    node.store().set_for(resign_key(group), leader.token.to_string(), RESIGN_TIME)?;
+    node.store().set_for(resign_key(group), leader.token.to_string(), RESIGN_REQUEST_TTL)?;
     Ok(Some(leader))
 }
 
-const LEADER: &str = "leader/";
+const LEADER_PREFIX: &str = "leader/";
 
 fn leader_key(group: &str) -> String {
-    format!("{LEADER}{group}")
+    format!("{LEADER_PREFIX}{group}")
 }
 
 fn candidate_key(group: &str) -> String {

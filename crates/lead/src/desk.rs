@@ -1,8 +1,7 @@
-//! How the first of several servers decides about claims, if their log has no leases of its own.
+//! Leases on top of a replicated log: how the Raft leader decides claims.
 //!
-//! The log says who was granted a seat with which token. The times of renewals are only in the memory of the server
-//! that leads the others. The next one only needs to know when the last renewal can have been, and counts all leases
-//! from then on.
+//! The log records each grant and its token. Renewals are kept only in the Raft leader's memory. A new Raft leader
+//! needs only an upper bound on the time of the last renewal, and counts all leases from that time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,14 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::arbiter::{Answer, Candidate, Claim, Token};
 
-/// A granted seat, as the log of the servers has it.
+/// A granted lease, as the replicated log records it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
     /// The leader.
     pub holder: Candidate,
-    /// With which token.
+    /// The leader's fencing token.
     pub token: Token,
-    /// For how long after each renewal.
+    /// How long the lease lasts after each renewal.
     pub lease: Duration,
 }
 
@@ -28,20 +27,20 @@ pub struct Seat {
 pub enum Decision {
     /// Answer this.
     Answer(Answer),
-    /// Grant the seat in the log, if the group still has this seat there. Then decide about the claim again:
-    /// somebody else may have been faster.
+    /// Write a grant to the log, on the condition that the group's token is still `replaces`. Then decide the claim
+    /// again, because a concurrent claim may have won.
     Grant {
         /// The token of the last holder, whose lease is over.
         replaces: Option<Token>,
     },
 }
 
-/// When the seats were renewed. A server needs a new desk each time it begins to lead, also if it has led before.
+/// The Raft leader's table of lease renewals. A server needs a new desk for each term in which it leads.
 ///
-/// Before each call, the server makes sure that it still leads the others, and that it knows all of the log.
+/// Before each call, the server must confirm that it is still the Raft leader and has applied all committed entries.
 #[derive(Clone, Debug)]
 pub struct Desk {
-    /// Leases that an earlier server granted are counted from then on.
+    /// Leases from earlier Raft terms count as renewed at this time.
     last_renewal: Time,
     leases: BTreeMap<String, Lease>,
 }
@@ -50,28 +49,28 @@ pub struct Desk {
 struct Lease {
     token: Token,
     renewed: Time,
-    /// Somebody else is being granted the seat. Its holder must not renew it any more.
-    is_over: bool,
+    /// The lease was seen as expired. A grant to another candidate may be in flight, so the holder must not renew.
+    is_expired: bool,
 }
 
 impl Desk {
-    /// The desk of a server that begins to lead the others. No earlier one may have renewed a lease after
-    /// `last_renewal`, by this server's clock. In doubt, take the present.
+    /// The desk of a new Raft leader. No earlier Raft leader may have renewed a lease after `last_renewal`, by this
+    /// server's clock. The current time is always safe.
     pub fn new(last_renewal: Time) -> Desk {
         Desk { last_renewal, leases: BTreeMap::new() }
     }
 
-    /// Decides about a claim for a group that has this seat in the log.
+    /// Decides a claim. `seat` is the group's current grant in the log.
     pub fn decide(&mut self, now: Time, claim: &Claim, seat: Option<&Seat>) -> Decision {
         let Some(seat) = seat else {
-            // The lease of whoever gets the seat begins later.
-            let nobody = Lease { token: Token(0), renewed: now, is_over: true };
+            // With this placeholder, the next grant counts from when it is first seen, not from `last_renewal`.
+            let nobody = Lease { token: Token(0), renewed: now, is_expired: true };
             self.leases.insert(claim.group.clone(), nobody);
             return Decision::Grant { replaces: None };
         };
         let lease = self.lease(now, &claim.group, seat);
         let is_same = seat.holder == claim.candidate && claim.lease <= seat.lease;
-        if is_same && !lease.is_over {
+        if is_same && !lease.is_expired {
             lease.renewed = now;
             return Decision::Answer(Answer::Granted(seat.token));
         }
@@ -83,22 +82,22 @@ impl Desk {
         Decision::Answer(Answer::Taken { holder, token, free_in })
     }
 
-    /// The time left of a lease. Once this has returned zero, the holder cannot renew it.
+    /// The time until a lease expires. Once this has returned zero, the holder cannot renew it.
     pub(crate) fn free_in(&mut self, now: Time, group: &str, seat: &Seat) -> Duration {
         let lease = self.lease(now, group, seat);
         let free_in = seat.lease.saturating_sub(now.since(lease.renewed));
-        lease.is_over |= free_in.is_zero();
+        lease.is_expired |= free_in.is_zero();
         free_in
     }
 
-    /// Begins a lease anew, even if it was over. Only for a seat that the log keeps from all others.
+    /// Restarts a lease, even if it has expired. Safe only while the log rules out other grants, as during a pause.
     pub(crate) fn renew(&mut self, now: Time, group: &str, seat: &Seat) {
         self.leases
-            .insert(group.to_owned(), Lease { token: seat.token, renewed: now, is_over: false });
+            .insert(group.to_owned(), Lease { token: seat.token, renewed: now, is_expired: false });
     }
 
     fn lease(&mut self, now: Time, group: &str, seat: &Seat) -> &mut Lease {
-        let granted = Lease { token: seat.token, renewed: now, is_over: false };
+        let granted = Lease { token: seat.token, renewed: now, is_expired: false };
         let earlier = Lease { renewed: self.last_renewal, ..granted };
         let lease = self.leases.entry(group.to_owned()).or_insert(earlier);
         if lease.token != seat.token {

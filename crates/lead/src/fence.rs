@@ -6,7 +6,7 @@ use crate::arbiter::Token;
 
 /// The largest token that a resource has seen.
 ///
-/// For resources that live in the memory of one process. Others keep the token beside their data.
+/// For resources in the memory of one process. A persistent resource must store the token with its data.
 #[derive(Debug, Default)]
 pub struct Fence(AtomicU64);
 
@@ -16,7 +16,7 @@ pub struct Fence(AtomicU64);
 pub struct Stale {
     /// The token of the request.
     pub token: Token,
-    /// The largest one so far.
+    /// The largest token that the resource has seen.
     pub newer: Token,
 }
 

@@ -1,4 +1,4 @@
-//! How fit a candidate is to lead.
+//! A candidate's priority in leader election.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 const BILLION: f64 = 1e9;
 
-/// How fit a candidate is to lead. The highest leads next. Whole numbers are exact, others have up to nine decimals.
+/// A candidate's priority: the highest is preferred as the next leader. Integers are exact, and other numbers keep up
+/// to nine decimals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Number", into = "Number")]
 pub struct Fitness {
@@ -15,7 +16,7 @@ pub struct Fitness {
     billionths: u32,
 }
 
-/// The text is no number, or too large for 64 bits.
+/// The text is not a number, or is too large for 64 bits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a number")]
 pub struct NotANumber(String);
@@ -29,14 +30,14 @@ enum Number {
 }
 
 impl Fitness {
-    /// The largest whole number that is not greater.
+    /// The value, rounded down.
     pub fn whole(self) -> i64 {
         self.whole
     }
 
     fn from_decimal(number: f64) -> Option<Fitness> {
         let whole = number.floor();
-        // Also refuses infinity and what is no number.
+        // Also rejects infinity and NaN.
         if !(whole >= i64::MIN as f64 && whole < i64::MAX as f64) {
             return None;
         }

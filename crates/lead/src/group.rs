@@ -1,4 +1,4 @@
-//! Competing for the seat of a group from within a service.
+//! Leader election for a program that embeds a node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,59 +9,59 @@ use tokio::time::sleep;
 
 use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::contest::Contest;
-use crate::seat::{LOOK_INTERVAL, Seat, campaign_reporting};
+use crate::seat::{POLL_INTERVAL, Seat, campaign_reporting};
 
 /// A group of members, one of which leads.
 pub struct Group<A> {
     name: String,
     node: Node,
     lease: Duration,
-    arbiter: Arc<Standing<A>>,
+    arbiter: Arc<PrioritizedArbiter<A>>,
 }
 
-/// A contest with the fitness of this member.
-struct Standing<A> {
+/// An [`Arbiter`] that requests the lease with this member's current priority (`fitness`).
+struct PrioritizedArbiter<A> {
     contest: Contest<A>,
     fitness: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
 impl<A: Arbiter> Group<A> {
-    /// A group whose seat `arbiter` grants. Leases take 3 seconds.
+    /// A group whose leases `arbiter` grants. The default lease is 3 seconds.
     pub fn new(node: &Node, name: impl Into<String>, arbiter: Arc<A>) -> Group<A> {
         let contest = Contest::new(node.clone(), arbiter);
         Group {
             name: name.into(),
             node: node.clone(),
             lease: Duration::from_secs(3),
-            arbiter: Arc::new(Standing { contest, fitness: Box::new(|| 0) }),
+            arbiter: Arc::new(PrioritizedArbiter { contest, fitness: Box::new(|| 0) }),
         }
     }
 
-    /// How long a dead leader keeps its seat. All candidates should use the same time. A short lease needs a quick
-    /// network: it is renewed four times in this time.
+    /// Sets the duration of the lease, which is how long a dead leader can delay its successor. All candidates should
+    /// use the same value. The leader renews four times per lease, so a short lease needs a fast network.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Group<A> {
         self.lease = lease;
         self
     }
 
-    /// How fit this member is to lead. The fittest candidate asks first when the seat becomes free.
+    /// Sets this member's priority. When the lease becomes free, the candidate with the highest value asks first.
     #[must_use]
     pub fn fitness(self, fitness: impl Fn() -> i64 + Send + Sync + 'static) -> Group<A> {
         let contest = self.arbiter.contest.clone();
-        let arbiter = Arc::new(Standing { contest, fitness: Box::new(fitness) });
+        let arbiter = Arc::new(PrioritizedArbiter { contest, fitness: Box::new(fitness) });
         Group { arbiter, ..self }
     }
 
-    /// Waits until this member leads. After an error it asks again, forever, and errors that last five seconds appear in
-    /// [`Node::problems`]. Cancel safe, but the seat may stay taken for a lease.
+    /// Waits until this member leads. Errors are retried forever, and appear in [`Node::problems`] after five seconds.
+    /// Cancel safe, but a lease that was just granted stays taken until it expires.
     pub async fn campaign(&self) -> Seat {
         let (arbiter, reporter) = (Arc::clone(&self.arbiter), Some(self.node.problem_reporter()));
         campaign_reporting(arbiter, self.node.name(), &self.name, self.lease, reporter).await
     }
 
-    /// As [`Group::campaign`], but it ends if this process can never lead. Silent or unknown voters may still come, and
-    /// an eviction ends, so it waits for those.
+    /// As [`Group::campaign`], but fails if this process can never lead. It keeps waiting if voters are unreachable or
+    /// unknown, or if this member is evicted, because these conditions can end.
     ///
     /// # Errors
     /// [`ArbiterError::Refused`] if the group's name or the lease is invalid, or the node has left.
@@ -70,7 +70,7 @@ impl<A: Arbiter> Group<A> {
         let permanent_error = async {
             loop {
                 self.arbiter.contest.check_permanent(&self.name, self.lease)?;
-                sleep(LOOK_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -81,7 +81,7 @@ impl<A: Arbiter> Group<A> {
     }
 }
 
-impl<A: Arbiter> Arbiter for Standing<A> {
+impl<A: Arbiter> Arbiter for PrioritizedArbiter<A> {
     async fn claim(&self, claim: &Claim) -> Result<Answer, ArbiterError> {
         self.contest.claim(claim, (self.fitness)()).await
     }

@@ -1,13 +1,13 @@
-//! One leader for each group, although gossip alone can never elect one safely.
+//! Leader election for groups of members. Gossip alone cannot elect a leader safely, so a consensus service decides.
 //!
 //! This crate is meant for users who need leader election. `headcount-arbiter` provides the built-in consensus.
 //!
-//! - Headcount sees first that a member is dead, and knows which others are fit.
-//! - An [`Arbiter`], an existing consensus engine, grants the seat of a group for a short *lease*, with a [`Token`]
-//!   that only grows.
-//! - The resource refuses requests with an older token than it has seen.
+//! - Gossip detects a dead member, and spreads each candidate's priority, its [`Fitness`].
+//! - An [`Arbiter`], the consensus service, grants the leadership of a group (its *seat*) as a short *lease*, with an
+//!   increasing fencing [`Token`].
+//! - The protected resource rejects a request if it has already seen a higher token.
 //!
-//! The rules ([`Campaign`], [`Desk`], [`ledger`]) have no I/O. The feature `runtime` has the rest.
+//! The state machines ([`Campaign`], [`Desk`], [`ledger`]) do no I/O. The feature `runtime` adds the async API.
 
 /// Compiles the example of the README.
 #[cfg(all(doctest, feature = "runtime"))]

@@ -1,4 +1,4 @@
-//! Asks for a seat, and renews it in the background.
+//! Acquires a lease, and renews it in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +14,22 @@ use crate::arbiter::{Arbiter, ArbiterError, Candidate, Claim, Token};
 use crate::campaign::Campaign;
 use crate::clock::{Clock, time_since_boot};
 
-/// A timer looks at the clock at least this often, because timers stand still while the host is suspended.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// Waits read the clock at least this often, because timers stop while the host is suspended.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Errors that last this long are a problem. A Raft election takes less.
-const LASTING_TIME: Duration = Duration::from_secs(5);
+/// Errors that last this long are reported as a [`Problem`]. A Raft election takes less time.
+const PROBLEM_DELAY: Duration = Duration::from_secs(5);
 
-/// The seat of a group, held by this process. It is renewed until it is lost or dropped. After a drop it stays taken
-/// until the lease is over, because work of the leader may still go on. [`Seat::resign`] gives it back at once.
+/// The leadership of a group, held by this process. Its lease is renewed until the seat is lost or dropped. A drop lets
+/// the lease expire, because the leader's work may still be running. [`Seat::resign`] releases it at once.
 #[derive(Debug)]
 pub struct Seat {
     group: String,
     token: Token,
     clock: Clock,
     held: watch::Receiver<Held>,
-    /// Asks the background task to give the seat back.
-    give_back: Option<oneshot::Sender<oneshot::Sender<()>>>,
+    /// Asks the background task to release the lease.
+    release: Option<oneshot::Sender<oneshot::Sender<()>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -46,12 +46,12 @@ struct Held {
 pub struct Lost {
     /// The group.
     pub group: String,
-    /// The token that is worth nothing now.
+    /// The token of the lost leadership.
     pub token: Token,
 }
 
-/// Waits until this process has the seat of a group. Errors of the arbiter are logged, and it is asked again. Cancel
-/// safe, but the seat may stay taken for a lease.
+/// Waits until this process leads a group. Errors of the arbiter are logged and retried. Cancel safe, but a lease that
+/// was just granted stays taken until it expires.
 pub async fn campaign<A: Arbiter>(
     arbiter: Arc<A>,
     name: &str,
@@ -92,29 +92,30 @@ pub(crate) async fn campaign_reporting<A: Arbiter>(
     };
     tracing::info!(group, %token, "this member leads the group");
     let (sender, held) = watch::channel(candidacy.held());
-    let (give_back, given_back) = oneshot::channel();
-    tokio::spawn(candidacy.keep(group.to_owned(), token, sender, given_back));
-    Seat { group: group.to_owned(), token, clock, held, give_back: Some(give_back) }
+    let (release, release_requested) = oneshot::channel();
+    tokio::spawn(candidacy.keep_renewing(group.to_owned(), token, sender, release_requested));
+    Seat { group: group.to_owned(), token, clock, held, release: Some(release) }
 }
 
 struct Candidacy<A> {
     campaign: Campaign,
     clock: Clock,
     arbiter: Arc<A>,
-    /// What was logged last.
+    /// The error of the last claim, kept so that only changes are logged.
     problem: Option<ArbiterError>,
-    /// The time of the last answer that was no error, or of the start.
+    /// When the arbiter last answered without an error, or when the candidacy began.
     answered: Time,
 }
 
 impl<A: Arbiter> Candidacy<A> {
-    /// Sends the next claim when it is due. Returns earlier if the seat is lost.
+    /// Sends a claim and handles its answer if one is due. Otherwise sleeps briefly, at most until the lease's
+    /// deadline.
     async fn step(&mut self, group: &str) {
         let now = self.clock.now();
         let timeout_after = self.campaign.answer_timeout();
         let Some(claim) = self.campaign.poll_claim(now) else {
             let due = self.campaign.next_claim().into_iter().chain(self.campaign.deadline()).min();
-            let pause = due.map_or(LOOK_INTERVAL, |due| due.since(now).min(LOOK_INTERVAL));
+            let pause = due.map_or(POLL_INTERVAL, |due| due.since(now).min(POLL_INTERVAL));
             return sleep(pause).await;
         };
         let answer = timeout(timeout_after, self.arbiter.claim(claim)).await.unwrap_or_else(|_| {
@@ -141,7 +142,7 @@ impl<A: Arbiter> Candidacy<A> {
         let error = self
             .problem
             .as_ref()
-            .filter(|_| self.clock.now().since(self.answered) >= LASTING_TIME)?;
+            .filter(|_| self.clock.now().since(self.answered) >= PROBLEM_DELAY)?;
         let problem = Problem::custom(
             "cannot_lead",
             format!("this member cannot compete in the group {group:?}: {error}"),
@@ -157,8 +158,8 @@ impl<A: Arbiter> Candidacy<A> {
         Held { until, must_resign: self.campaign.must_resign() }
     }
 
-    /// Passes a renewal on to the seat, unless that is lost. Both read the clock under one lock, so a seat that was
-    /// seen as lost stays lost, however long this task was delayed.
+    /// Passes a renewal to the [`Seat`], unless its deadline has passed. This and [`Seat::left`] read the clock under
+    /// the same lock, so a seat that was seen as lost stays lost, however long this task was delayed.
     fn publish(&self, held: &watch::Sender<Held>) {
         held.send_modify(|held| {
             if self.clock.now() < held.until {
@@ -167,23 +168,23 @@ impl<A: Arbiter> Candidacy<A> {
         });
     }
 
-    /// Renews the seat until it is lost or given back.
-    async fn keep(
+    /// Renews the lease until it is lost, or the [`Seat`] resigns or is dropped.
+    async fn keep_renewing(
         mut self,
         group: String,
         token: Token,
         held: watch::Sender<Held>,
-        mut given_back: oneshot::Receiver<oneshot::Sender<()>>,
+        mut release_requested: oneshot::Receiver<oneshot::Sender<()>>,
     ) {
         while self.clock.now() < held.borrow().until {
             tokio::select! {
-                done = &mut given_back => {
+                done = &mut release_requested => {
                     held.send_replace(Held { until: Time::ZERO, must_resign: false });
                     if let Ok(done) = done {
                         // If this fails, the lease ends by itself.
                         let _ = self.arbiter.release(&group, token).await;
                         tracing::info!(group, %token, "this member released the leadership");
-                        // Nobody may wait for it.
+                        // The caller may have stopped waiting.
                         let _ = done.send(());
                     }
                     return;
@@ -203,7 +204,7 @@ impl Seat {
         &self.group
     }
 
-    /// The token to show to resources. Call it before each use.
+    /// The fencing token to send to resources. Call this before each use.
     ///
     /// # Errors
     /// [`Lost`] once another process may lead. A lost seat stays lost.
@@ -214,7 +215,7 @@ impl Seat {
         Err(Lost { group: self.group.clone(), token: self.token })
     }
 
-    /// How long this process leads at least, unless the seat is renewed.
+    /// The time until this process stops leading, unless the lease is renewed.
     pub fn left(&self) -> Duration {
         // The clock is read under the lock, as in `Candidacy::publish`.
         let held = self.held.borrow();
@@ -224,12 +225,11 @@ impl Seat {
     /// Waits until the seat is lost. No other process leads before that. Cancel safe.
     pub async fn lost(&self) {
         while self.token().is_ok() {
-            sleep(self.left().min(LOOK_INTERVAL)).await;
+            sleep(self.left().min(POLL_INTERVAL)).await;
         }
     }
 
-    /// Waits until an operator asks for the seat. Stop what only the leader may do, and call [`Seat::resign`]. Cancel
-    /// safe.
+    /// Waits until this leader is asked to resign. Then stop the leader's work, and call [`Seat::resign`]. Cancel safe.
     pub async fn must_resign(&self) {
         let mut held = self.held.clone();
         if held.wait_for(|held| held.must_resign).await.is_err() {
@@ -237,11 +237,12 @@ impl Seat {
         }
     }
 
-    /// Gives the seat back, so that another takes it at once. Call it after all work of the leader has stopped.
+    /// Releases the lease, so that another candidate can lead at once. Call it after all work of the leader has
+    /// stopped.
     pub async fn resign(mut self) {
         let (done, is_done) = oneshot::channel();
-        if let Some(give_back) = self.give_back.take()
-            && give_back.send(done).is_ok()
+        if let Some(release) = self.release.take()
+            && release.send(done).is_ok()
         {
             // Fails only if the seat was lost.
             let _ = is_done.await;

@@ -1,4 +1,4 @@
-//! Which command runs, and what its result means.
+//! Which hook runs next, and what its result means.
 
 use std::time::Duration;
 
@@ -6,7 +6,9 @@ use headcount_lead::ledger::Position;
 use headcount_lead::{Fitness, Token};
 use headcount_state::Time;
 
-use super::{CHECKS, CHECKS_FAILED, FENCE, Fencing, Measured, Role, Running, Service};
+use super::{
+    CHECK_DIVISOR, FENCE_DIVISOR, Fencing, Measured, Role, Running, Service, UNHEALTHY_CHECKS,
+};
 use crate::action::{Action, Hook, Reason};
 use crate::duty::Duty;
 use crate::retry::Retry;
@@ -15,13 +17,13 @@ use crate::retry::Retry;
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Ends the running command, or begins the next one.
-    pub(super) fn command(&mut self, now: Time) {
+    /// Starts the next hook, or kills the running hook if it has timed out or no longer fits the role.
+    pub(super) fn drive_hooks(&mut self, now: Time) {
         let Some(running) = &self.running else {
             if let Some(hook) = self.next_hook(now) {
                 let limit = self.limit(&hook);
                 self.running = Some(Running { hook: hook.clone(), until: now + limit, end: None });
-                self.next.push_back(Action::Run(hook));
+                self.actions.push_back(Action::Run(hook));
             }
             return;
         };
@@ -37,7 +39,7 @@ impl Service {
         };
         if let Some(running) = &mut self.running {
             running.end = Some(end);
-            self.next.push_back(Action::End);
+            self.actions.push_back(Action::End);
         }
     }
 
@@ -48,20 +50,21 @@ impl Service {
         }
     }
 
-    /// Whether a running command still fits the role.
+    /// Whether a running hook still fits the role.
     fn is_wanted(&self, hook: &Hook) -> bool {
         match (self.role, hook) {
-            _ if self.duty != Duty::Active && self.stops.is_some() => false,
-            (Role::Leader { token, .. }, Hook::Promote(its, _) | Hook::Check(Some(its))) => {
-                *its == token
-            }
+            _ if self.duty != Duty::Active && self.stop_reason.is_some() => false,
+            (
+                Role::Leader { token, .. },
+                Hook::Promote(hook_token, _) | Hook::Check(Some(hook_token)),
+            ) => *hook_token == token,
             (Role::Leader { is_promoted, .. }, Hook::Position(None)) => is_promoted,
             (Role::Leader { .. }, _) | (_, Hook::Promote(..) | Hook::Check(Some(_))) => false,
             (_, Hook::Demote(..)) => !self.demotion.is_fence_next,
             (_, Hook::Fence) => true,
             (Role::Demoting { .. }, _) => false,
-            (Role::Candidate { .. }, _) if self.stops.is_some() => false,
-            // A pause lets it finish: half of its work may be worse than all.
+            (Role::Candidate { .. }, _) if self.stop_reason.is_some() => false,
+            // A pause lets `--on-follow` finish, because an interruption could leave the replica half configured.
             (_, Hook::Follow(leader)) => {
                 self.duty.is_paused() || self.leader.as_ref() == Some(leader)
             }
@@ -71,17 +74,18 @@ impl Service {
         }
     }
 
-    /// Whether the failover waits for this healthy service to tell its position.
+    /// Whether this service is healthy, and has yet to stop replicating and measure its position for the current
+    /// vacancy.
     fn must_seal(&self) -> bool {
-        let is_new = self.vacancy().is_some_and(|round| Some(round) != self.gauge.round);
-        is_new && self.failed_checks < CHECKS_FAILED
+        let is_new = self.vacancy().is_some_and(|round| Some(round) != self.position.round);
+        is_new && self.failed_checks < UNHEALTHY_CHECKS
     }
 
     fn next_hook(&mut self, now: Time) -> Option<Hook> {
-        if self.duty != Duty::Active || self.listens_until.is_some() {
+        if self.duty != Duty::Active || self.startup_wait_until.is_some() {
             return match self.duty {
-                _ if self.stops.is_some() => None,
-                Duty::New => self.next_look(now, None),
+                _ if self.stop_reason.is_some() => None,
+                Duty::New => self.next_check_or_position(now, None),
                 _ => self.next_position(now),
             };
         }
@@ -90,17 +94,17 @@ impl Service {
                 let timeline = self.rules.replication.as_ref().and(self.reports.advice.as_ref());
                 Some(Hook::Promote(token, timeline.map(|advice| advice.timeline)))
             }
-            Role::Leader { token, .. } => self.next_look(now, Some(token)),
+            Role::Leader { token, .. } => self.next_check_or_position(now, Some(token)),
             Role::Demoting { .. } => self.next_demotion(now),
-            Role::Candidate { .. } if self.stops.is_some() => self.next_demotion(now),
-            Role::Candidate { stands_at } => self.next_of_candidate(now, stands_at),
+            Role::Candidate { .. } if self.stop_reason.is_some() => self.next_demotion(now),
+            Role::Candidate { competes_at } => self.next_candidate_hook(now, competes_at),
         }
     }
 
-    fn next_of_candidate(&mut self, now: Time, stands_at: Time) -> Option<Hook> {
+    fn next_candidate_hook(&mut self, now: Time, competes_at: Time) -> Option<Hook> {
         let has_positions = self.rules.replication.is_some();
-        // A replica needs no demotion, so a look comes first.
-        if has_positions && !self.gauge.has_run && self.seat.is_none() || self.must_seal() {
+        // Run `--position` first: if it shows a replica, no demotion is needed.
+        if has_positions && !self.position.has_run && self.seat.is_none() || self.must_seal() {
             return Some(Hook::Position(self.vacancy()));
         }
         let leader = self.leader.clone().filter(|leader| leader.token > self.followed);
@@ -113,13 +117,15 @@ impl Service {
         {
             return Some(Hook::Follow(leader));
         }
-        if let Some(hook) = self.next_demotion(now).or_else(|| self.next_look(now, None)) {
+        if let Some(hook) =
+            self.next_demotion(now).or_else(|| self.next_check_or_position(now, None))
+        {
             return Some(hook);
         }
-        let ask_at = self.campaign.next_claim()?.max(stands_at).max(self.fitness_at);
-        let is_asked =
-            !has_positions && self.failed_checks < CHECKS_FAILED && self.fitness.is_none();
-        (is_asked && self.is_due(now, ask_at)).then_some(Hook::Fitness)
+        let ask_at = self.campaign.next_claim()?.max(competes_at).max(self.fitness_at);
+        let needs_fitness =
+            !has_positions && self.failed_checks < UNHEALTHY_CHECKS && self.fitness.is_none();
+        (needs_fitness && self.is_due(now, ask_at)).then_some(Hook::Fitness)
     }
 
     fn next_demotion(&mut self, now: Time) -> Option<Hook> {
@@ -131,7 +137,7 @@ impl Service {
         }
         let until = match self.role {
             Role::Demoting { free_at, .. } if self.rules.fences => {
-                free_at - self.rules.lease / FENCE
+                free_at - self.rules.lease / FENCE_DIVISOR
             }
             Role::Demoting { free_at, .. } => free_at,
             _ => Time::MAX,
@@ -139,7 +145,7 @@ impl Service {
         Some(Hook::Demote(self.demotion.reason, until.since(now).min(self.rules.command_timeout)))
     }
 
-    fn next_look(&mut self, now: Time, token: Option<Token>) -> Option<Hook> {
+    fn next_check_or_position(&mut self, now: Time, token: Option<Token>) -> Option<Hook> {
         if self.is_due(now, self.check_at) {
             Some(Hook::Check(token))
         } else {
@@ -150,24 +156,23 @@ impl Service {
     fn next_position(&mut self, now: Time) -> Option<Hook> {
         self.rules.replication.as_ref()?;
         let round = self.vacancy();
-        (round != self.gauge.round || self.is_due(now, self.gauge.at))
+        (round != self.position.round || self.is_due(now, self.position.due_at))
             .then_some(Hook::Position(round))
     }
 
-    /// What the running command printed, or why it failed.
+    /// Handles the end of the running hook. `result` is its output, or why it failed.
     pub fn ended(&mut self, now: Time, result: Result<String, String>) {
         let Some(Running { hook, end, .. }) = self.running.take() else { return };
         let result = match end {
             None => result,
             Some(Some(problem)) => Err(problem),
-            // What it did does not matter any more.
             Some(None) => return,
         };
         let result = match hook {
-            Hook::Fitness => self.rated(now, result),
-            Hook::Position(round) => self.measured(now, round, result),
+            Hook::Fitness => self.fitness_finished(now, result),
+            Hook::Position(round) => self.position_finished(now, round, result),
             _ => {
-                self.did(now, &hook, result.is_ok());
+                self.hook_finished(now, &hook, result.is_ok());
                 result.map(drop)
             }
         };
@@ -176,26 +181,27 @@ impl Service {
         }
         let option = hook.option();
         match result {
-            Ok(()) => _ = self.told.remove(option),
+            Ok(()) => _ = self.problems.remove(option),
             Err(problem) if matches!(hook, Hook::Promote(..)) => {
                 let text = format!("{option} {problem}");
                 self.step_down(now, Reason::Unhealthy, &text);
-                self.told.insert(option, (now, text));
+                self.problems.insert(option, (now, text));
             }
-            Err(problem) => self.complain(now, option, &format!("{option} {problem}")),
+            Err(problem) => self.log_problem(now, option, &format!("{option} {problem}")),
         }
     }
 
-    fn did(&mut self, now: Time, hook: &Hook, is_ok: bool) {
-        let soon = now + self.rules.lease / CHECKS;
+    fn hook_finished(&mut self, now: Time, hook: &Hook, is_ok: bool) {
+        let soon = now + self.rules.lease / CHECK_DIVISOR;
         match hook {
             Hook::Check(token) => {
                 self.failed_checks = if is_ok { 0 } else { self.failed_checks.saturating_add(1) };
-                let is_calm = is_ok && token.is_none();
-                self.check_at = if is_calm { now + self.rules.lease } else { soon };
+                let is_healthy_candidate = is_ok && token.is_none();
+                self.check_at = if is_healthy_candidate { now + self.rules.lease } else { soon };
                 self.failed_since_follow =
                     if is_ok { 0 } else { self.failed_since_follow.saturating_add(1) };
-                if self.rules.replication.is_some() && self.failed_since_follow >= CHECKS_FAILED {
+                if self.rules.replication.is_some() && self.failed_since_follow >= UNHEALTHY_CHECKS
+                {
                     self.followed = Token(0);
                 }
             }
@@ -203,7 +209,7 @@ impl Service {
                 self.role = Role::Leader { token: *token, is_promoted: true };
                 self.check_at = soon;
             }
-            Hook::Demote(..) if is_ok => self.demoted(),
+            Hook::Demote(..) if is_ok => self.mark_demoted(),
             Hook::Demote(..) => {
                 self.demotion.was_tried = true;
                 self.demotion.is_fence_next = self.demotion.fencing == Fencing::Needed;
@@ -213,23 +219,27 @@ impl Service {
                 self.demotion.is_fence_next = false;
                 if is_ok {
                     self.demotion.fencing = Fencing::Done;
-                    self.next.push_back(Action::Say("--fence has ended the service".to_owned()));
+                    self.actions.push_back(Action::Say("--fence has ended the service".to_owned()));
                 }
                 self.demotion.retry.failed(now);
             }
             Hook::Follow(leader) if is_ok => {
                 (self.followed, self.failed_since_follow) = (leader.token, 0);
                 self.follow = Retry::default();
-                self.demoted();
+                self.mark_demoted();
             }
             Hook::Follow(_) => self.follow.failed(now),
             Hook::Promote(..) | Hook::Fitness | Hook::Position(_) => {}
         }
     }
 
-    fn rated(&mut self, now: Time, result: Result<String, String>) -> Result<(), String> {
+    fn fitness_finished(
+        &mut self,
+        now: Time,
+        result: Result<String, String>,
+    ) -> Result<(), String> {
         (self.fitness, self.is_fit) = (None, false);
-        self.fitness_at = now + self.rules.lease / CHECKS;
+        self.fitness_at = now + self.rules.lease / CHECK_DIVISOR;
         let text = result?;
         let text = text.trim();
         let fitness: Fitness = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
@@ -242,24 +252,25 @@ impl Service {
         Ok(())
     }
 
-    fn measured(
+    fn position_finished(
         &mut self,
         now: Time,
         round: Option<u64>,
         result: Result<String, String>,
     ) -> Result<(), String> {
-        let (gauge, result) = (&mut self.gauge, result.and_then(|text| parse_position(now, &text)));
-        let is_first = round != gauge.round || gauge.last.is_none();
-        (gauge.has_run, gauge.round, gauge.last) = (true, round, result.clone().ok());
-        gauge.at = now + self.rules.lease.min(POSITION_INTERVAL);
+        let (runs, result) =
+            (&mut self.position, result.and_then(|text| parse_position(now, &text)));
+        let is_first = round != runs.round || runs.last.is_none();
+        (runs.has_run, runs.round, runs.last) = (true, round, result.clone().ok());
+        runs.due_at = now + self.rules.lease.min(POSITION_INTERVAL);
         if result.is_err() && round.is_some() {
-            gauge.retry.failed(now);
-            gauge.at = gauge.at.min(gauge.retry.at());
+            runs.retry.failed(now);
+            runs.due_at = runs.due_at.min(runs.retry.at());
         } else {
-            gauge.retry = Retry::default();
+            runs.retry = Retry::default();
         }
         let Measured { is_primary, .. } = result?;
-        if is_first && self.failed_checks >= CHECKS_FAILED {
+        if is_first && self.failed_checks >= UNHEALTHY_CHECKS {
             // The service may have just started.
             self.check_at = now;
         }
@@ -271,7 +282,7 @@ impl Service {
                 }
                 false => {
                     self.was_demoted_late = false;
-                    self.demoted();
+                    self.mark_demoted();
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What operators must know about a service. Nothing here decides anything.
+//! Failures and warnings for operators. They do not affect the state machine.
 
 use super::{Fencing, Role, Service};
 
@@ -12,10 +12,10 @@ impl Service {
         if matches!(self.role, Role::Leader { is_promoted: true, .. }) {
             return None;
         }
-        OBSTACLES.iter().find_map(|about| self.told.get(about)).map(|(_, text)| text.as_str())
+        OBSTACLES.iter().find_map(|about| self.problems.get(about)).map(|(_, text)| text.as_str())
     }
 
-    /// A warning, in the form of a hook's, if the service may be or may have been a second primary.
+    /// A warning if the service may be, or may have been, a second primary. It has the format of a hook's warning.
     pub fn split_brain_warning(&self) -> Option<&'static str> {
         let is_undemoted = matches!(self.role, Role::Candidate { .. })
             && !self.demotion.is_done

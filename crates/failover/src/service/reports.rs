@@ -1,4 +1,4 @@
-//! What the arbiter is told about the service, and what follows from its advice.
+//! Reports the service's state to the arbiter, and applies the arbiter's advice.
 
 use std::time::Duration;
 
@@ -6,78 +6,80 @@ use headcount_lead::ledger::{Advice, Outlook, Report};
 use headcount_lead::{Campaign, Token, lease_margin};
 use headcount_state::Time;
 
-use super::{CHECKS_FAILED, Demotion, Gauge, Role, Service};
+use super::{Demotion, PositionRuns, Role, Service, UNHEALTHY_CHECKS};
 use crate::action::{Action, Hook, Leader};
 use crate::duty::Duty;
 use crate::retry::Retry;
 
-/// A report that a failover may depend on is repeated after this part of a lease.
-const RETRY: u32 = 20;
+/// With replication, a failover may depend on a report, so a failed report is retried after `lease / RETRY_DIVISOR`.
+const RETRY_DIVISOR: u32 = 20;
 
-/// Any other report is repeated after this time.
-const CALM_RETRY: Duration = Duration::from_secs(1);
+/// Without replication, a failed report is retried after this time.
+const SLOW_RETRY: Duration = Duration::from_secs(1);
 
-/// One report is under way at a time, so that no advice is older than the one before.
+/// At most one report is in flight, so that advice cannot arrive out of order.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     pub(super) advice: Option<Advice>,
     /// The last report, without its age.
     sent: Option<Report>,
-    /// When the one without an answer was sent.
-    asked: Option<Time>,
-    at: Time,
+    /// When the report in flight was sent.
+    sent_at: Option<Time>,
+    /// When the next report is due, even if nothing has changed.
+    due_at: Time,
     pause_id: u64,
 }
 
 impl Reports {
-    /// Reports again at once.
-    pub(super) fn hurry(&mut self) {
+    /// Makes the next report due at once.
+    pub(super) fn make_due(&mut self) {
         self.sent = None;
     }
 
-    pub(super) fn has_told_handover(&self) -> bool {
-        self.asked.is_none() && self.sent.as_ref().is_some_and(|report| report.hands_over)
+    pub(super) fn has_reported_handover(&self) -> bool {
+        self.sent_at.is_none() && self.sent.as_ref().is_some_and(|report| report.hands_over)
     }
 }
 
 impl Service {
-    /// Reports when that is due, or something has changed.
+    /// Sends a report if one is due, or if its content has changed.
     pub(super) fn report(&mut self, now: Time) {
-        let has_ended = self.stops.is_some() && matches!(self.role, Role::Candidate { .. });
-        if self.reports.asked.is_some() || has_ended {
+        let has_ended = self.stop_reason.is_some() && matches!(self.role, Role::Candidate { .. });
+        if self.reports.sent_at.is_some() || has_ended {
             return;
         }
-        let acts = self.running.as_ref().is_some_and(|it| it.hook != Hook::Position(None));
+        let is_busy = self.running.as_ref().is_some_and(|it| it.hook != Hook::Position(None));
         if let Some(advice) = &self.reports.advice
             && advice.is_paused == self.duty.is_paused()
-            && !(advice.is_paused && acts)
+            && !(advice.is_paused && is_busy)
         {
             self.reports.pause_id = advice.pause_id;
         }
-        let mut report = self.describe(now);
-        if self.reports.sent.as_ref() != Some(&report) || self.is_due(now, self.reports.at) {
-            (self.reports.sent, self.reports.asked) = (Some(report.clone()), Some(now));
-            report.age = self.gauge.last.map(|it| now.since(it.at)).unwrap_or_default();
-            self.next.push_back(Action::Report(report));
+        let mut report = self.build_report(now);
+        if self.reports.sent.as_ref() != Some(&report) || self.is_due(now, self.reports.due_at) {
+            (self.reports.sent, self.reports.sent_at) = (Some(report.clone()), Some(now));
+            report.age = self.position.last.map(|it| now.since(it.at)).unwrap_or_default();
+            self.actions.push_back(Action::Report(report));
         }
     }
 
-    fn describe(&self, now: Time) -> Report {
+    fn build_report(&self, now: Time) -> Report {
         let mut report = Report::default();
         (report.term, report.lease) = (self.claim.candidate.term, self.rules.lease);
         report.rule.clone_from(&self.rules.replication);
         match self.role {
-            Role::Candidate { stands_at } => {
-                report.stands = now >= stands_at && self.is_fit && self.may_stand()
+            Role::Candidate { competes_at } => {
+                report.stands = now >= competes_at && self.is_fit && self.may_compete()
             }
             Role::Leader { token, is_promoted: true } => report.leads = Some(token),
             _ => {}
         }
-        if let Some(measured) = self.gauge.last {
+        if let Some(measured) = self.position.last {
             report.position = Some(measured.position);
             report.is_founder = measured.is_primary && self.duty == Duty::New;
-            report.sealed =
-                self.vacancy().filter(|it| Some(*it) == self.gauge.round && !measured.is_primary);
+            report.sealed = self
+                .vacancy()
+                .filter(|it| Some(*it) == self.position.round && !measured.is_primary);
         }
         report.hands_over = self.hands_over;
         report.is_active = self.duty == Duty::Active;
@@ -85,36 +87,41 @@ impl Service {
         report
     }
 
-    /// The round of the vacant seat, if the service must be sealed for it.
+    /// The round of the current vacancy, if the service should stop replicating and report its position for it.
     pub(super) fn vacancy(&self) -> Option<u64> {
         let Outlook::Vacant(round) = self.reports.advice.as_ref()?.outlook else { return None };
         let is_ready = self.duty == Duty::Active && self.demotion.is_done;
         (is_ready && self.rules.replication.is_some()).then_some(round)
     }
 
-    /// The answer to the last report, or a text for the log.
+    /// Handles the answer to the last report. An error is a text for the log.
     pub fn advised(&mut self, now: Time, advice: Result<Advice, String>) {
-        let Some(asked) = self.reports.asked.take() else { return };
-        self.listens_until = None;
+        let Some(sent_at) = self.reports.sent_at.take() else { return };
+        self.startup_wait_until = None;
         let has_positions = self.rules.replication.is_some();
         let advice = match advice {
             Ok(advice) => advice,
             Err(problem) => {
-                self.reports.at =
-                    now + if has_positions { self.rules.lease / RETRY } else { CALM_RETRY };
-                // Otherwise claims are enough, as with agents and voters of the first release.
+                self.reports.due_at =
+                    now + if has_positions { self.rules.lease / RETRY_DIVISOR } else { SLOW_RETRY };
+                // Without replication, elections need no reports, and agents and voters of the first release reject
+                // them.
                 if has_positions {
-                    self.complain(now, "report", &format!("no answer about the group: {problem}"));
+                    self.log_problem(
+                        now,
+                        "report",
+                        &format!("no answer about the group: {problem}"),
+                    );
                 }
                 return;
             }
         };
-        self.told.remove("report");
-        self.reports.at = now + advice.report_in;
-        self.change_duty(now, asked, &advice);
+        self.problems.remove("report");
+        self.reports.due_at = now + advice.report_in;
+        self.change_duty(now, sent_at, &advice);
         self.release_unused_seat(now, &advice);
         if has_positions {
-            // Gossip may name an earlier leader, which a sealed service must never follow.
+            // Gossip may name a former leader, from which the service must never replicate again.
             let leader = match &advice.outlook {
                 Outlook::Held(member, token) => {
                     Some(Leader { member: member.clone(), token: *token })
@@ -129,7 +136,7 @@ impl Service {
         self.reports.advice = Some(advice);
     }
 
-    fn change_duty(&mut self, now: Time, asked: Time, advice: &Advice) {
+    fn change_duty(&mut self, now: Time, sent_at: Time, advice: &Advice) {
         let pause = match self.role {
             Role::Leader { token, is_promoted: true } if advice.outlook == Outlook::Own(token) => {
                 Some(Duty::Paused(Some((self.claim.candidate.term, token))))
@@ -141,52 +148,53 @@ impl Service {
         if let Some(pause) = pause.filter(|_| advice.is_paused) {
             (self.duty, self.seat) = (pause, None);
         } else if self.duty.is_paused() {
-            self.resume(now, asked, advice);
+            self.resume(now, sent_at, advice);
         } else if advice.outlook != Outlook::New && !advice.is_next {
             self.duty = Duty::Active;
         }
     }
 
-    /// No lease expires during a pause, so the voters' log would name a demoted service as the leader until the end.
+    /// Releases a lease that a demoted service holds during a pause. It cannot expire then, so the voters' log would
+    /// name this service as the leader for the whole pause.
     fn release_unused_seat(&mut self, now: Time, advice: &Advice) {
         let Outlook::Own(token) = advice.outlook else { return };
         // Another process of this member may hold the seat. `is_next` means that it was granted to this term.
-        let is_own = self.ended == Some(token) || advice.is_next;
+        let is_own = self.ended_token == Some(token) || advice.is_next;
         let is_unused = self.duty == Duty::Paused(None) && self.demotion.is_done;
-        if is_own && is_unused && self.releasing.is_none() {
-            self.releasing = Some(now + self.rules.lease);
-            self.next.push_back(Action::Release(token));
+        if is_own && is_unused && self.release_deadline.is_none() {
+            self.release_deadline = Some(now + self.rules.lease);
+            self.actions.push_back(Action::Release(token));
         }
     }
 
-    fn resume(&mut self, now: Time, asked: Time, advice: &Advice) {
-        self.told.remove("pause");
-        self.next.push_back(Action::Say("the pause is over".to_owned()));
+    fn resume(&mut self, now: Time, sent_at: Time, advice: &Advice) {
+        self.problems.remove("pause");
+        self.actions.push_back(Action::Say("the pause is over".to_owned()));
         let is_new = advice.outlook == Outlook::New && self.rules.replication.is_some();
         self.duty = if is_new { Duty::New } else { Duty::Active };
-        (self.check_at, self.gauge) = (now, Gauge::default());
+        (self.check_at, self.position) = (now, PositionRuns::default());
         match self.role {
             Role::Leader { token, .. } if !is_new => {
                 let lease = self.rules.lease;
                 let until = match advice.outlook == Outlook::Own(token) {
-                    true if advice.resumes => asked + (lease - lease_margin(lease)),
+                    true if advice.resumes => sent_at + (lease - lease_margin(lease)),
                     true => self.campaign.deadline().unwrap_or(now),
                     false => now,
                 };
                 self.withdraw(now);
                 self.campaign = Campaign::resume(self.claim.clone(), token, until.max(now));
                 self.failed_checks = 0;
-                self.note_seat();
+                self.record_seat();
             }
-            // Anything may have been done to the service.
+            // An operator may have changed the service during the pause, so its role is unknown.
             _ => {
                 self.withdraw(now);
                 // The seat of the old term may have been released during the pause.
                 self.claim.candidate.term = self.claim.candidate.term.wrapping_add(1);
                 self.campaign = Campaign::new(self.claim.clone());
-                self.role = Role::Candidate { stands_at: now };
+                self.role = Role::Candidate { competes_at: now };
                 (self.demotion, self.followed) = (Demotion::default(), Token(0));
-                self.failed_checks = CHECKS_FAILED;
+                self.failed_checks = UNHEALTHY_CHECKS;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! How the first of several servers decides about claims, reports and orders.
+//! How the Raft leader decides claims, reports and orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,15 +11,15 @@ use crate::arbiter::{Answer, Candidate, Claim, Token};
 use crate::desk::{Decision, Desk, Seat};
 
 /// Candidates report this often while the next leader is chosen.
-const QUICK_INTERVAL: Duration = Duration::from_millis(10);
+const ELECTION_REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A claim for a seat that is kept for another is repeated after this part of a lease.
-const RETRY: u32 = 10;
+/// During a vacancy, a candidate that was not chosen claims or reports again after `lease / RETRY_DIVISOR`.
+const RETRY_DIVISOR: u32 = 10;
 
-/// The most that the keys and values of a group take. Each change writes them all to the log.
+/// The maximum total size of a group's keys and values. Each change writes them all to the log.
 const VALUES_BYTES: usize = 4096;
 
-/// The number of orders per group whose copies are recognized.
+/// How many order ids each group remembers, to detect duplicates.
 const REMEMBERED_ORDERS: usize = 32;
 
 /// What to do with a request.
@@ -30,13 +30,13 @@ pub enum Step<T> {
     Answer(T),
     /// Refuse it, for this reason.
     Refuse(String),
-    /// Write this to the log, if [`Account::admits`] it then. Decide again after that.
+    /// Write this account to the log, on the condition of [`Account::admits`]. Then decide the request again.
     Write(Account),
-    /// Likewise, grant the seat that is claimed, together with this ledger.
+    /// As [`Step::Write`], but write a grant of the claimed lease together with this ledger.
     Grant(Ledger),
 }
 
-/// A [`Desk`] that also obeys ledgers. The same rules hold for its use.
+/// A [`Desk`] that also enforces each group's [`Ledger`]. It has the same requirements on its caller.
 #[derive(Clone, Debug)]
 pub struct Clerk {
     desk: Desk,
@@ -53,7 +53,7 @@ impl Clerk {
     pub fn claim(&mut self, now: Time, claim: &Claim, account: &Account) -> Step<Answer> {
         let step = self.decide_claim(now, claim, account);
         let waits = matches!(step, Step::Answer(Answer::Taken { .. }));
-        self.groups.entry(claim.group.clone()).or_default().hear_claim(now, claim, waits);
+        self.groups.entry(claim.group.clone()).or_default().record_claim(now, claim, waits);
         step
     }
 
@@ -79,9 +79,9 @@ impl Clerk {
             (self.groups.entry(claim.group.clone()).or_default(), &claim.candidate.name);
         let mut next = ledger.clone();
         if let Some(rule) = &ledger.rule {
-            let best = hosts.next(now, ledger, rule).ok();
+            let best = hosts.next_leader(now, ledger, rule).ok();
             let Some(best) = best.filter(|best| seat.is_none() && best.member == *name) else {
-                return taken(None, claim.lease / RETRY);
+                return taken(None, claim.lease / RETRY_DIVISOR);
             };
             next.is_founding = ledger.is_new();
             next.is_only_copy |= ledger.is_new();
@@ -89,7 +89,7 @@ impl Clerk {
             (next.timeline, next.mark) =
                 (timeline(ledger, best), best.position.unwrap_or_default());
         } else if hosts.preferred(now, ledger).is_some_and(|preferred| preferred != name) {
-            return taken(None, claim.lease / RETRY);
+            return taken(None, claim.lease / RETRY_DIVISOR);
         }
         hosts.end_preference();
         if ledger.is_kept() {
@@ -107,10 +107,10 @@ impl Clerk {
         report: &Report,
         account: &Account,
     ) -> Step<Advice> {
-        self.groups.entry(group.to_owned()).or_default().hear(now, report, account);
+        self.groups.entry(group.to_owned()).or_default().record_report(now, report, account);
         let mut next = account.clone();
         if report.rule.is_some() {
-            self.vacate_if_over(now, group, &mut next);
+            self.vacate_if_expired(now, group, &mut next);
         }
         let ledger = &mut next.ledger;
         if ledger.last_leader.as_ref() == Some(&report.member) {
@@ -121,13 +121,13 @@ impl Clerk {
         match &mut next.seat {
             Some(seat) if seat.holder.name == report.member => {
                 if ledger.pause == Pause::Ending && report.pause_id == ledger.pause_id {
-                    // The holder counts with its own lease, which may have changed during the pause.
+                    // The holder uses its own lease duration, which may have changed during the pause.
                     seat.lease = seat.lease.max(report.lease);
                     self.desk.renew(now, group, seat);
                     ledger.pause = Pause::Off;
                 }
                 if report.leads == Some(seat.token) {
-                    note_leader(ledger, report);
+                    record_leader(ledger, report);
                 }
             }
             Some(_) => {}
@@ -145,11 +145,11 @@ impl Clerk {
         }
     }
 
-    /// Hosts seal themselves only once the log says that the last leader cannot return.
-    fn vacate_if_over(&mut self, now: Time, group: &str, account: &mut Account) {
+    /// Removes an expired lease. Hosts stop replicating only once the log shows that the last leader cannot renew.
+    fn vacate_if_expired(&mut self, now: Time, group: &str, account: &mut Account) {
         let may_end = account.ledger.pause == Pause::Off;
-        let is_over = |seat: &mut Seat| may_end && self.desk.free_in(now, group, seat).is_zero();
-        if let Some(seat) = account.seat.take_if(is_over) {
+        let is_expired = |seat: &mut Seat| may_end && self.desk.free_in(now, group, seat).is_zero();
+        if let Some(seat) = account.seat.take_if(is_expired) {
             account.ledger.last_leader = Some(seat.holder.name);
         }
     }
@@ -169,7 +169,7 @@ impl Clerk {
         };
         let is_next = match (seat, &ledger.rule) {
             (None, Some(rule)) => {
-                hosts.next(now, ledger, rule).is_ok_and(|it| it.member == report.member)
+                hosts.next_leader(now, ledger, rule).is_ok_and(|it| it.member == report.member)
             }
             // The answer to its claim may have been lost.
             _ => own.is_some_and(|seat| seat.holder.term == report.term),
@@ -178,8 +178,8 @@ impl Clerk {
         let report_in = match seat {
             _ if report.rule.is_none() || ledger.pause != Pause::Off => REPORT_INTERVAL,
             Some(seat) => self.desk.free_in(now, group, seat),
-            None if is_choosing => QUICK_INTERVAL,
-            None => report.lease / RETRY,
+            None if is_choosing => ELECTION_REPORT_INTERVAL,
+            None => report.lease / RETRY_DIVISOR,
         };
         Advice {
             outlook,
@@ -213,7 +213,7 @@ impl Clerk {
         if next == *account { Step::Answer(self.status(now, group, account)) } else { write(next) }
     }
 
-    /// As [`Clerk::order`], for an order with a random `id`. A copy of one of the group's last 32 orders changes
+    /// As [`Clerk::order`], for an order with a random `id`. A duplicate of one of the group's last 32 orders changes
     /// nothing, so that a repeated or delayed request cannot undo a later order.
     pub fn order_once(
         &mut self,
@@ -230,7 +230,7 @@ impl Clerk {
             account.ledger.is_kept() && !matches!(order, Order::Look | Order::Prefer(_));
         let mut next = match self.order(now, group, order, account) {
             Step::Write(next) => next,
-            // It changes nothing at present, but a late copy could.
+            // The order changes nothing, but a late duplicate could, so its id is recorded.
             Step::Answer(_) if is_logged => next_version(account.clone()),
             step => return step,
         };
@@ -248,7 +248,7 @@ impl Clerk {
         account: &mut Account,
     ) -> Result<(), String> {
         if *order == Order::Pause {
-            self.vacate_if_over(now, group, account);
+            self.vacate_if_expired(now, group, account);
         }
         let Account { seat, ledger } = account;
         let (pause, hosts) = (ledger.pause, self.groups.get_mut(group));
@@ -270,14 +270,15 @@ impl Clerk {
                 ledger.pause = Pause::Off;
             }
             Order::Forget => {
-                let runs = hosts.and_then(|it| Some(it.reports(now).next()?.member.clone()));
-                forget(account, runs)?;
+                let running_candidate =
+                    hosts.and_then(|it| Some(it.fresh_reports(now).next()?.member.clone()));
+                forget(account, running_candidate)?;
                 self.groups.remove(group);
             }
             Order::Prefer(_) | Order::AcceptLoss if pause != Pause::Off => {
                 return Err(format!("{group} is paused; resume it first"));
             }
-            Order::Prefer(member) => match hosts.filter(|it| it.stands(now, member, ledger)) {
+            Order::Prefer(member) => match hosts.filter(|it| it.is_eligible(now, member, ledger)) {
                 Some(hosts) => {
                     hosts.prefer(now + seat.as_ref().map_or(Duration::ZERO, |it| it.lease), member)
                 }
@@ -298,7 +299,7 @@ impl Clerk {
         Ok(())
     }
 
-    /// What is known of a group. This decides nothing, so any server may call it at any time.
+    /// The status of a group. This is read-only, so any server may call it at any time.
     pub fn status(&self, now: Time, group: &str, account: &Account) -> Status {
         let (Account { seat, ledger }, nobody) = (account, Hosts::default());
         let hosts = self.groups.get(group).unwrap_or(&nobody);
@@ -309,7 +310,7 @@ impl Clerk {
         };
         let leader = seat.as_ref().filter(leads).map(|seat| seat.holder.name.clone());
         let mut unconfirmed: BTreeSet<_> = seat.iter().map(|it| it.holder.name.clone()).collect();
-        for report in hosts.reports(now) {
+        for report in hosts.fresh_reports(now) {
             match report.pause_id == ledger.pause_id {
                 true => unconfirmed.remove(&report.member),
                 false => unconfirmed.insert(report.member.clone()),
@@ -323,15 +324,15 @@ impl Clerk {
             is_paused: ledger.pause != Pause::Off,
             unconfirmed: unconfirmed.into_iter().collect(),
             rule: ledger.rule.clone(),
-            obstacle: vacant.and_then(|rule| hosts.next(now, ledger, rule).err()),
+            obstacle: vacant.and_then(|rule| hosts.next_leader(now, ledger, rule).err()),
             waits_for: vacant.map(|rule| hosts.unsealed(now, ledger, rule)).unwrap_or_default(),
             members: hosts.members(now, ledger),
         }
     }
 }
 
-/// Keeps what the choice of the next leader needs from this one.
-fn note_leader(ledger: &mut Ledger, report: &Report) {
+/// Records the leader's replication settings and position, which the next election needs.
+fn record_leader(ledger: &mut Ledger, report: &Report) {
     ledger.rule.clone_from(&report.rule);
     if let (Some(rule), Some(position)) = (&report.rule, report.position) {
         ledger.timeline = ledger.timeline.max(position.timeline);
@@ -341,14 +342,14 @@ fn note_leader(ledger: &mut Ledger, report: &Report) {
     }
 }
 
-/// The timeline on which a candidate would lead. A founder stays on its own.
+/// The timeline on which a candidate would lead. The first leader of a group keeps its current timeline.
 fn timeline(ledger: &Ledger, report: &Report) -> u64 {
     let own = report.position.unwrap_or_default().timeline;
     if ledger.is_new() { own } else { own.max(ledger.timeline).saturating_add(1) }
 }
 
-/// Leaves only the counters, so that late requests still count as old.
-fn forget(account: &mut Account, runs: Option<String>) -> Result<(), String> {
+/// Clears a group, except for the counters and order ids by which late requests are recognized.
+fn forget(account: &mut Account, running_candidate: Option<String>) -> Result<(), String> {
     let Ledger { version, pause_id, round, pause, .. } = account.ledger;
     let orders = account.ledger.orders.clone();
     let empty =
@@ -356,7 +357,7 @@ fn forget(account: &mut Account, runs: Option<String>) -> Result<(), String> {
     if *account != empty && pause == Pause::Off {
         return Err("the group is in use; pause it first".to_owned());
     }
-    if let Some(member) = runs {
+    if let Some(member) = running_candidate {
         return Err(format!("{member} is still a candidate; stop `headcount lead` there"));
     }
     *account = empty;

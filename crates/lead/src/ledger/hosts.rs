@@ -12,20 +12,20 @@ use crate::arbiter::Claim;
 /// Candidates report at least this often.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A report counts for this time.
-const FRESH: Duration = Duration::from_secs(3);
+/// A report is stale after this time.
+const REPORT_TTL: Duration = Duration::from_secs(3);
 
-/// A candidate that waits for the seat counts for this many leases. It claims at least once in two.
+/// A waiting candidate is remembered for this many leases. It claims at least once every two leases.
 const WAITING_LEASES: u32 = 3;
 
 /// A member that an operator has chosen is preferred for this time.
-const PREFERENCE: Duration = Duration::from_secs(10);
+const PREFERENCE_TTL: Duration = Duration::from_secs(10);
 
-/// A host that may be better, but is not needed, is awaited for this part of a lease.
-const GRACE: u32 = 2;
+/// An election waits up to `lease / GRACE_DIVISOR` for a host that it does not need, but that may be a better leader.
+const GRACE_DIVISOR: u32 = 2;
 
-/// The most offsets of the leader that are remembered. Older ones are thinned out.
-const TRAIL_MAX: usize = 256;
+/// The maximum number of remembered leader offsets. At this limit, every second offset is dropped.
+const LEADER_OFFSETS_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 struct Heard {
@@ -35,34 +35,35 @@ struct Heard {
     measured: Option<(Time, Position)>,
 }
 
-/// Only in the memory of the server that leads the others. The next one hears it all again.
+/// The candidates of one group. This is only in the Raft leader's memory: a new Raft leader rebuilds it from requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hosts {
     heard: BTreeMap<String, Heard>,
     /// The members whose last claim found the seat taken, and until when they count as candidates. Only `headcount
     /// lead` sends reports, so other candidates are known from this alone.
     waiting: BTreeMap<String, Time>,
-    /// When the leader was first at each offset. Both grow.
-    trail: Vec<(Time, u64)>,
-    /// The last round in which a host was sealed, and when the first one was.
+    /// When the leader was first seen at each offset, in ascending order. Used to compute lag.
+    leader_offsets: Vec<(Time, u64)>,
+    /// The last round in which a host was sealed, and when the first host of that round reported it.
     first_sealed: Option<(u64, Time)>,
+    /// The member that an operator has chosen, and when that preference expires.
     preferred: Option<(String, Time)>,
 }
 
 impl Hosts {
-    pub(super) fn hear(&mut self, now: Time, report: &Report, account: &Account) {
+    pub(super) fn record_report(&mut self, now: Time, report: &Report, account: &Account) {
         let Account { seat, ledger } = account;
         let is_named = |name| ledger.rule.as_ref().is_some_and(|rule| rule.hosts.contains(&name));
         // During a pause, the holder's last report stays true after its `headcount lead` has stopped.
         let holder = seat.as_ref().filter(|_| ledger.pause != Pause::Off).map(|it| &it.holder.name);
         self.heard.retain(|name, heard| {
-            now.since(heard.at) < FRESH || is_named(name.clone()) || holder == Some(name)
+            now.since(heard.at) < REPORT_TTL || is_named(name.clone()) || holder == Some(name)
         });
         let measured = report.position.map(|position| (now - report.age, position));
         if let Some((at, position)) = measured
             && report.leads.is_some_and(|token| Some(token) == account.token())
         {
-            self.extend_trail(at, position.offset);
+            self.record_leader_offset(at, position.offset);
         }
         if report.sealed == Some(ledger.round) && self.sealed_since(ledger).is_none() {
             self.first_sealed = Some((ledger.round, now));
@@ -72,7 +73,7 @@ impl Hosts {
         self.heard.insert(report.member.clone(), heard);
     }
 
-    pub(super) fn hear_claim(&mut self, now: Time, claim: &Claim, waits: bool) {
+    pub(super) fn record_claim(&mut self, now: Time, claim: &Claim, waits: bool) {
         let name = &claim.candidate.name;
         self.waiting.retain(|other, until| other != name && now < *until);
         if waits {
@@ -80,20 +81,20 @@ impl Hosts {
         }
     }
 
-    fn extend_trail(&mut self, at: Time, offset: u64) {
-        // A new leader may lack the last writes of the one before.
-        self.trail.retain(|(_, earlier)| *earlier <= offset);
-        if self.trail.len() >= TRAIL_MAX {
-            self.trail = self.trail.iter().copied().step_by(2).collect();
+    fn record_leader_offset(&mut self, at: Time, offset: u64) {
+        // A new leader may lack the last writes of its predecessor.
+        self.leader_offsets.retain(|(_, earlier)| *earlier <= offset);
+        if self.leader_offsets.len() >= LEADER_OFFSETS_MAX {
+            self.leader_offsets = self.leader_offsets.iter().copied().step_by(2).collect();
         }
-        if self.trail.last().is_none_or(|(_, last)| *last < offset) {
-            self.trail.push((at, offset));
+        if self.leader_offsets.last().is_none_or(|(_, last)| *last < offset) {
+            self.leader_offsets.push((at, offset));
         }
     }
 
-    /// The last reports of the candidates that run.
-    pub(super) fn reports(&self, now: Time) -> impl Iterator<Item = &Report> {
-        self.heard.values().filter(move |it| now.since(it.at) < FRESH).map(|it| &it.report)
+    /// The last report of each candidate, unless it is stale.
+    pub(super) fn fresh_reports(&self, now: Time) -> impl Iterator<Item = &Report> {
+        self.heard.values().filter(move |it| now.since(it.at) < REPORT_TTL).map(|it| &it.report)
     }
 
     /// The last report of a member, however old.
@@ -106,27 +107,27 @@ impl Hosts {
         self.first_sealed.filter(|(round, _)| *round == ledger.round).map(|(_, at)| at)
     }
 
-    /// The leader has noticed by `noticed` that it must resign.
+    /// Prefers `member` in the next election. `noticed` is the time by which the leader will know that it must resign.
     pub(super) fn prefer(&mut self, noticed: Time, member: &str) {
-        self.preferred = Some((member.to_owned(), noticed + PREFERENCE));
+        self.preferred = Some((member.to_owned(), noticed + PREFERENCE_TTL));
     }
 
-    /// A preference is for one change of the leader.
+    /// A preference applies to one election only.
     pub(super) fn end_preference(&mut self) {
         self.preferred = None;
     }
 
-    /// The member that an operator has chosen, while it stands.
+    /// The member that an operator has chosen, as long as it is eligible.
     pub(super) fn preferred(&self, now: Time, ledger: &Ledger) -> Option<&str> {
         let (member, until) = self.preferred.as_ref()?;
-        (now < *until && self.stands(now, member, ledger)).then_some(member)
+        (now < *until && self.is_eligible(now, member, ledger)).then_some(member)
     }
 
-    pub(super) fn stands(&self, now: Time, member: &str, ledger: &Ledger) -> bool {
+    pub(super) fn is_eligible(&self, now: Time, member: &str, ledger: &Ledger) -> bool {
         if ledger.rule.is_none() && !self.heard.contains_key(member) {
             return self.waiting.get(member).is_some_and(|until| now < *until);
         }
-        self.reports(now).filter(|it| it.member == member && it.stands).any(|report| {
+        self.fresh_reports(now).filter(|it| it.member == member && it.stands).any(|report| {
             let has_copy =
                 |rule: &Rule| rule.hosts.contains(&report.member) && report.position.is_some();
             ledger.rule.as_ref().is_none_or(has_copy)
@@ -135,7 +136,10 @@ impl Hosts {
 
     fn sealed(&self, now: Time, ledger: &Ledger, rule: &Rule) -> Vec<&Report> {
         let is_sealed = |it: &&Report| it.sealed == Some(ledger.round) && it.position.is_some();
-        self.reports(now).filter(is_sealed).filter(|it| rule.hosts.contains(&it.member)).collect()
+        self.fresh_reports(now)
+            .filter(is_sealed)
+            .filter(|it| rule.hosts.contains(&it.member))
+            .collect()
     }
 
     pub(super) fn unsealed(&self, now: Time, ledger: &Ledger, rule: &Rule) -> Vec<String> {
@@ -144,8 +148,8 @@ impl Hosts {
         rule.hosts.iter().filter(is_missing).cloned().collect()
     }
 
-    /// The candidate that gets the vacant seat.
-    pub(super) fn next(
+    /// Chooses the next leader, or says why there can be none yet.
+    pub(super) fn next_leader(
         &self,
         now: Time,
         ledger: &Ledger,
@@ -154,7 +158,7 @@ impl Hosts {
         if ledger.is_new() {
             let is_named = |it: &Report| it.rule.iter().any(|own| own.hosts.contains(&it.member));
             let founders =
-                self.reports(now).filter(|it| it.is_founder && it.stands && is_named(it));
+                self.fresh_reports(now).filter(|it| it.is_founder && it.stands && is_named(it));
             return founders.max_by_key(|it| it.position).ok_or(Obstacle::NoFounder);
         }
         let is_sync = rule.sync > 0 && !ledger.accepts_loss && !ledger.is_only_copy;
@@ -165,7 +169,7 @@ impl Hosts {
         }
         // A planned switchover loses nothing. If the old leader stops reporting, it is an ordinary failover.
         let is_last_leader = |it: &&Report| ledger.last_leader.as_ref() == Some(&it.member);
-        let resigned = self.reports(now).find(is_last_leader);
+        let resigned = self.fresh_reports(now).find(is_last_leader);
         let resigned = resigned.filter(|it| it.hands_over && !ledger.accepts_loss);
         if resigned.is_some_and(|it| !sealed.contains(&it)) {
             return Err(Obstacle::TooFew(self.unsealed(now, ledger, rule).len()));
@@ -176,17 +180,18 @@ impl Hosts {
             best.max_by_key(|it| (it.position, preferred == Some(&it.member), Reverse(&it.member)));
         let best = best.ok_or(Obstacle::NoneStands)?;
         let covered = sealed.iter().filter(|it| it.position <= best.position).count();
-        let has_time = self.sealed_since(ledger).is_some_and(|at| now < at + best.lease / GRACE);
-        if covered < needed || has_time && !is_sync && covered < sealed.len() {
+        let is_in_grace =
+            self.sealed_since(ledger).is_some_and(|at| now < at + best.lease / GRACE_DIVISOR);
+        if covered < needed || is_in_grace && !is_sync && covered < sealed.len() {
             return Err(Obstacle::NoneStands);
         }
         let is_awaited = |host: &&String| {
-            let may_come = !ledger.accepts_loss || self.stands(now, host, ledger);
+            let may_come = !ledger.accepts_loss || self.is_eligible(now, host, ledger);
             preferred == Some(host)
                 || !is_sync && may_come && ledger.last_leader.as_ref() != Some(host)
         };
         let awaited = self.unsealed(now, ledger, rule).iter().filter(is_awaited).count();
-        if has_time && awaited > 0 {
+        if is_in_grace && awaited > 0 {
             return Err(Obstacle::TooFew(awaited));
         }
         let Position { timeline, offset } = ledger.mark;
@@ -201,8 +206,8 @@ impl Hosts {
             (
                 name.clone(),
                 Member {
-                    runs: now.since(heard.at) < FRESH,
-                    stands: self.stands(now, name, ledger),
+                    runs: now.since(heard.at) < REPORT_TTL,
+                    stands: self.is_eligible(now, name, ledger),
                     position,
                     lag,
                 },
@@ -211,11 +216,13 @@ impl Hosts {
         self.heard.iter().map(member).collect()
     }
 
-    /// Compares an offset with where the leader was when it was measured. A silent host falls further behind.
+    /// Compares a host's offset with the leader's offset at the time `measured`. A stale measurement is compared with
+    /// the leader's latest offset, so the lag of a silent host keeps growing.
     fn lag(&self, now: Time, measured: Time, offset: u64) -> Option<Lag> {
-        self.trail.first()?;
-        let at = if now.since(measured) < FRESH { measured } else { now };
-        let mut lacks = self.trail.iter().filter(|(since, it)| *since <= at && *it > offset);
+        self.leader_offsets.first()?;
+        let at = if now.since(measured) < REPORT_TTL { measured } else { now };
+        let mut lacks =
+            self.leader_offsets.iter().filter(|(since, it)| *since <= at && *it > offset);
         let Some(oldest) = lacks.next() else { return Some(Lag::default()) };
         let (_, newest) = lacks.next_back().unwrap_or(oldest);
         Some(Lag { bytes: newest - offset, time: at.since(oldest.0) })

@@ -1,4 +1,4 @@
-//! What a [`Keeper`](super::Keeper) is told, and what it answers.
+//! The requests and responses of a [`Keeper`](super::Keeper).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::arbiter::Token;
 
-/// How far a copy of the data is. A later timeline is further, whatever its offset.
+/// A replication position. Positions are ordered by timeline first, then by offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Position {
-    /// Each leader begins a higher one.
+    /// Each new leader starts a higher timeline.
     pub timeline: u64,
     /// The end of the service's log, in bytes.
     pub offset: u64,
@@ -28,11 +28,11 @@ impl Position {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Rule {
-    /// The members with a copy, the leader included. Sorted. Others neither count nor lead.
+    /// The members with a copy of the data, the leader included. Sorted. Only these count in an election, or can lead.
     pub hosts: Vec<String>,
     /// The leader acknowledges a write once this many other hosts have it.
     pub sync: usize,
-    /// A host that is more bytes behind the last leader does not lead.
+    /// A host that is more than this many bytes behind the last leader is not elected.
     pub max_lag: Option<u64>,
 }
 
@@ -45,7 +45,7 @@ impl Rule {
     }
 }
 
-/// How a candidate is.
+/// The state of a candidate, which it sends to the arbiter periodically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -56,57 +56,57 @@ pub struct Report {
     pub term: u64,
     /// The lease in its claims.
     pub lease: Duration,
-    /// `None` if positions do not decide.
+    /// Its replication settings. `None` if elections do not use positions.
     pub rule: Option<Rule>,
     /// It is able and willing to lead.
     pub stands: bool,
     /// Its service is promoted, with this token.
     pub leads: Option<Token>,
-    /// Its service accepts writes without a seat, and may be the first leader of a new group.
+    /// Its service is already a primary without a lease, so it may become the first leader of a new group.
     pub is_founder: bool,
-    /// How far its copy is.
+    /// Its replication position.
     pub position: Option<Position>,
-    /// The time since that was measured.
+    /// The time since `position` was measured.
     pub age: Duration,
-    /// It stopped receiving before that, in this round of [`Outlook::Vacant`].
+    /// The round of [`Outlook::Vacant`] for which it stopped replicating before it measured `position`.
     pub sealed: Option<u64>,
-    /// It has resigned as the leader of an asynchronous group. The next leader must be as far as it is.
+    /// It has resigned as the leader of an asynchronous group. The next leader must have reached its position.
     pub hands_over: bool,
-    /// It promotes and demotes its service.
+    /// It manages its service: it is neither paused nor waiting for the group's first leader.
     pub is_active: bool,
-    /// It leaves its service alone.
+    /// It is paused, and does not change its service.
     pub is_paused: bool,
-    /// The last [`Advice::pause_id`] that it obeys, also after a restart.
+    /// The last [`Advice::pause_id`] that it has applied durably.
     pub pause_id: u64,
 }
 
-/// What a candidate should know.
+/// The arbiter's answer to a [`Report`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Advice {
-    /// The state of the seat.
+    /// Who holds the lease.
     pub outlook: Outlook,
-    /// By the positions, its claim would be granted.
+    /// The candidate should claim the lease: it was chosen by position, or the lease is already granted to its term.
     pub is_next: bool,
-    /// The timeline on which it would lead.
+    /// The timeline on which the candidate would lead.
     pub timeline: u64,
-    /// It must leave its service alone. If it holds the seat, it keeps that without renewals.
+    /// The candidate must not change its service. If it holds the lease, it keeps the lease without renewals.
     pub is_paused: bool,
-    /// The pause ends for this holder. Its lease begins anew after this advice.
+    /// The pause is ending, and this candidate holds the lease. The lease restarts after this advice.
     pub resumes: bool,
-    /// For [`Report::pause_id`].
+    /// The value to confirm in [`Report::pause_id`].
     pub pause_id: u64,
     /// When to report again, unless something changes.
     pub report_in: Duration,
 }
 
-/// The state of a seat, for one candidate.
+/// Who holds the lease of a group, from one candidate's point of view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outlook {
-    /// The group has a rule, and has never had a leader.
+    /// The group has a replication [`Rule`], and has never had a leader.
     New,
-    /// Nobody holds it, in this round.
+    /// Nobody holds the lease. The number is the *round*, which identifies this vacancy.
     Vacant(u64),
     /// This member holds it.
     Own(Token),
@@ -114,12 +114,12 @@ pub enum Outlook {
     Held(String, Token),
 }
 
-/// What an operator or a script wants.
+/// A command from an operator or a script.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "order", content = "with")]
 #[non_exhaustive]
 pub enum Order {
-    /// Changes nothing.
+    /// Only reads the status.
     Look,
     /// Gives a key a value.
     Set(String, String),
@@ -127,17 +127,17 @@ pub enum Order {
     SetIfAbsent(String, String),
     /// Removes a key.
     Delete(String),
-    /// Leaves the seat with its holder, or vacant.
+    /// Enters maintenance mode: the lease does not expire, and no new lease is granted.
     Pause,
     /// Ends the pause, once the holder has confirmed that.
     Resume,
-    /// Ends the pause without the holder. Its service must be down.
+    /// Ends the pause without the holder's confirmation. The holder's service must be down.
     ForceResume,
     /// Drops the seat, the values and the rule of a paused group without candidates.
     Forget,
-    /// Prefers this member, if the seat is given back within a lease and ten seconds.
+    /// Prefers this member as the next leader, if the election takes place within one lease plus ten seconds.
     Prefer(String),
-    /// Gives the vacant seat to the furthest host that stands, whatever the rule says.
+    /// Fills the vacancy with the most up-to-date eligible host, even if that loses writes that the [`Rule`] protects.
     AcceptLoss,
 }
 
@@ -146,37 +146,37 @@ pub enum Order {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Status {
-    /// A later ledger has a higher one.
+    /// The version of the ledger, which increases with each change.
     pub version: u64,
     /// The holder of the seat. `None` during a pause if the holder reports that its service is not promoted.
     pub leader: Option<String>,
-    /// What orders have set.
+    /// The group's keys and values.
     pub values: BTreeMap<String, String>,
-    /// The group is paused, or its holder has not confirmed the end.
+    /// The group is paused, or the lease holder has not yet confirmed the end of the pause.
     pub is_paused: bool,
     /// The holder and the running candidates that have not confirmed the last pause, or its end.
     pub unconfirmed: Vec<String>,
-    /// That of the last leader.
+    /// The replication settings of the current or last leader.
     pub rule: Option<Rule>,
-    /// Why the rule lets nobody have the vacant seat.
+    /// Why the replication rule prevents an election, if the seat is vacant.
     pub obstacle: Option<Obstacle>,
-    /// The hosts that have not told their position since the seat is vacant.
+    /// The hosts that have not yet reported a position for the current vacancy.
     pub waits_for: Vec<String>,
     /// The candidates that have reported, by name.
     pub members: BTreeMap<String, Member>,
 }
 
-/// Why nobody gets a vacant seat.
+/// Why no leader can be elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Obstacle {
     /// The group is new, and no service accepts writes.
     NoFounder,
-    /// This many more hosts must tell their position.
+    /// This many more hosts must report their position.
     TooFew(usize),
-    /// No host that is far enough stands.
+    /// No host that is sufficiently up to date is able and willing to lead.
     NoneStands,
-    /// The furthest host exceeds [`Rule::max_lag`].
+    /// Even the best candidate lags by more than [`Rule::max_lag`].
     Behind,
 }
 
@@ -184,21 +184,21 @@ pub enum Obstacle {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
-    /// It has reported lately.
+    /// It has reported recently.
     pub runs: bool,
-    /// It could take the seat.
+    /// It is eligible to lead.
     pub stands: bool,
-    /// The last one that it has told.
+    /// Its last reported position.
     pub position: Option<Position>,
-    /// `None` unless both it and a leader have told a position.
+    /// `None` unless both this candidate and a leader have reported a position.
     pub lag: Option<Lag>,
 }
 
-/// How far a copy is behind the leader, at least. Positions are told about once a second.
+/// A lower bound on a replica's lag behind the leader. Positions are reported about once a second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lag {
-    /// What it lacks.
+    /// The amount of the leader's log that the replica lacks.
     pub bytes: u64,
     /// The age of the oldest write that it lacks.
     pub time: Duration,

@@ -1,16 +1,18 @@
-//! What an arbiter keeps for a group beside its seat: values, a pause, and how far the copies of its data are.
+//! What an arbiter keeps for a group besides its lease: values, maintenance mode (*pause*) and replication positions.
 //!
-//! Candidates send a [`Report`] again and again, and act on the [`Advice`]. Operators and scripts give an [`Order`].
-//! The [`Clerk`] decides about both, and about claims, without I/O.
+//! Candidates send a [`Report`] periodically, and act on the [`Advice`]. Operators and scripts send an [`Order`]. The
+//! [`Clerk`] decides reports, orders and claims, without I/O.
 //!
 //! # Why no acknowledged write is lost
 //!
-//! Of n hosts, the leader and [`Rule::sync`] others have each acknowledged write. So any n - sync hosts include one.
+//! Every acknowledged write is on the leader and on [`Rule::sync`] other hosts. So among any n - sync of the n hosts,
+//! at least one has the write.
 //!
-//! 1. The log says that the seat is vacant. The last leader can never renew it.
-//! 2. A host learns that, stops receiving from the last leader, and only then tells its position: it is *sealed*.
-//! 3. The next leader is at least as far as n - sync sealed hosts. The other hosts are too few to acknowledge more.
-//! 4. It begins a timeline that nobody has had, so that its writes rank above all that an earlier leader left behind.
+//! 1. The log records that the seat is vacant. From then on, the last leader cannot renew its lease.
+//! 2. A host learns of the vacancy, stops replicating, and only then reports its position: the host is *sealed*.
+//! 3. The next leader is at least as up to date as n - sync sealed hosts. The remaining hosts are too few to
+//!    acknowledge another write.
+//! 4. The new leader starts an unused timeline, so that its writes rank above all that an earlier leader left behind.
 //!
 //! This is the election restriction of Raft (section 5.4.1), with timelines for terms.
 
@@ -29,14 +31,14 @@ pub use messages::{Advice, Lag, Member, Obstacle, Order, Outlook, Position, Repo
 
 /// An arbiter that keeps a [`Ledger`] for each group. All requests may be repeated, and may take effect late.
 pub trait Keeper: Send + Sync + 'static {
-    /// Tells how a candidate is, and asks what it should do. Send one at a time.
+    /// Reports a candidate's state, and returns what the candidate should do. Send one report at a time.
     fn report(
         &self,
         group: &str,
         report: &Report,
     ) -> impl Future<Output = Result<Advice, ArbiterError>> + Send;
 
-    /// Carries out an order, and returns what holds after it.
+    /// Carries out an order, and returns the resulting status.
     fn order(
         &self,
         group: &str,
@@ -44,30 +46,31 @@ pub trait Keeper: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Status, ArbiterError>> + Send;
 }
 
-/// What the log of the servers has for a group, beside its seat.
+/// The replicated state of a group, apart from its lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Grows with each change. A group with 0 has nothing in the log that the first release cannot read.
+    /// Increases with each change. At 0 the ledger is not stored, so the first release can read the group's entries.
     version: u64,
     values: BTreeMap<String, String>,
     pause: Pause,
     /// Grows with each order that begins or ends a pause.
     pause_id: u64,
-    /// That of the last leader, since that decides which hosts have its writes.
+    /// The replication settings of the current or last leader, which determine the hosts that have its writes.
     rule: Option<Rule>,
     last_leader: Option<String>,
-    /// Grows with each grant, and so names the vacancy after it.
+    /// Increases with each grant, and so identifies the vacancy that follows the grant.
     round: u64,
-    /// The highest that a leader has had or was told to begin.
+    /// The highest timeline that a leader has reported or was told to start.
     timeline: u64,
-    /// Where the last leader was, for [`Rule::max_lag`].
+    /// The leader's last recorded position, for [`Rule::max_lag`].
     mark: Position,
-    /// No host but the first leader has ever told a position. Others cannot copy the data unless it leads.
+    /// Only the first leader has ever reported a position. An election then needs no quorum of hosts, because the other
+    /// hosts cannot copy the data until that host leads.
     is_only_copy: bool,
-    /// The first seat is granted, but its holder may not have heard that. If it lapses, the group is still new.
+    /// The first lease is granted, but its holder has not confirmed it. If the lease expires, the group is still new.
     is_founding: bool,
-    /// Holds until the next grant.
+    /// Set by [`Order::AcceptLoss`], and cleared by the next grant.
     accepts_loss: bool,
     /// The ids of the latest orders, oldest first: see [`Clerk::order_once`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -75,12 +78,12 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Whether the log has it.
+    /// Whether this ledger is stored in the log.
     pub fn is_kept(&self) -> bool {
         self.version > 0
     }
 
-    /// Whether the first leader is still to be found. Until then, nobody touches the group's services.
+    /// Whether the group still waits for its first leader. Until then, no hook changes the group's services.
     fn is_new(&self) -> bool {
         self.rule.is_some()
             && (self.last_leader.is_none() || self.is_founding)
@@ -93,7 +96,7 @@ enum Pause {
     #[default]
     Off,
     On,
-    /// The holder may still lead without a lease. The seat stays with it until it confirms the end.
+    /// The holder may still be leading without renewals, so its lease cannot expire until it confirms the resume.
     Ending,
 }
 
@@ -101,14 +104,14 @@ enum Pause {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Account {
-    /// `None` while it is vacant.
+    /// `None` while the seat is vacant.
     pub seat: Option<Seat>,
-    /// All else.
+    /// The rest of the group's state.
     pub ledger: Ledger,
 }
 
 impl Account {
-    /// What the log has for a group.
+    /// Combines a group's seat and ledger, as read from the log.
     pub fn new(seat: Option<Seat>, ledger: Ledger) -> Account {
         Account { seat, ledger }
     }
@@ -118,7 +121,8 @@ impl Account {
         self.seat.as_ref().map(|seat| seat.token)
     }
 
-    /// Whether a [`Step`] that leads to this ledger, decided while the seat had this token, still applies.
+    /// The compare-and-swap condition of a [`Step`]: the seat still has `token`, and `next` is the next version of the
+    /// ledger, or neither ledger is stored.
     pub fn admits(&self, token: Option<Token>, next: &Ledger) -> bool {
         let is_next = next.version.checked_sub(1) == Some(self.ledger.version);
         self.token() == token && (is_next || !next.is_kept() && !self.ledger.is_kept())

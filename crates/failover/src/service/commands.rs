@@ -7,7 +7,8 @@ use headcount_lead::{Fitness, Token};
 use headcount_state::Time;
 
 use super::{
-    CHECK_DIVISOR, FENCE_DIVISOR, Fencing, Measured, Role, Running, Service, UNHEALTHY_CHECKS,
+    CHECK_DIVISOR, FENCE_DIVISOR, Fencing, KillReason, Measured, Role, Running, Service,
+    UNHEALTHY_CHECKS,
 };
 use crate::action::{Action, Hook, Reason};
 use crate::duty::Duty;
@@ -22,23 +23,24 @@ impl Service {
         let Some(running) = &self.running else {
             if let Some(hook) = self.next_hook(now) {
                 let limit = self.limit(&hook);
-                self.running = Some(Running { hook: hook.clone(), until: now + limit, end: None });
+                self.running =
+                    Some(Running { hook: hook.clone(), until: now + limit, killed: None });
                 self.actions.push_back(Action::Run(hook));
             }
             return;
         };
-        if running.end.is_some() {
+        if running.killed.is_some() {
             return;
         }
         let (is_wanted, until) = (self.is_wanted(&running.hook), running.until);
         let limit = self.limit(&running.hook);
-        let end = match self.is_due(now, until) {
-            _ if !is_wanted => None,
-            true => Some(format!("took longer than {limit:?}")),
+        let reason = match self.is_due(now, until) {
+            _ if !is_wanted => KillReason::Cancelled,
+            true => KillReason::TimedOut(limit),
             false => return,
         };
         if let Some(running) = &mut self.running {
-            running.end = Some(end);
+            running.killed = Some(reason);
             self.actions.push_back(Action::End);
         }
     }
@@ -66,7 +68,7 @@ impl Service {
             (Role::Candidate { .. }, _) if self.stop_reason.is_some() => false,
             // A pause lets `--on-follow` finish, because an interruption could leave the replica half configured.
             (_, Hook::Follow(leader)) => {
-                self.duty.is_paused() || self.leader.as_ref() == Some(leader)
+                self.duty.is_paused() || self.following.leader.as_ref() == Some(leader)
             }
             (_, Hook::Position(Some(round))) => self.vacancy() == Some(*round),
             (_, Hook::Check(None) | Hook::Position(None)) => !self.must_seal(),
@@ -78,7 +80,7 @@ impl Service {
     /// vacancy.
     fn must_seal(&self) -> bool {
         let is_new = self.vacancy().is_some_and(|round| Some(round) != self.position.round);
-        is_new && self.failed_checks < UNHEALTHY_CHECKS
+        is_new && self.checks.failures < UNHEALTHY_CHECKS
     }
 
     fn next_hook(&mut self, now: Time) -> Option<Hook> {
@@ -104,16 +106,21 @@ impl Service {
     fn next_candidate_hook(&mut self, now: Time, competes_at: Time) -> Option<Hook> {
         let has_positions = self.rules.replication.is_some();
         // Run `--position` first: if it shows a replica, no demotion is needed.
-        if has_positions && !self.position.has_run && self.seat.is_none() || self.must_seal() {
+        if has_positions && !self.position.has_run && self.lease.seat.is_none() || self.must_seal()
+        {
             return Some(Hook::Position(self.vacancy()));
         }
-        let leader = self.leader.clone().filter(|leader| leader.token > self.followed);
+        let leader = self
+            .following
+            .leader
+            .clone()
+            .filter(|leader| leader.token > self.following.highest_token);
         let may_follow = self.rules.follows
             && self.demotion.was_tried
             && self.demotion.fencing != Fencing::Needed;
         if let Some(leader) = leader
             && may_follow
-            && self.is_due(now, self.follow.at())
+            && self.is_due(now, self.following.retry.at())
         {
             return Some(Hook::Follow(leader));
         }
@@ -122,9 +129,10 @@ impl Service {
         {
             return Some(hook);
         }
-        let ask_at = self.campaign.next_claim()?.max(competes_at).max(self.fitness_at);
-        let needs_fitness =
-            !has_positions && self.failed_checks < UNHEALTHY_CHECKS && self.fitness.is_none();
+        let ask_at = self.lease.campaign.next_claim()?.max(competes_at).max(self.fitness.due_at);
+        let needs_fitness = !has_positions
+            && self.checks.failures < UNHEALTHY_CHECKS
+            && self.fitness.value.is_none();
         (needs_fitness && self.is_due(now, ask_at)).then_some(Hook::Fitness)
     }
 
@@ -146,7 +154,7 @@ impl Service {
     }
 
     fn next_check_or_position(&mut self, now: Time, token: Option<Token>) -> Option<Hook> {
-        if self.is_due(now, self.check_at) {
+        if self.is_due(now, self.checks.due_at) {
             Some(Hook::Check(token))
         } else {
             self.next_position(now)
@@ -162,11 +170,11 @@ impl Service {
 
     /// Handles the end of the running hook. `result` is its output, or why it failed.
     pub fn ended(&mut self, now: Time, result: Result<String, String>) {
-        let Some(Running { hook, end, .. }) = self.running.take() else { return };
-        let result = match end {
+        let Some(Running { hook, killed, .. }) = self.running.take() else { return };
+        let result = match killed {
             None => result,
-            Some(Some(problem)) => Err(problem),
-            Some(None) => return,
+            Some(KillReason::TimedOut(limit)) => Err(format!("took longer than {limit:?}")),
+            Some(KillReason::Cancelled) => return,
         };
         let result = match hook {
             Hook::Fitness => self.fitness_finished(now, result),
@@ -195,19 +203,22 @@ impl Service {
         let soon = now + self.rules.lease / CHECK_DIVISOR;
         match hook {
             Hook::Check(token) => {
-                self.failed_checks = if is_ok { 0 } else { self.failed_checks.saturating_add(1) };
+                self.checks.failures =
+                    if is_ok { 0 } else { self.checks.failures.saturating_add(1) };
                 let is_healthy_candidate = is_ok && token.is_none();
-                self.check_at = if is_healthy_candidate { now + self.rules.lease } else { soon };
-                self.failed_since_follow =
-                    if is_ok { 0 } else { self.failed_since_follow.saturating_add(1) };
-                if self.rules.replication.is_some() && self.failed_since_follow >= UNHEALTHY_CHECKS
+                self.checks.due_at =
+                    if is_healthy_candidate { now + self.rules.lease } else { soon };
+                self.checks.failures_since_follow =
+                    if is_ok { 0 } else { self.checks.failures_since_follow.saturating_add(1) };
+                if self.rules.replication.is_some()
+                    && self.checks.failures_since_follow >= UNHEALTHY_CHECKS
                 {
-                    self.followed = Token(0);
+                    self.following.highest_token = Token(0);
                 }
             }
             Hook::Promote(token, _) if is_ok => {
                 self.role = Role::Leader { token: *token, is_promoted: true };
-                self.check_at = soon;
+                self.checks.due_at = soon;
             }
             Hook::Demote(..) if is_ok => self.mark_demoted(),
             Hook::Demote(..) => {
@@ -224,11 +235,12 @@ impl Service {
                 self.demotion.retry.failed(now);
             }
             Hook::Follow(leader) if is_ok => {
-                (self.followed, self.failed_since_follow) = (leader.token, 0);
-                self.follow = Retry::default();
+                (self.following.highest_token, self.checks.failures_since_follow) =
+                    (leader.token, 0);
+                self.following.retry = Retry::default();
                 self.mark_demoted();
             }
-            Hook::Follow(_) => self.follow.failed(now),
+            Hook::Follow(_) => self.following.retry.failed(now),
             Hook::Promote(..) | Hook::Fitness | Hook::Position(_) => {}
         }
     }
@@ -238,8 +250,8 @@ impl Service {
         now: Time,
         result: Result<String, String>,
     ) -> Result<(), String> {
-        (self.fitness, self.is_fit) = (None, false);
-        self.fitness_at = now + self.rules.lease / CHECK_DIVISOR;
+        (self.fitness.value, self.fitness.is_fit) = (None, false);
+        self.fitness.due_at = now + self.rules.lease / CHECK_DIVISOR;
         let text = result?;
         let text = text.trim();
         let fitness: Fitness = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
@@ -248,7 +260,7 @@ impl Service {
                 "printed {fitness}, so the service does not compete: --min-fitness is {least}"
             ));
         }
-        (self.fitness, self.is_fit) = (Some(fitness), true);
+        (self.fitness.value, self.fitness.is_fit) = (Some(fitness), true);
         Ok(())
     }
 
@@ -270,14 +282,14 @@ impl Service {
             runs.retry = Retry::default();
         }
         let Measured { is_primary, .. } = result?;
-        if is_first && self.failed_checks >= UNHEALTHY_CHECKS {
+        if is_first && self.checks.failures >= UNHEALTHY_CHECKS {
             // The service may have just started.
-            self.check_at = now;
+            self.checks.due_at = now;
         }
-        if matches!(self.role, Role::Candidate { .. }) && self.seat.is_none() {
+        if matches!(self.role, Role::Candidate { .. }) && self.lease.seat.is_none() {
             match is_primary {
                 true => {
-                    (self.demotion.is_done, self.demotion.was_tried, self.followed) =
+                    (self.demotion.is_done, self.demotion.was_tried, self.following.highest_token) =
                         (false, false, Token(0))
                 }
                 false => {

@@ -61,8 +61,17 @@ enum Role {
 struct Running {
     hook: Hook,
     until: Time,
-    /// It was killed: for this reason, if it failed.
-    end: Option<Option<String>>,
+    /// Set when [`Action::End`] is issued for this hook.
+    killed: Option<KillReason>,
+}
+
+/// Why a hook was killed.
+#[derive(Clone, Copy, Debug)]
+enum KillReason {
+    /// The hook no longer fits the role. Its result is ignored.
+    Cancelled,
+    /// The hook exceeded this time limit, which counts as a failure.
+    TimedOut(Duration),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,30 +116,10 @@ struct PositionRuns {
     retry: Retry,
 }
 
-/// The state of one host's service in one group.
-///
-/// The safety rules, which the fields below refine:
-///
-/// 1. `--on-promote` runs only in `Role::Leader`, and that role ends at the deadline of `campaign`.
-/// 2. The seat is released only after `demotion.is_done`. Otherwise the lease expires, and `--fence` runs before that.
-/// 3. A token is used for one leadership only, because each new candidacy has a new term.
-/// 4. A position counts for an election only if it was measured for that vacancy, after the demotion.
-pub struct Service {
-    /// Never changes.
-    rules: Rules,
-    /// No hook changes the service unless this is `Active`. While it is `Paused`, `role` is frozen and `seat` is `None`.
-    duty: Duty,
-    /// At the start, no hook changes the service until this time, or until the voters have said whether the group is
-    /// paused. Always `None` if an earlier process has left a seat, whose demotion cannot wait.
-    startup_wait_until: Option<Time>,
-    /// The exchange with the voters. At most one report is unanswered.
-    reports: Reports,
-    /// The runs of `--position`. Unused without `rules.replication`.
-    position: PositionRuns,
-    /// The role that the service should have. `demotion` and `seat` say whether it may still be a primary.
-    role: Role,
-
-    /// The lease. Replaced whenever the term of `claim` changes, so that an expired lease cannot be renewed.
+/// This host's lease, and the requests for it.
+#[derive(Debug)]
+struct Lease {
+    /// Replaced whenever the term of `claim` changes, so that an expired lease cannot be renewed.
     campaign: Campaign,
     /// The lease request. Its term changes after each leadership. A leader keeps it across a pause or a new watchdog.
     claim: Claim,
@@ -143,33 +132,34 @@ pub struct Service {
     ended_token: Option<Token>,
     /// A release is unanswered. The exit waits for it until this time, when the lease expires anyway.
     release_deadline: Option<Time>,
-    /// When the current or last leadership ends, the service does not compete for [`COOLDOWN_LEASES`] leases.
-    needs_cooldown: bool,
-    /// This host has resigned in an asynchronous group, and no member has led since. Other hosts may lack its last
-    /// writes.
-    hands_over: bool,
+}
 
-    /// The running hook. It stays here after [`Action::End`], until its result arrives.
-    running: Option<Running>,
-    /// `is_done` only while the service is known not to be a primary. Reset by a grant and, on a candidate, by the end
-    /// of a pause or a `--position` that prints `primary`.
-    demotion: Demotion,
-    /// A lease has expired before the service was demoted or fenced. A later `--on-follow` does not clear this, because
-    /// it does not show that `--on-demote` works. Used only for a warning.
-    was_demoted_late: bool,
-
+/// The runs of `--check`.
+#[derive(Debug)]
+struct CheckRuns {
     /// Failed checks in a row. At [`UNHEALTHY_CHECKS`] a leader steps down and a candidate does not compete. Each
     /// candidacy starts at that limit, so it needs a successful check first.
-    failed_checks: u32,
+    failures: u32,
+    /// Failed checks in a row since `--on-follow` last succeeded.
+    failures_since_follow: u32,
     /// When `--check` runs next.
-    check_at: Time,
+    due_at: Time,
+}
+
+/// The runs of `--fitness`.
+#[derive(Debug)]
+struct FitnessRuns {
     /// The fitness for the next lease request of a candidate, which consumes it.
-    fitness: Option<Fitness>,
+    value: Option<Fitness>,
     /// `--fitness` does not run before this time.
-    fitness_at: Time,
+    due_at: Time,
     /// The last `--fitness` printed an acceptable number. True before its first run.
     is_fit: bool,
+}
 
+/// The leader to follow, and the runs of `--on-follow`.
+#[derive(Debug)]
+struct Following {
     /// The other member that leads. With `rules.replication` it comes from the voters alone, otherwise from gossip.
     leader: Option<Leader>,
     /// When gossip last named a leader. Unused with `rules.replication`.
@@ -178,14 +168,55 @@ pub struct Service {
     gossip_token: Option<Token>,
     /// The highest token that the service has followed or held. Only a leader with a higher token is followed, so 0
     /// makes `--on-follow` run again.
-    followed: Token,
+    highest_token: Token,
     /// When a failed `--on-follow` is repeated.
-    follow: Retry,
-    /// Failed checks in a row since `--on-follow` last succeeded.
-    failed_since_follow: u32,
+    retry: Retry,
+}
 
+/// The state of one host's service in one group.
+///
+/// The safety rules, which the fields below refine:
+///
+/// 1. `--on-promote` runs only in `Role::Leader`, and that role ends at the deadline of `lease.campaign`.
+/// 2. The seat is released only after `demotion.is_done`. Otherwise the lease expires, and `--fence` runs before that.
+/// 3. A token is used for one leadership only, because each new candidacy has a new term.
+/// 4. A position counts for an election only if it was measured for that vacancy, after the demotion.
+pub struct Service {
+    /// Never changes.
+    rules: Rules,
+    /// No hook changes the service unless this is `Active`. A pause freezes `role` and clears `lease.seat`.
+    duty: Duty,
+    /// At the start, no hook changes the service until this time, or until the voters have said whether the group is
+    /// paused. Always `None` if an earlier process has left a seat, whose demotion cannot wait.
+    startup_wait_until: Option<Time>,
+    /// The role that the service should have. `demotion` and `lease.seat` say whether it may still be a primary.
+    role: Role,
+    /// When the current or last leadership ends, the service does not compete for [`COOLDOWN_LEASES`] leases.
+    needs_cooldown: bool,
+    /// This host has resigned in an asynchronous group, and no member has led since. Other hosts may lack its last
+    /// writes.
+    hands_over: bool,
     /// Why the program must exit. Never cleared. Once it is set, no candidacy begins.
     stop_reason: Option<String>,
+
+    lease: Lease,
+    /// The exchange with the voters. At most one report is unanswered.
+    reports: Reports,
+
+    /// The running hook. It stays here after [`Action::End`], until its result arrives.
+    running: Option<Running>,
+    checks: CheckRuns,
+    fitness: FitnessRuns,
+    /// Unused without `rules.replication`.
+    position: PositionRuns,
+    following: Following,
+    /// `is_done` only while the service is known not to be a primary. Reset by a grant and, on a candidate, by the end
+    /// of a pause or a `--position` that prints `primary`.
+    demotion: Demotion,
+    /// A lease has expired before the service was demoted or fenced. A later `--on-follow` does not clear this, because
+    /// it does not show that `--on-demote` works. Used only for a warning.
+    was_demoted_late: bool,
+
     /// When each lasting problem was last logged, and its latest text.
     problems: BTreeMap<&'static str, (Time, String)>,
     /// Actions that are decided, in order. `poll` decides nothing new until all have been taken.
@@ -219,36 +250,40 @@ impl Service {
         Service {
             duty: Duty::Active,
             startup_wait_until: seat.is_none().then(|| now + lease_margin(rules.lease)),
-            reports: Reports::default(),
-            position: PositionRuns::default(),
-            failed_since_follow: 0,
-            is_fit: true,
+            role,
             needs_cooldown: rules.replication.is_none(),
             hands_over: false,
-            gossip_token: None,
-            rules,
-            role,
-            campaign,
-            claim,
-            is_claim_in_flight: false,
+            stop_reason: None,
+            lease: Lease {
+                campaign,
+                claim,
+                is_claim_in_flight: false,
+                seat,
+                ended_token: None,
+                release_deadline: None,
+            },
+            reports: Reports::default(),
             running: None,
+            checks: CheckRuns {
+                failures: if leads { 0 } else { UNHEALTHY_CHECKS },
+                failures_since_follow: 0,
+                due_at: now,
+            },
+            fitness: FitnessRuns { value: None, due_at: now, is_fit: true },
+            position: PositionRuns::default(),
+            following: Following {
+                leader: None,
+                leader_seen: now,
+                gossip_token: None,
+                highest_token: seat.map_or(Token(0), |seat| seat.token),
+                retry: Retry::default(),
+            },
             demotion: Demotion::default(),
             was_demoted_late: false,
-            seat,
-            ended_token: None,
-            release_deadline: None,
-            failed_checks: if leads { 0 } else { UNHEALTHY_CHECKS },
-            check_at: now,
-            fitness: None,
-            fitness_at: now,
-            leader: None,
-            leader_seen: now,
-            followed: seat.map_or(Token(0), |seat| seat.token),
-            follow: Retry::default(),
-            stop_reason: None,
             problems: BTreeMap::new(),
             actions: VecDeque::new(),
             wake: now,
+            rules,
         }
     }
 
@@ -256,15 +291,16 @@ impl Service {
     pub fn with_duty(mut self, now: Time, duty: Duty) -> Service {
         match duty {
             Duty::Paused(Some((term, token))) => {
-                self.claim.candidate.term = term;
-                self.campaign = Campaign::resume(self.claim.clone(), token, now);
+                self.lease.claim.candidate.term = term;
+                self.lease.campaign = Campaign::resume(self.lease.claim.clone(), token, now);
                 self.role = Role::Leader { token, is_promoted: true };
             }
-            Duty::Paused(None) if self.seat.is_none() => {}
-            Duty::New if self.seat.is_none() && self.rules.replication.is_some() => {}
+            Duty::Paused(None) if self.lease.seat.is_none() => {}
+            Duty::New if self.lease.seat.is_none() && self.rules.replication.is_some() => {}
             _ => return self,
         }
-        Service { duty, seat: None, startup_wait_until: None, ..self }
+        self.lease.seat = None;
+        Service { duty, startup_wait_until: None, ..self }
     }
 
     /// Write this to the disk before a report, and before a hook that [needs it](Hook::needs_saved_duty).
@@ -304,7 +340,7 @@ impl Service {
 
     /// The lease under which the service may still be a primary. Save it for the next watchdog.
     pub fn seat(&self) -> Option<Record> {
-        self.seat
+        self.lease.seat
     }
 
     /// Whether the initial demotion has been attempted or is not needed, so that the agent may be contacted.
@@ -342,19 +378,19 @@ impl Service {
         if self.rules.replication.is_some() {
             // Only the arbiter is trusted to name the leader. A change in gossip is a reason to ask it.
             let token = leader.map(|leader| leader.token);
-            if std::mem::replace(&mut self.gossip_token, token) != token {
+            if std::mem::replace(&mut self.following.gossip_token, token) != token {
                 self.reports.make_due();
             }
         } else if leader.is_some() {
-            (self.leader, self.leader_seen) = (leader, now);
-        } else if now.since(self.leader_seen) >= self.rules.lease / LEADER_GONE_DIVISOR {
-            self.leader = None;
+            (self.following.leader, self.following.leader_seen) = (leader, now);
+        } else if now.since(self.following.leader_seen) >= self.rules.lease / LEADER_GONE_DIVISOR {
+            self.following.leader = None;
         }
     }
 
     /// Handles the answer to the last claim. An error is a text for the log.
     pub fn answered(&mut self, now: Time, answer: Result<Answer, String>) {
-        self.is_claim_in_flight = false;
+        self.lease.is_claim_in_flight = false;
         match &answer {
             Ok(_) => _ = self.problems.remove("agent"),
             Err(problem) => self.log_problem(
@@ -365,45 +401,45 @@ impl Service {
         }
         if matches!(answer, Ok(Answer::Granted(_))) {
             // A late grant must be renewed at once. Skip `--fitness`, because this candidate has already won.
-            self.fitness = Some(Fitness::default());
+            self.fitness.value = Some(Fitness::default());
         }
-        self.campaign.answered(now, answer.map_err(ArbiterError::Unreachable));
+        self.lease.campaign.answered(now, answer.map_err(ArbiterError::Unreachable));
     }
 
     pub fn released(&mut self) {
-        self.release_deadline = None;
+        self.lease.release_deadline = None;
     }
 
     fn mark_demoted(&mut self) {
         self.demotion = Demotion { was_tried: true, is_done: true, ..Demotion::default() };
-        self.seat = None;
+        self.lease.seat = None;
     }
 
     fn change_role(&mut self, now: Time) {
         match self.role {
             Role::Candidate { .. } => {
-                if let Some(token) = self.campaign.leads(now) {
+                if let Some(token) = self.lease.campaign.leads(now) {
                     self.role = Role::Leader { token, is_promoted: false };
                     (self.duty, self.demotion) = (Duty::Active, Demotion::default());
-                    (self.failed_checks, self.hands_over) = (0, false);
-                    self.followed = self.followed.max(token);
+                    (self.checks.failures, self.hands_over) = (0, false);
+                    self.following.highest_token = self.following.highest_token.max(token);
                     self.actions.push_back(Action::Say(format!("leads with token {token}")));
                 }
             }
             Role::Leader { .. } => {
-                let deadline = self.campaign.deadline().unwrap_or(now);
+                let deadline = self.lease.campaign.deadline().unwrap_or(now);
                 if self.is_due(now, deadline) {
                     self.step_down(now, Reason::Lost, "its lease was not renewed");
                 } else if let Some(why) = self.stop_reason.clone() {
                     self.step_down(now, Reason::Stop, &why);
-                } else if self.campaign.must_resign() {
+                } else if self.lease.campaign.must_resign() {
                     self.step_down(now, Reason::Resign, "somebody asked it to resign");
-                } else if self.failed_checks >= UNHEALTHY_CHECKS {
+                } else if self.checks.failures >= UNHEALTHY_CHECKS {
                     self.step_down(now, Reason::Unhealthy, "its service is not healthy");
                 }
             }
             Role::Demoting { token, free_at } => {
-                self.ended_token = Some(token);
+                self.lease.ended_token = Some(token);
                 let fence_at = free_at - self.rules.lease / FENCE_DIVISOR;
                 if self.rules.fences
                     && !self.demotion.is_done
@@ -417,7 +453,7 @@ impl Service {
                 // The voters must know of a handover before the seat is vacant.
                 let may_release = !self.hands_over || self.reports.has_reported_handover();
                 if self.demotion.is_done && (may_release || self.is_due(now, free_at)) {
-                    self.release_deadline = Some(free_at.max(now));
+                    self.lease.release_deadline = Some(free_at.max(now));
                     self.actions.push_back(Action::Release(token));
                     self.become_candidate(now);
                 } else if self.is_due(now, free_at) {
@@ -438,10 +474,10 @@ impl Service {
 
     fn record_seat(&mut self) {
         if let Role::Leader { token, is_promoted } = self.role {
-            let (until, free_at) = (self.campaign.deadline(), self.campaign.free_at());
+            let (until, free_at) = (self.lease.campaign.deadline(), self.lease.campaign.free_at());
             if let (Some(until), Some(free_at)) = (until, free_at) {
-                let term = self.claim.candidate.term;
-                self.seat = Some(Record { term, token, until, free_at, is_promoted });
+                let term = self.lease.claim.candidate.term;
+                self.lease.seat = Some(Record { term, token, until, free_at, is_promoted });
             }
         }
     }
@@ -450,14 +486,14 @@ impl Service {
     fn step_down(&mut self, now: Time, reason: Reason, why: &str) {
         let Role::Leader { token, .. } = self.role else { return };
         self.actions.push_back(Action::Say(format!("leads no more: {why}")));
-        let free_at = self.campaign.free_at().unwrap_or(now);
+        let free_at = self.lease.campaign.free_at().unwrap_or(now);
         self.role = Role::Demoting { token, free_at };
         self.demotion.reason = reason;
         // With replication, a service that has only lost its lease competes again at once: it may have the most data.
         self.needs_cooldown = reason != Reason::Lost || self.rules.replication.is_none();
         let is_async = self.rules.replication.as_ref().is_some_and(|rule| rule.sync == 0);
         self.hands_over = is_async && reason == Reason::Resign;
-        if let Some(seat) = &mut self.seat {
+        if let Some(seat) = &mut self.lease.seat {
             // The next watchdog must not resume this leadership.
             seat.is_promoted = false;
         }
@@ -467,25 +503,25 @@ impl Service {
         let leases = if self.needs_cooldown { COOLDOWN_LEASES } else { 0 };
         self.role = Role::Candidate { competes_at: now + self.rules.lease * leases };
         // A new term, so that the service never leads twice with the same token.
-        self.claim.candidate.term = self.claim.candidate.term.wrapping_add(1);
-        self.campaign = Campaign::new(self.claim.clone());
-        (self.failed_checks, self.check_at) = (UNHEALTHY_CHECKS, now);
-        (self.fitness, self.reports.advice) = (None, None);
+        self.lease.claim.candidate.term = self.lease.claim.candidate.term.wrapping_add(1);
+        self.lease.campaign = Campaign::new(self.lease.claim.clone());
+        (self.checks.failures, self.checks.due_at) = (UNHEALTHY_CHECKS, now);
+        (self.fitness.value, self.reports.advice) = (None, None);
     }
 
     fn may_compete(&self) -> bool {
         let follows = matches!(&self.running, Some(Running { hook: Hook::Follow(_), .. }));
         self.stop_reason.is_none()
-            && self.failed_checks < UNHEALTHY_CHECKS
+            && self.checks.failures < UNHEALTHY_CHECKS
             && !follows
             && !self.duty.is_paused()
     }
 
     fn withdraw(&mut self, now: Time) {
-        if std::mem::take(&mut self.is_claim_in_flight) {
+        if std::mem::take(&mut self.lease.is_claim_in_flight) {
             self.actions.push_back(Action::Withdraw);
             let withdrawn = ArbiterError::Unreachable("the lease request was withdrawn".to_owned());
-            self.campaign.answered(now, Err(withdrawn));
+            self.lease.campaign.answered(now, Err(withdrawn));
         }
     }
 
@@ -500,18 +536,21 @@ impl Service {
         };
         if !stands {
             self.withdraw(now);
-        } else if let Some(at) = self.campaign.next_claim()
+        } else if let Some(at) = self.lease.campaign.next_claim()
             && self.is_due(now, at)
         {
             let leads = matches!(self.role, Role::Leader { .. });
             // A renewal needs no fitness, and a slow `--fitness` must not cost the leader its lease.
-            let fitness =
-                if leads || has_positions { Some(Fitness::default()) } else { self.fitness.take() };
-            let limit = self.campaign.answer_timeout();
+            let fitness = if leads || has_positions {
+                Some(Fitness::default())
+            } else {
+                self.fitness.value.take()
+            };
+            let limit = self.lease.campaign.answer_timeout();
             if let Some(fitness) = fitness
-                && let Some(claim) = self.campaign.poll_claim(now)
+                && let Some(claim) = self.lease.campaign.poll_claim(now)
             {
-                self.is_claim_in_flight = true;
+                self.lease.is_claim_in_flight = true;
                 self.actions.push_back(Action::Claim(claim.clone(), fitness, limit));
             }
         }
@@ -521,7 +560,7 @@ impl Service {
         let is_idle = self.running.is_none() && self.actions.is_empty();
         let is_demoted = self.demotion.is_done && matches!(self.role, Role::Candidate { .. });
         if is_idle && self.stop_reason.is_some() && (is_demoted || self.duty != Duty::Active) {
-            let released = self.release_deadline.unwrap_or(now);
+            let released = self.lease.release_deadline.unwrap_or(now);
             if self.is_due(now, released) {
                 self.actions.push_back(Action::Exit);
             }

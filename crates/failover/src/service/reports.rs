@@ -65,11 +65,11 @@ impl Service {
 
     fn build_report(&self, now: Time) -> Report {
         let mut report = Report::default();
-        (report.term, report.lease) = (self.claim.candidate.term, self.rules.lease);
+        (report.term, report.lease) = (self.lease.claim.candidate.term, self.rules.lease);
         report.rule.clone_from(&self.rules.replication);
         match self.role {
             Role::Candidate { competes_at } => {
-                report.stands = now >= competes_at && self.is_fit && self.may_compete()
+                report.stands = now >= competes_at && self.fitness.is_fit && self.may_compete()
             }
             Role::Leader { token, is_promoted: true } => report.leads = Some(token),
             _ => {}
@@ -129,8 +129,8 @@ impl Service {
                 _ => None,
             };
             self.hands_over &= leader.is_none();
-            if leader != self.leader {
-                (self.leader, self.follow) = (leader, Retry::default());
+            if leader != self.following.leader {
+                (self.following.leader, self.following.retry) = (leader, Retry::default());
             }
         }
         self.reports.advice = Some(advice);
@@ -139,14 +139,14 @@ impl Service {
     fn change_duty(&mut self, now: Time, sent_at: Time, advice: &Advice) {
         let pause = match self.role {
             Role::Leader { token, is_promoted: true } if advice.outlook == Outlook::Own(token) => {
-                Some(Duty::Paused(Some((self.claim.candidate.term, token))))
+                Some(Duty::Paused(Some((self.lease.claim.candidate.term, token))))
             }
-            Role::Candidate { .. } if self.seat.is_none() => Some(Duty::Paused(None)),
+            Role::Candidate { .. } if self.lease.seat.is_none() => Some(Duty::Paused(None)),
             // A promotion or a demotion is finished first.
             _ => None,
         };
         if let Some(pause) = pause.filter(|_| advice.is_paused) {
-            (self.duty, self.seat) = (pause, None);
+            (self.duty, self.lease.seat) = (pause, None);
         } else if self.duty.is_paused() {
             self.resume(now, sent_at, advice);
         } else if advice.outlook != Outlook::New && !advice.is_next {
@@ -159,10 +159,10 @@ impl Service {
     fn release_unused_seat(&mut self, now: Time, advice: &Advice) {
         let Outlook::Own(token) = advice.outlook else { return };
         // Another process of this member may hold the seat. `is_next` means that it was granted to this term.
-        let is_own = self.ended_token == Some(token) || advice.is_next;
+        let is_own = self.lease.ended_token == Some(token) || advice.is_next;
         let is_unused = self.duty == Duty::Paused(None) && self.demotion.is_done;
-        if is_own && is_unused && self.release_deadline.is_none() {
-            self.release_deadline = Some(now + self.rules.lease);
+        if is_own && is_unused && self.lease.release_deadline.is_none() {
+            self.lease.release_deadline = Some(now + self.rules.lease);
             self.actions.push_back(Action::Release(token));
         }
     }
@@ -172,29 +172,30 @@ impl Service {
         self.actions.push_back(Action::Say("the pause is over".to_owned()));
         let is_new = advice.outlook == Outlook::New && self.rules.replication.is_some();
         self.duty = if is_new { Duty::New } else { Duty::Active };
-        (self.check_at, self.position) = (now, PositionRuns::default());
+        (self.checks.due_at, self.position) = (now, PositionRuns::default());
         match self.role {
             Role::Leader { token, .. } if !is_new => {
                 let lease = self.rules.lease;
                 let until = match advice.outlook == Outlook::Own(token) {
                     true if advice.resumes => sent_at + (lease - lease_margin(lease)),
-                    true => self.campaign.deadline().unwrap_or(now),
+                    true => self.lease.campaign.deadline().unwrap_or(now),
                     false => now,
                 };
                 self.withdraw(now);
-                self.campaign = Campaign::resume(self.claim.clone(), token, until.max(now));
-                self.failed_checks = 0;
+                self.lease.campaign =
+                    Campaign::resume(self.lease.claim.clone(), token, until.max(now));
+                self.checks.failures = 0;
                 self.record_seat();
             }
             // An operator may have changed the service during the pause, so its role is unknown.
             _ => {
                 self.withdraw(now);
                 // The seat of the old term may have been released during the pause.
-                self.claim.candidate.term = self.claim.candidate.term.wrapping_add(1);
-                self.campaign = Campaign::new(self.claim.clone());
+                self.lease.claim.candidate.term = self.lease.claim.candidate.term.wrapping_add(1);
+                self.lease.campaign = Campaign::new(self.lease.claim.clone());
                 self.role = Role::Candidate { competes_at: now };
-                (self.demotion, self.followed) = (Demotion::default(), Token(0));
-                self.failed_checks = UNHEALTHY_CHECKS;
+                (self.demotion, self.following.highest_token) = (Demotion::default(), Token(0));
+                self.checks.failures = UNHEALTHY_CHECKS;
             }
         }
     }

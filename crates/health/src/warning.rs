@@ -91,15 +91,16 @@ impl Trend {
         update_mean(&mut self.usual_loss, lost, usual);
     }
 
-    /// The strain of the link, 0 to 1. `phi` is the suspicion of its peer's silence. Latency
-    /// deviations below `trifle` are ignored.
-    pub fn strain(&self, phi: f32, trifle: Duration) -> f32 {
+    /// The strain of the link, 0 to 1. `phi` is the phi accrual score of the peer's silence. A rise in latency below
+    /// `latency_tolerance` is ignored.
+    pub fn strain(&self, phi: f32, latency_tolerance: Duration) -> f32 {
         if self.answers < ANSWERS_MIN {
             return 0.0;
         }
         let variation =
             VARIATION_DEVIATIONS * self.spread_us + VARIATION_OF_LATENCY * self.usual_us;
-        let off = (self.recent_us - self.usual_us) / (variation + trifle.as_micros() as f32);
+        let off =
+            (self.recent_us - self.usual_us) / (variation + latency_tolerance.as_micros() as f32);
         combine([
             ramp(off, LATENCY.0, LATENCY.1),
             ramp(self.recent_loss - self.usual_loss, LOSS.0, LOSS.1),
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
 
     const PERIOD: Duration = Duration::from_secs(1);
-    const TRIFLE: Duration = Duration::from_millis(10);
+    const TOLERANCE: Duration = Duration::from_millis(10);
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -241,40 +242,40 @@ mod tests {
 
     #[test]
     fn a_link_is_strained_when_it_becomes_slow_not_when_it_always_was() {
-        assert_eq!(steady(ms(400)).strain(0.0, TRIFLE), 0.0);
+        assert_eq!(steady(ms(400)).strain(0.0, TOLERANCE), 0.0);
         let mut trend = steady(ms(1));
         for _ in 0..3 {
             trend.answered(ms(100));
         }
-        assert!(trend.strain(0.0, TRIFLE) > 0.2, "{trend:?}");
+        assert!(trend.strain(0.0, TOLERANCE) > 0.2, "{trend:?}");
         for _ in 0..200 {
             trend.answered(ms(100));
         }
-        assert_eq!(trend.strain(0.0, TRIFLE), 0.0, "it is usual now");
+        assert_eq!(trend.strain(0.0, TOLERANCE), 0.0, "it is usual now");
     }
 
     #[test]
     fn small_delays_and_one_lost_ping_are_no_warning() {
         let mut trend = steady(ms(1));
         (0..9).for_each(|_| trend.answered(ms(8)));
-        assert_eq!(trend.strain(0.0, TRIFLE), 0.0);
+        assert_eq!(trend.strain(0.0, TOLERANCE), 0.0);
         let mut trend = steady(ms(1));
         trend.in_time(false);
-        assert!(trend.strain(0.0, TRIFLE) < 0.5, "{trend:?}");
-        assert_eq!(Trend::default().strain(100.0, TRIFLE), 0.0, "nothing is known of it");
+        assert!(trend.strain(0.0, TOLERANCE) < 0.5, "{trend:?}");
+        assert_eq!(Trend::default().strain(100.0, TOLERANCE), 0.0, "nothing is known of it");
     }
 
     #[test]
     fn only_loss_beyond_the_usual_counts() {
         let mut trend = steady(ms(1));
         (0..3).for_each(|_| trend.in_time(false));
-        assert!(trend.strain(0.0, TRIFLE) > 0.9, "{trend:?}");
+        assert!(trend.strain(0.0, TOLERANCE) > 0.9, "{trend:?}");
         let mut lossy = Trend::default();
         for turn in 0..400 {
             lossy.in_time(turn % 2 == 0);
             lossy.answered(ms(1));
         }
-        assert!(lossy.strain(0.0, TRIFLE) < 0.3, "{lossy:?}");
+        assert!(lossy.strain(0.0, TOLERANCE) < 0.3, "{lossy:?}");
     }
 
     #[test]
@@ -282,7 +283,7 @@ mod tests {
         assert_eq!(combine([0.0, 0.0]), 0.0);
         assert_eq!(combine([0.5, 0.5]), 0.75);
         assert_eq!(combine([1.0, 0.2]), 1.0);
-        let quiet = steady(ms(1)).strain(7.5, TRIFLE);
+        let quiet = steady(ms(1)).strain(7.5, TOLERANCE);
         assert!((quiet - 0.5).abs() < 1e-6, "{quiet}");
     }
 

@@ -8,9 +8,9 @@
 //! The cipher is AES-256-GCM-SIV. The header is authenticated, the rest encrypted.
 //!
 //! - The cipher's key is derived from the cluster's key and id, the member id and the instance. So
-//!   each process has its own, and needs no random numbers and no memory across restarts.
-//! - The nonce is the number, which never repeats within a process. If two processes resume from one
-//!   snapshot, this cipher reveals no more than that two equal datagrams are equal.
+//!   a process needs neither random nonces nor a counter that survives restarts.
+//! - The nonce is `number`, a counter that never repeats within a process. Two processes that resume from one
+//!   snapshot reuse nonces, but this cipher then reveals only whether two datagrams are identical.
 //!
 //! Each process has its own key, because random nonces under a shared key are safe for only 2^32
 //! datagrams, which a large cluster sends in days.
@@ -36,7 +36,7 @@ const NUMBER_BYTES: usize = 6;
 /// A sealed datagram is at most this many bytes longer than the plain one.
 pub const SEAL_BYTES_MAX: usize = 18;
 
-/// The most processes that are remembered, twice. Each takes about 350 bytes.
+/// The capacity of each of the two maps in [`Senders`], `young` and `old`. An entry takes about 350 bytes.
 const SENDERS_MAX: usize = 1 << 15;
 
 /// Seals and opens the datagrams of one process.
@@ -44,14 +44,14 @@ const SENDERS_MAX: usize = 1 << 15;
 pub struct Sealer {
     keyring: Keyring,
     member: MemberId,
-    /// The key that seals.
+    /// The key for outgoing datagrams.
     key: KeyId,
-    /// This process, its key, and the cipher derived from both.
-    own: Option<(Instance, KeyId, Box<Aes256GcmSiv>)>,
+    /// The cached cipher for outgoing datagrams, with the instance and the key that it was derived from.
+    own_cipher: Option<(Instance, KeyId, Box<Aes256GcmSiv>)>,
     /// The number of the last sealed datagram.
     number: u64,
     senders: Senders,
-    /// The last result, to reuse its memory.
+    /// This buffer and the next two are reused to avoid an allocation per datagram.
     sealed: Vec<u8>,
     opened: Vec<u8>,
     scratch: Vec<u8>,
@@ -66,19 +66,19 @@ pub enum Refused {
     /// The datagram is sealed with a key that this node does not have.
     #[error("it is encrypted with the key {0}, which this node does not have")]
     Key(KeyId),
-    /// The datagram was altered, or its key is another one with the same id, or it belongs to
-    /// another cluster.
+    /// Authentication failed: the datagram was altered, uses a different key with the same id, or belongs to another
+    /// cluster.
     #[error("it does not open with the key {0}: damaged, forged, or of another cluster")]
     Altered(KeyId),
-    /// The datagram is a copy of an earlier one, or far too late.
+    /// The datagram is a duplicate, or older than the replay window.
     #[error("it is a copy of an earlier one")]
     Replayed,
 }
 
-/// The processes whose datagrams opened, by member and instance.
+/// The state of each authenticated sender, by member id and instance.
 ///
-/// There are two generations. New and reused entries are young. When the young generation is full, it
-/// becomes the old one, and the entries of the old one are dropped.
+/// Two generations approximate an LRU cache. Each authenticated datagram puts its sender into `young`. When `young` is
+/// full, it replaces `old`, whose entries are dropped.
 #[derive(Debug, Default)]
 struct Senders {
     young: BTreeMap<Sender, SenderState>,
@@ -109,7 +109,7 @@ impl Sealer {
             keyring,
             member,
             key,
-            own: None,
+            own_cipher: None,
             number: 0,
             senders: Senders::default(),
             sealed: Vec::new(),
@@ -123,34 +123,34 @@ impl Sealer {
         &self.keyring
     }
 
-    /// Takes a new list of keys, as [`Keyring::replace`] does. Call [`Sealer::seal_with`] afterwards.
+    /// Replaces the keys, as [`Keyring::replace`] does. Call [`Sealer::seal_with`] afterwards.
     pub fn replace_keys(&mut self, now: Time, list: &KeyList) {
         self.keyring.replace(now, list);
         self.forget_derived_keys();
     }
 
-    /// Drops the removed keys whose time is over.
+    /// Drops the removed keys whose [grace period](crate::RETIRED_FOR) has ended.
     pub fn expire_keys(&mut self, now: Time) {
         if self.keyring.expire(now) {
             self.forget_derived_keys();
         }
     }
 
-    /// The key that seals. [`KeyId::PLAIN`]: datagrams are sent as they are.
+    /// The key for outgoing datagrams, or [`KeyId::PLAIN`] if they are sent unencrypted.
     pub fn key(&self) -> KeyId {
         self.key
     }
 
-    /// Changes the key that seals. Has no effect if the key list does not have it.
+    /// Selects the key for outgoing datagrams. Has no effect unless the key is in the key list.
     pub fn seal_with(&mut self, key: KeyId) {
         if self.keyring.ids().contains(key) {
             self.key = key;
         }
     }
 
-    /// Otherwise a key that is gone would still open datagrams of known processes.
+    /// Clears the cached keys, so that a revoked or expired key stops working for known senders too.
     fn forget_derived_keys(&mut self) {
-        self.own = None;
+        self.own_cipher = None;
         let Senders { young, old } = &mut self.senders;
         young.values_mut().chain(old.values_mut()).for_each(|state| state.derived = None);
     }
@@ -162,11 +162,12 @@ impl Sealer {
             return Some(datagram);
         }
         let sender = (self.member.as_u64(), instance.as_u64());
-        if self.own.as_ref().is_none_or(|(own, key, _)| (*own, *key) != (instance, self.key)) {
+        if self.own_cipher.as_ref().is_none_or(|(own, key, _)| (*own, *key) != (instance, self.key))
+        {
             let derived = derive(&self.keyring, self.key, sender)?;
-            self.own = Some((instance, self.key, Box::new(cipher(&derived))));
+            self.own_cipher = Some((instance, self.key, Box::new(cipher(&derived))));
         }
-        let (_, _, cipher) = self.own.as_ref()?;
+        let (_, _, cipher) = self.own_cipher.as_ref()?;
         self.sealed.clear();
         self.sealed.resize(HEADER_BYTES, 0);
         let seq = to_compact(datagram, &mut self.sealed).ok()?;
@@ -195,7 +196,7 @@ impl Sealer {
         let Header { key, sender, number } = header;
         let derived = match self.senders.get(sender).map(|state| state.derived) {
             Some(Some((known, derived))) if known == key => derived,
-            // Otherwise a new process could join with a removed key.
+            // A removed key works only for known senders, so that no new process can join with it.
             None if !self.keyring.ids().contains(key) => return Err(Refused::Key(key)),
             _ => derive(&self.keyring, key, sender).ok_or(Refused::Key(key))?,
         };
@@ -212,8 +213,8 @@ impl Sealer {
                 &tag,
             )
             .map_err(|_: aead::Error| altered)?;
-        // Nothing is remembered of a sender until a datagram has opened.
-        if !self.senders.opened(sender, key, derived).window.take(number) {
+        // Only an authenticated datagram may create or change a sender's state.
+        if !self.senders.record(sender, key, derived).window.accept(number) {
             return Err(Refused::Replayed);
         }
         let (id, instance) = sender;
@@ -236,7 +237,7 @@ impl Header {
         bytes
     }
 
-    /// The header, its bytes, and the sealed rest with its tag.
+    /// Returns the parsed header, the raw header, and the ciphertext with its tag.
     fn decode(datagram: &[u8]) -> Option<(Header, &[u8; HEADER_BYTES], &[u8])> {
         let (bytes, sealed) = datagram.split_first_chunk::<HEADER_BYTES>()?;
         let u64_at = |at: usize| Some(u64::from_le_bytes(*bytes[at..].first_chunk()?));
@@ -256,8 +257,8 @@ impl Senders {
         self.young.get(&sender).or_else(|| self.old.get(&sender))
     }
 
-    /// The state of a sender whose datagram has opened with `key`.
-    fn opened(
+    /// Records that a sender's datagram was authenticated with `key`, and returns the sender's state.
+    fn record(
         &mut self,
         sender: Sender,
         key: KeyId,
@@ -292,7 +293,7 @@ fn nonce(number: u64) -> Nonce<Aes256GcmSiv> {
     nonce.into()
 }
 
-/// The next number whose low 32 bits are `seq`. `None` after 2^48 datagrams.
+/// The smallest number above `last` whose low 32 bits are `seq`. `None` if it exceeds 48 bits.
 fn next_number(last: u64, seq: u32) -> Option<u64> {
     let wraps = u64::from(seq <= last as u32);
     let number = ((last >> 32) + wraps) << 32 | u64::from(seq);

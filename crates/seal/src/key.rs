@@ -8,7 +8,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use headcount_state::KeyId;
 use sha2::{Digest, Sha256};
 
-/// Accepts a key without its last character, `=`, which a double click leaves behind.
+/// Accepts a key without its trailing `=`, which a double click does not select.
 const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),

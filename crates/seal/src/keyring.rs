@@ -9,11 +9,11 @@ use sha2::Sha256;
 
 use crate::key::{Key, KeyError};
 
-/// A key that was removed from the list still opens the datagrams of known processes for this time. So members that
-/// have not noticed are still heard.
+/// The grace period in which a removed key still decrypts datagrams from known processes. It gives the other members
+/// time to switch keys.
 pub const RETIRED_FOR: Duration = Duration::from_secs(600);
 
-/// The most keys in a list.
+/// The maximum number of keys in a list.
 const KEYS_MAX: usize = KeyIds::MAX - 1;
 
 /// The contents of a key file. Items are separated by line breaks or commas:
@@ -105,7 +105,7 @@ impl FromStr for KeyList {
         let mut list = KeyList::default();
         for (number, line) in text.lines().enumerate() {
             let (line, number) = (line.split('#').next().unwrap_or_default(), number + 1);
-            // Quotes come with values that a shell did not read, as those of `docker --env-file`.
+            // `docker --env-file` and similar tools do not strip quotes as a shell does.
             let items = line.split(',').map(|item| item.trim_matches([' ', '\t', '\r', '"', '\'']));
             for item in items.filter(|item| !item.is_empty()) {
                 if item.eq_ignore_ascii_case("plain") {
@@ -125,7 +125,7 @@ impl FromStr for KeyList {
     }
 }
 
-/// The keys of one cluster in use.
+/// The keys that a node uses: the listed keys, and removed keys during their grace period.
 #[derive(Clone)]
 pub struct Keyring {
     cluster: ClusterId,
@@ -137,8 +137,8 @@ pub struct Keyring {
 struct RingKey {
     id: KeyId,
     secret: Hkdf<Sha256>,
-    /// When the key stops to open frames, if it is no longer in the list.
-    until: Option<Time>,
+    /// The end of the grace period, if the key was removed from the list.
+    expires_at: Option<Time>,
 }
 
 impl Keyring {
@@ -147,13 +147,12 @@ impl Keyring {
         let keys = list.keys.iter().map(|key| RingKey {
             id: key.id(),
             secret: Hkdf::new(Some(&cluster.as_u64().to_le_bytes()), key.as_bytes()),
-            until: None,
+            expires_at: None,
         });
         Keyring { cluster, keys: keys.collect(), listed: list.ids() }
     }
 
-    /// Takes a new list. Keys that it lacks still open datagrams for [`RETIRED_FOR`], unless it revokes
-    /// them.
+    /// Replaces the key list. A removed key still decrypts datagrams for [`RETIRED_FOR`], unless `list` revokes it.
     pub fn replace(&mut self, now: Time, list: &KeyList) {
         let old = std::mem::replace(self, Keyring::new(self.cluster, list));
         let retired = old
@@ -161,15 +160,15 @@ impl Keyring {
             .into_iter()
             .filter(|key| !self.listed.contains(key.id) && !list.revoked.contains(&key.id));
         let retired: Vec<RingKey> = retired
-            .map(|key| RingKey { until: key.until.or(Some(now + RETIRED_FOR)), ..key })
+            .map(|key| RingKey { expires_at: key.expires_at.or(Some(now + RETIRED_FOR)), ..key })
             .collect();
         self.keys.extend(retired);
     }
 
-    /// Drops the keys whose time is over. Returns whether there were any.
+    /// Drops the removed keys whose grace period has ended. Returns whether there were any.
     pub fn expire(&mut self, now: Time) -> bool {
         let before = self.keys.len();
-        self.keys.retain(|key| key.until.is_none_or(|until| until > now));
+        self.keys.retain(|key| key.expires_at.is_none_or(|expires_at| expires_at > now));
         self.keys.len() < before
     }
 
@@ -188,11 +187,11 @@ impl Keyring {
         self.listed.contains(KeyId::PLAIN)
     }
 
-    /// A key for one purpose, from the key with this id. `None` if there is no such key.
+    /// Derives a subkey for `purpose` from the key `id`. `None` if there is no such key.
     pub(crate) fn derive(&self, id: KeyId, purpose: &[&[u8]]) -> Option<[u8; Key::BYTES]> {
         let key = self.keys.iter().find(|key| key.id == id)?;
         let mut derived = [0; Key::BYTES];
-        // Fails only for much longer keys.
+        // HKDF fails only if the requested output is far longer than this.
         key.secret.expand_multi_info(purpose, &mut derived).ok()?;
         Some(derived)
     }

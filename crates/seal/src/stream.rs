@@ -11,8 +11,8 @@
 //! cluster's key and name, its prologue is the caller's preamble. Each stream has keys of its own. So a
 //! key that leaks later does not open recorded streams.
 //!
-//! The refusal is not encrypted, and anybody may forge one. It only tells people which keys the server
-//! has; a caller never changes its behaviour for what it says.
+//! The refusal is not authenticated, so anybody can forge it. Its key ids serve only for diagnostics, and never change
+//! the caller's behaviour.
 
 use headcount_state::{KeyId, KeyIds};
 use headcount_wire::MAGIC;
@@ -22,16 +22,16 @@ use crate::datagram::FORMAT_SEALED;
 use crate::key::Key;
 use crate::keyring::Keyring;
 
-/// The size of the clear bytes before a handshake message or a refusal.
+/// The size of the unencrypted preamble before a handshake message or a refusal.
 pub const PREAMBLE_BYTES: usize = 4;
 
 /// The size of a handshake message.
 pub const HANDSHAKE_BYTES: usize = 48;
 
-/// The size of the length before each message.
+/// The size of each message's length prefix.
 pub const LENGTH_BYTES: usize = 2;
 
-/// The largest content of a message.
+/// The maximum plaintext size of a message.
 const CONTENT_BYTES_MAX: usize = u16::MAX as usize - TAG_BYTES;
 
 const TAG_BYTES: usize = 16;
@@ -44,7 +44,7 @@ const PATTERN: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
 pub enum Preamble {
     /// A handshake message with this key follows.
     Handshake(KeyId),
-    /// The server has other keys. This many ids follow, one byte each.
+    /// The server refuses the handshake. This many of its key ids follow, one byte each.
     Refusal(usize),
 }
 
@@ -94,7 +94,7 @@ pub fn call(keyring: &Keyring, key: KeyId) -> Result<(Caller, Vec<u8>), NotOpene
 /// Answers the handshake message of a caller. Returns the bytes to send.
 ///
 /// # Errors
-/// The message does not open. Send [`refusal`] then.
+/// The key is not listed, or the message fails authentication. Reply with a [`refusal`].
 pub fn answer(
     keyring: &Keyring,
     key: KeyId,
@@ -109,7 +109,7 @@ pub fn answer(
     Ok((Channel::after(state)?, bytes))
 }
 
-/// The bytes with which a server refuses a caller: the ids of its keys.
+/// Encodes a server's refusal of a handshake, which lists the server's key ids.
 pub fn refusal(keys: KeyIds) -> Vec<u8> {
     let ids = keys.as_slice();
     let mut bytes = vec![MAGIC, FORMAT_SEALED, KIND_REFUSAL, ids.len() as u8];
@@ -118,10 +118,10 @@ pub fn refusal(keys: KeyIds) -> Vec<u8> {
 }
 
 impl Caller {
-    /// Ends the handshake with the server's message.
+    /// Completes the handshake with the server's message.
     ///
     /// # Errors
-    /// The message does not open.
+    /// The message fails authentication.
     pub fn finish(mut self, message: &[u8; HANDSHAKE_BYTES]) -> Result<Channel, NotOpened> {
         self.0.read_message(message, &mut []).map_err(|_| NotOpened)?;
         Channel::after(*self.0)
@@ -133,7 +133,7 @@ impl Channel {
         state.into_transport_mode().map(|state| Channel(Box::new(state))).map_err(|_| NotOpened)
     }
 
-    /// Seals `content`, as one or several messages with their lengths.
+    /// Encrypts `content` into length-prefixed messages.
     ///
     /// # Errors
     /// The stream has carried too many messages.
@@ -149,10 +149,10 @@ impl Channel {
         Ok(bytes)
     }
 
-    /// Opens a message, without its length.
+    /// Decrypts one message. Pass it without its length prefix.
     ///
     /// # Errors
-    /// The message was altered, repeated or left out.
+    /// The message was altered or replayed, or an earlier message is missing.
     pub fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, NotOpened> {
         let mut content = vec![0; message.len().saturating_sub(TAG_BYTES)];
         self.0.read_message(message, &mut content).map_err(|_| NotOpened)?;
@@ -161,7 +161,7 @@ impl Channel {
 }
 
 fn secret(keyring: &Keyring, key: KeyId) -> Result<[u8; Key::BYTES], NotOpened> {
-    // A removed key still opens datagrams that are on their way, but no new stream.
+    // The grace period of a removed key applies to datagrams, but not to new streams.
     let secret = keyring.derive(key, &[b"headcount stream 2"]);
     secret.filter(|_| keyring.ids().contains(key)).ok_or(NotOpened)
 }

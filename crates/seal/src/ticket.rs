@@ -65,7 +65,7 @@ impl FromStr for Ticket {
     fn from_str(text: &str) -> Result<Ticket, TicketError> {
         let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
         let text = lines.collect::<Vec<_>>().join("\n");
-        // Before a ticket may stand `HEADCOUNT_TICKET=`, and around it quotes.
+        // A pasted ticket may be quoted, or follow `HEADCOUNT_TICKET=`.
         let (_, encoded) = text.split_once(PREFIX).ok_or(TicketError::NotATicket)?;
         let first = encoded.split(|c: char| c.is_whitespace() || c == '"' || c == '\'').next();
         decode(first.unwrap_or_default()).or_else(|error| {

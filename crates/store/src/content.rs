@@ -15,10 +15,10 @@ use crate::rules::{Rules, holds};
 /// A key in the key-value store. Cheap to clone.
 pub type Key = Arc<str>;
 
-/// What an entry counts towards the limits beside its key and its value. All releases must agree on it.
+/// The overhead per entry that counts towards the limits. All releases must agree on it.
 const ENTRY_BYTES: usize = 32;
 
-/// The memory that an entry takes in addition to what it counts, for the nodes of its trees and its allocations.
+/// The memory per entry that the limits do not count: tree nodes and allocator overhead.
 const INDEX_BYTES: usize = 280;
 
 /// A copy of a value. The original may be a small part of a large buffer, which it would keep in memory.
@@ -26,16 +26,16 @@ pub(crate) fn detached(value: Bytes) -> Bytes {
     Bytes::copy_from_slice(&value)
 }
 
-/// What takes the keys of a process from one revision to another.
+/// The changes to the keys of one process between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delta {
     /// The process whose keys these are.
     pub owner: Owner,
-    /// The receiver must hold this revision or a later one. 0: this is the whole state.
+    /// The receiver must hold at least this revision. 0 if the delta is the full state.
     pub from: u64,
-    /// The revision that the receiver then holds.
+    /// The receiver's revision after it applies the delta.
     pub to: u64,
-    /// Deletions up to this revision are forgotten.
+    /// The compaction revision: tombstones up to this revision have been dropped.
     pub floor: u64,
     /// A hash of the content at `to`.
     pub sum: u64,
@@ -60,30 +60,30 @@ pub(crate) struct Content {
     floor: u64,
     entries: Index,
     /// The entries by revision.
-    order: BTreeSet<(u64, Key)>,
-    /// Those of them that are deletions.
-    deletions: BTreeSet<(u64, Key)>,
+    by_revision: BTreeSet<(u64, Key)>,
+    /// The tombstones by revision: a subset of `by_revision`.
+    tombstones: BTreeSet<(u64, Key)>,
     bytes: usize,
     /// The part of `bytes` that reserved keys take.
     reserved_bytes: usize,
-    deletions_bytes: usize,
-    sum: u64,
+    tombstone_bytes: usize,
+    checksum: u64,
 }
 
 /// The last change of each key. The tree is persistent: a clone shares it, and a write copies only one path.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Index(RedBlackTreeMapSync<Key, Last>);
+pub(crate) struct Index(RedBlackTreeMapSync<Key, LastChange>);
 
 /// The last change of a key.
 #[derive(Clone, Debug)]
-struct Last {
+struct LastChange {
     revision: u64,
     value: Option<Bytes>,
     hash: u64,
 }
 
 impl Index {
-    fn last(&self, key: &str) -> Option<&Last> {
+    fn last(&self, key: &str) -> Option<&LastChange> {
         self.0.get(key)
     }
 
@@ -99,7 +99,7 @@ impl Index {
         self.range(prefix).filter_map(|(key, last)| Some((key, last.value.as_ref()?)))
     }
 
-    fn range<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a Last)> {
+    fn range<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a Key, &'a LastChange)> {
         let entries = self.0.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         entries.take_while(move |(key, _)| key.starts_with(prefix))
     }
@@ -114,27 +114,27 @@ impl Content {
         self.revision
     }
 
-    /// What a member holds that has these keys of a process.
+    /// The digest of these keys.
     pub(crate) fn held(&self, owner: Owner) -> Held {
-        Held { item: Item::Keys(owner), revision: self.revision, sum: self.sum as u32 }
+        Held { item: Item::Keys(owner), revision: self.revision, sum: self.checksum as u32 }
     }
 
-    /// Deletions up to this revision are forgotten.
+    /// The compaction revision: tombstones up to this revision have been dropped.
     pub(crate) fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// Memory of all keys that have a value.
+    /// The total [`size`] of the keys that have a value.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// About the real memory of all keys, including deleted ones.
+    /// An estimate of the memory in use, including tombstones.
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.bytes + self.deletions_bytes + self.order.len() * INDEX_BYTES
+        self.bytes + self.tombstone_bytes + self.by_revision.len() * INDEX_BYTES
     }
 
-    /// Memory of the reserved keys that have a value.
+    /// The total [`size`] of the reserved keys that have a value.
     pub(crate) fn reserved_bytes(&self) -> usize {
         self.reserved_bytes
     }
@@ -150,7 +150,7 @@ impl Content {
 
     /// The entries with this prefix, oldest change first.
     pub(crate) fn with_prefix(&self, prefix: &str) -> Vec<Entry> {
-        let entry = |(key, last): (&Key, &Last)| Entry {
+        let entry = |(key, last): (&Key, &LastChange)| Entry {
             key: key.clone(),
             revision: last.revision,
             value: last.value.clone(),
@@ -162,14 +162,14 @@ impl Content {
 
     /// The entries that changed after `revision`, oldest change first.
     pub(crate) fn changed_after(&self, revision: u64) -> impl Iterator<Item = Entry> {
-        let changed = self.order.range((revision + 1, Key::default())..);
+        let changed = self.by_revision.range((revision + 1, Key::default())..);
         changed.filter_map(|(revision, key)| {
             let value = self.entries.last(key)?.value.clone();
             Some(Entry { key: key.clone(), revision: *revision, value })
         })
     }
 
-    /// The owner's next write. It has no effect if all values are equal.
+    /// Applies a write of the owner as one new revision, unless it changes no value.
     pub(crate) fn write(
         &mut self,
         changes: Vec<(Key, Option<Bytes>)>,
@@ -183,41 +183,42 @@ impl Content {
                 self.revision = revision;
             }
         }
-        while self.has_too_many_deletions(limits, rules)
-            && let Some((oldest, _)) = self.deletions.first()
+        while self.has_too_many_tombstones(limits, rules)
+            && let Some((oldest, _)) = self.tombstones.first()
         {
             self.floor = *oldest;
-            self.forget_deletions();
+            self.compact();
         }
     }
 
-    /// A peer that has missed a forgotten deletion needs the whole state. Deletions are therefore kept in proportion to
-    /// that state, so that such a transfer costs at most a few times as much as the deletions that caused it.
-    fn has_too_many_deletions(&self, limits: &Limits, rules: Rules) -> bool {
-        let whole_bytes = ENTRY_BYTES + self.bytes + self.deletions_bytes;
+    /// A peer that has missed a compacted tombstone needs the full state. Tombstones are therefore kept in proportion
+    /// to that state, so that such a transfer costs at most a few times as much as the deletions that caused it.
+    fn has_too_many_tombstones(&self, limits: &Limits, rules: Rules) -> bool {
+        let whole_bytes = ENTRY_BYTES + self.bytes + self.tombstone_bytes;
         whole_bytes > limits.delta_bytes()
-            || (self.deletions.len() > rules.deletions_kept()
-                && self.deletions_bytes > self.bytes / 2)
+            || (self.tombstones.len() > rules.deletions_kept()
+                && self.tombstone_bytes > self.bytes / 2)
     }
 
-    /// What a peer lacks that holds `held`. `None` if it lacks nothing.
+    /// The delta for a peer at revision `held`. `None` if the peer is up to date.
     pub(crate) fn since(&self, owner: Owner, held: u64) -> Option<Delta> {
         if held >= self.revision {
             return None;
         }
-        // The peer may have missed deletions that are forgotten here.
+        // Below the floor, the peer may have missed deletions whose tombstones are gone.
         let from = if held < self.floor { 0 } else { held };
         let entries = self.changed_after(from).collect();
-        let Content { revision: to, floor, sum, .. } = *self;
+        let Content { revision: to, floor, checksum: sum, .. } = *self;
         Some(Delta { owner, from, to, floor, sum, entries })
     }
 
-    /// Applies a delta that continues this revision. Returns false, and changes nothing, if the outcome is not what
-    /// the owner had: then this content is of another past of a process that was resumed from an old copy.
+    /// Applies a delta that starts at or before this revision. Returns false, and changes nothing, if the result would
+    /// differ from the owner's content. That happens after the owner was restored from a snapshot, because this copy
+    /// then comes from a different history.
     pub(crate) fn apply(&mut self, delta: &Delta, rules: Rules) -> bool {
         let floor = if holds!(rules, owner_forgets) { delta.floor } else { delta.to };
         if holds!(rules, sums_match)
-            && !(self.holds_start(delta) && self.sum_after(delta, floor) == delta.sum)
+            && !(self.overlap_matches(delta) && self.checksum_after(delta, floor) == delta.sum)
         {
             return false;
         }
@@ -226,12 +227,12 @@ impl Content {
         }
         delta.entries.iter().cloned().for_each(|entry| self.put(entry));
         (self.revision, self.floor) = (delta.to, floor);
-        self.forget_deletions();
+        self.compact();
         true
     }
 
-    /// Whether the changes up to this revision are the same here.
-    fn holds_start(&self, delta: &Delta) -> bool {
+    /// Whether this copy already has every entry of the delta up to its own revision. Always true for a full state.
+    fn overlap_matches(&self, delta: &Delta) -> bool {
         let mut known = delta.entries.iter().take_while(|entry| entry.revision <= self.revision);
         delta.from == 0
             || known.all(|entry| {
@@ -239,7 +240,7 @@ impl Content {
             })
     }
 
-    fn sum_after(&self, delta: &Delta, floor: u64) -> u64 {
+    fn checksum_after(&self, delta: &Delta, floor: u64) -> u64 {
         let new =
             delta.entries.iter().filter(|entry| entry.value.is_some() || entry.revision > floor);
         let added = new.map(Entry::hash).fold(0, u64::wrapping_add);
@@ -247,18 +248,18 @@ impl Content {
             return added;
         }
         let mut old: BTreeSet<&Key> = delta.entries.iter().map(|entry| &entry.key).collect();
-        let forgotten = self.deletions.iter().take_while(|(revision, _)| *revision <= floor);
+        let forgotten = self.tombstones.iter().take_while(|(revision, _)| *revision <= floor);
         old.extend(forgotten.map(|(_, key)| key));
         let old = old.into_iter().filter_map(|key| Some(self.entries.last(key)?.hash));
-        self.sum.wrapping_add(added).wrapping_sub(old.fold(0, u64::wrapping_add))
+        self.checksum.wrapping_add(added).wrapping_sub(old.fold(0, u64::wrapping_add))
     }
 
-    /// Goes on above `revision`, which others hold. They then get the whole state, because what they hold is of
-    /// another past.
-    pub(crate) fn climb_above(&mut self, revision: u64) {
+    /// Moves past a `revision` that peers hold from a different history. Also raises the floor, so that those peers get
+    /// the full state.
+    pub(crate) fn bump_revision_past(&mut self, revision: u64) {
         self.revision = revision + 1;
         self.floor = self.revision;
-        self.forget_deletions();
+        self.compact();
     }
 
     fn put(&mut self, entry: Entry) {
@@ -270,15 +271,15 @@ impl Content {
             self.bytes += bytes;
             self.reserved_bytes += if is_reserved(&key) { bytes } else { 0 };
         } else {
-            self.deletions.insert((revision, key.clone()));
-            self.deletions_bytes += bytes;
+            self.tombstones.insert((revision, key.clone()));
+            self.tombstone_bytes += bytes;
         }
-        self.order.insert((revision, key.clone()));
-        self.sum = self.sum.wrapping_add(hash);
-        self.entries.0.insert_mut(key, Last { revision, value, hash });
+        self.by_revision.insert((revision, key.clone()));
+        self.checksum = self.checksum.wrapping_add(hash);
+        self.entries.0.insert_mut(key, LastChange { revision, value, hash });
     }
 
-    /// Takes the last change of a key out of everything but the index.
+    /// Removes the last change of a key from the sizes, the checksum and the revision sets, but not from `entries`.
     fn subtract(&mut self, key: &Key) {
         let Some(last) = self.entries.last(key) else { return };
         let (at, bytes) = ((last.revision, key.clone()), size(key, last.value.as_ref()));
@@ -286,15 +287,15 @@ impl Content {
             self.bytes -= bytes;
             self.reserved_bytes -= if is_reserved(key) { bytes } else { 0 };
         } else {
-            self.deletions.remove(&at);
-            self.deletions_bytes -= bytes;
+            self.tombstones.remove(&at);
+            self.tombstone_bytes -= bytes;
         }
-        self.order.remove(&at);
-        self.sum = self.sum.wrapping_sub(last.hash);
+        self.by_revision.remove(&at);
+        self.checksum = self.checksum.wrapping_sub(last.hash);
     }
 
-    fn forget_deletions(&mut self) {
-        while let Some((revision, key)) = self.deletions.first().cloned()
+    fn compact(&mut self) {
+        while let Some((revision, key)) = self.tombstones.first().cloned()
             && revision <= self.floor
         {
             self.subtract(&key);
@@ -304,7 +305,7 @@ impl Content {
 }
 
 impl Delta {
-    /// Its length in a message, about.
+    /// The approximate encoded size, in bytes.
     #[expect(clippy::len_without_is_empty, reason = "it always has a head")]
     pub fn len(&self) -> usize {
         let entry = |entry: &Entry| size(&entry.key, entry.value.as_ref());
@@ -312,7 +313,7 @@ impl Delta {
     }
 }
 
-/// Memory that an entry takes at each member.
+/// The bytes that an entry counts towards the limits.
 pub(crate) fn size(key: &str, value: Option<&Bytes>) -> usize {
     ENTRY_BYTES + key.len() + value.map_or(0, Bytes::len)
 }

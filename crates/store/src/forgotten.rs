@@ -1,5 +1,5 @@
-//! The keys of processes that the member table no longer names. After a long partition the same processes return, and
-//! then members exchange only what has changed.
+//! Caches the keys of processes that are no longer in the member table. When those processes return after a long
+//! partition, members exchange only what has changed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,16 +14,16 @@ use crate::item::{Held, Owner};
 /// Keys are kept for this time.
 const KEPT_FOR: Duration = Duration::from_secs(3_600);
 
-/// The most memory that these keys take. The oldest are dropped first.
+/// The memory limit of the cache. The oldest processes are dropped first.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Memory of a process beside its keys, about.
+/// The approximate memory overhead per process.
 const PROCESS_BYTES: usize = 1_024;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forgotten {
     processes: BTreeMap<Owner, Kept>,
-    /// The processes by their number, oldest first.
+    /// The processes, numbered in the order of insertion.
     order: BTreeMap<u64, Owner>,
     last: u64,
     bytes: usize,
@@ -51,7 +51,7 @@ impl Forgotten {
         self.drop_oldest();
     }
 
-    /// The keys of a process that returns.
+    /// Removes a process from the cache, and returns its keys.
     pub(crate) fn take(&mut self, owner: Owner) -> Option<Arc<Content>> {
         let Kept { content, number, .. } = self.processes.remove(&owner)?;
         self.order.remove(&number);
@@ -59,7 +59,7 @@ impl Forgotten {
         Some(content)
     }
 
-    /// The process that was added next after the one with this number: its number, its name and its keys.
+    /// The number, name and keys of the first process that was added after `number`.
     pub(crate) fn added_after(&self, number: u64) -> Option<(u64, &Name, &Content)> {
         let (number, owner) = self.order.range(number + 1..).next()?;
         let kept = self.processes.get(owner)?;
@@ -79,7 +79,7 @@ impl Forgotten {
         }
     }
 
-    /// What this member still holds of processes with member ids in a range.
+    /// The digests of the cached processes whose member ids are in `range`.
     pub(crate) fn held(&self, range: RangeInclusive<MemberId>) -> impl Iterator<Item = Held> {
         let first = Owner { member: *range.start(), instance: Instance::MIN };
         let kept = self.processes.range(first..);

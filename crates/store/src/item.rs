@@ -1,4 +1,4 @@
-//! What members compare: the keys of a process, and the entries of shared maps.
+//! The units of replication, and the digests by which members compare them.
 
 use std::ops::RangeInclusive;
 
@@ -11,11 +11,11 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Owner {
     /// The member.
     pub member: MemberId,
-    /// Which process of it.
+    /// The instance id, which distinguishes the processes of a member.
     pub instance: Instance,
 }
 
-/// What members compare.
+/// A unit of replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Item {
     /// The keys of a process.
@@ -25,7 +25,7 @@ pub enum Item {
 }
 
 impl Item {
-    /// Its number. That of a process is its member id.
+    /// The id of the entry, or the member id of the keys' owner.
     pub fn id(self) -> u64 {
         match self {
             Item::Keys(owner) => owner.member.as_u64(),
@@ -34,19 +34,19 @@ impl Item {
     }
 }
 
-/// What a member holds of an item.
+/// A digest: identifies the version of an item that a member holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The item.
     pub item: Item,
-    /// The revision of the keys, or the time of the write to an entry. 0: it holds nothing.
+    /// The revision of the keys, or the timestamp of the entry. 0 if the member holds nothing of the item.
     pub revision: u64,
     /// A hash of the content.
     pub sum: u32,
 }
 
 impl Held {
-    /// Whether the other holder has something newer. Of two writes to an entry at the same time, one is.
+    /// Whether `other` is newer. Between entries with equal timestamps, the larger hash wins.
     pub(crate) fn lacks(&self, other: &Held) -> bool {
         match self.item {
             Item::Keys(_) => self.revision < other.revision,
@@ -54,7 +54,8 @@ impl Held {
         }
     }
 
-    /// Its element in a sketch. `None` without keys, so that members agree before all know a new process.
+    /// The sketch element for this digest. `None` at revision 0, so that a new process without keys does not make
+    /// sketches differ while only some members know it.
     pub(crate) fn element(self) -> Option<SketchElement> {
         if self.revision == 0 {
             return None;
@@ -71,9 +72,9 @@ impl Held {
     }
 }
 
-/// The ids whose elements have this key.
+/// The ranges of item ids that map to this sketch key.
 pub(crate) fn ids_with_key(key: u32) -> impl Iterator<Item = RangeInclusive<u64>> {
-    // The last few prefixes are reduced to the keys of the first few.
+    // A key is the upper half of an id modulo `PRIME`, so the smallest keys have two prefixes.
     let prefixes = [Some(key), key.checked_add(PRIME)].into_iter().flatten();
     let first = prefixes.map(|prefix| u64::from(prefix) << 32);
     first.map(|first| first..=first | u64::from(u32::MAX))

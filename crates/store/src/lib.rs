@@ -1,6 +1,5 @@
-//! State that travels with the members of a cluster: each member writes keys of its own, and all members read them.
-//! This crate has the rules and no I/O: a driver passes in the time, the members and what peers send. The README has
-//! an example.
+//! A replicated key-value store: each member writes its own keys, and all members read them. This crate does no I/O: a
+//! driver passes in the time, the members and the messages from peers. The README has an example.
 //!
 //! Most users need the module `store` of [`headcount`](https://docs.rs/headcount) instead. This crate is meant for
 //! users who write their own driver.
@@ -11,8 +10,8 @@
 //!   process mean equal content, at all members.
 //! - A [`Delta`] takes a peer from one revision to another. It applies as a whole or not at all, so readers see
 //!   only states that the owner really had, and never an earlier one after a later one.
-//! - Deleted keys are remembered, so that a delta can tell them. Only the owner forgets deletions, with a write.
-//!   A peer that is too far behind gets the whole state.
+//! - A deleted key leaves a tombstone, so that a delta can carry the deletion. Only the owner compacts tombstones, as
+//!   part of a write. A peer that has missed a compacted tombstone gets the full state.
 //! - Any member writes the entries of a shared map ([`MapName`]). The latest write wins. Entries may have a lifetime.
 //! - Messages ([`Store::publish`]) are keys of their sender, which [`Subscription`]s read once and in order.
 

@@ -19,7 +19,7 @@ impl Limits {
     /// The maximum length of a key, in bytes.
     pub const KEY_BYTES: usize = 255;
 
-    /// The most that all keys of a member may take, including the [reserved](is_reserved) ones.
+    /// The maximum total size of a member's keys, including [reserved](is_reserved) keys.
     pub(crate) fn total_bytes(&self) -> usize {
         self.member_bytes.saturating_add(self.member_bytes / 4)
     }
@@ -30,7 +30,7 @@ impl Limits {
     }
 }
 
-/// Whether a key belongs to leader election, which must work even if the application has used all of its room.
+/// Whether a key belongs to leader election, which must work even if the application has used up its quota.
 pub(crate) fn is_reserved(key: &str) -> bool {
     let prefixes = ["leader/", "candidate/", "resign/", "ledger/", "hook-warning/"];
     prefixes.iter().any(|prefix| key.starts_with(prefix))

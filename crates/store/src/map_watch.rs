@@ -25,7 +25,7 @@ pub enum EntryChange {
     },
 }
 
-/// What a reader has seen of a shared map. A slow reader skips values that were overwritten meanwhile.
+/// A cursor over the changes of a shared map. A slow reader skips values that were overwritten meanwhile.
 #[derive(Clone, Debug)]
 pub struct MapWatch {
     map: MapName,
@@ -37,7 +37,7 @@ pub struct MapWatch {
 }
 
 impl MapWatch {
-    /// Follows a map. All present entries come first.
+    /// Watches a map. The existing entries are reported first.
     pub fn new(map: MapName) -> MapWatch {
         let (seen, gone) = (BTreeMap::new(), VecDeque::new());
         MapWatch { map, position: 0, removals: 0, seen, gone }

@@ -1,4 +1,4 @@
-//! What members tell each other.
+//! The messages that stores exchange.
 
 use std::ops::RangeInclusive;
 
@@ -19,7 +19,7 @@ pub enum Update {
 }
 
 impl Update {
-    /// The number of its item.
+    /// The [id](crate::Item::id) of the changed item.
     pub fn id(&self) -> u64 {
         match self {
             Update::Keys(delta) => delta.owner.member.as_u64(),
@@ -27,7 +27,7 @@ impl Update {
         }
     }
 
-    /// Its length in a message, about.
+    /// The approximate encoded size, in bytes.
     #[expect(clippy::len_without_is_empty, reason = "it always has a head")]
     pub fn len(&self) -> usize {
         match self {
@@ -37,29 +37,30 @@ impl Update {
     }
 }
 
-/// What members tell each other, in datagrams, requests and replies.
+/// A message between two stores: a datagram, a request or a reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Changes.
+    /// The changes for the receiver to apply.
     pub updates: Vec<Update>,
-    /// What the sender holds. The receiver answers with what is newer there, and with what it lacks.
+    /// The sender's digests. The receiver replies with an update where it is ahead. In a datagram, it also replies with
+    /// its own digest where it is behind.
     pub held: Vec<Held>,
-    /// The first symbols of a sketch of all that the sender holds. The receiver answers with what it holds of the
-    /// items that differ.
+    /// The first symbols of the sender's set reconciliation sketch. The receiver replies with its digests of the items
+    /// that differ.
     pub symbols: Vec<Symbol>,
-    /// In a request: `held` is all that the caller holds of the items with these ids, and it wants the rest.
+    /// Requests every item in this id range that the sender lacks. `held` lists the sender's digests in the range.
     pub range: Option<RangeInclusive<u64>>,
-    /// The rest has no room in this message. Ask for it over a stream.
+    /// Some data did not fit into this message. The receiver should request it over a stream.
     pub more: bool,
-    /// The changes are new in the cluster. Tell them on.
+    /// The changes are still spreading, so the receiver should gossip them.
     pub is_news: bool,
     /// The sender wants an answer even if nothing differs.
     pub confirm: bool,
-    /// The sender has been a member for some time, so it lacks only the latest changes.
+    /// The sender has [caught up](crate::Store::has_caught_up), so it lacks at most the latest changes.
     pub is_complete: bool,
 }
 
-/// What to do for the store.
+/// A message that the driver must send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send this in a datagram. It may get lost.

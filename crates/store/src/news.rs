@@ -1,17 +1,18 @@
-//! What a member has not told yet, and the messages in which it does.
+//! The gossip queue, and a builder for messages of limited size.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::item::Held;
 use crate::message::{Message, Update};
 
-/// The most bytes of a [`Held`] in a message.
+/// The maximum encoded size of a [`Held`].
 const HELD_BYTES: usize = 40;
 
-/// More news would wait for seconds. Comparisons find the oldest sooner.
+/// The capacity of the queue. A longer queue would take seconds to drain, so the oldest item is dropped and left to
+/// anti-entropy.
 const NEWS_MAX: usize = 100;
 
-/// The items with changes that were not told yet, oldest first, each with the revision before these.
+/// The ids of the items whose changes await gossip, oldest first, each with its revision before those changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct News {
     order: VecDeque<u64>,
@@ -29,7 +30,7 @@ impl News {
         }
     }
 
-    /// The oldest one.
+    /// The id and the previous revision of the oldest item.
     pub(crate) fn first(&self) -> Option<(u64, u64)> {
         let id = self.order.front()?;
         Some((*id, *self.before.get(id)?))
@@ -48,46 +49,47 @@ impl News {
     }
 }
 
-/// A message that grows up to a length.
+/// Builds a message within a size limit.
 pub(crate) struct Builder {
     pub(crate) message: Message,
-    bytes: usize,
-    room: usize,
+    limit_bytes: usize,
+    free_bytes: usize,
 }
 
 impl Builder {
-    pub(crate) fn new(bytes: usize) -> Builder {
-        Builder { message: Message::default(), bytes, room: bytes }
+    pub(crate) fn new(limit_bytes: usize) -> Builder {
+        Builder { message: Message::default(), limit_bytes, free_bytes: limit_bytes }
     }
 
     pub(crate) fn push_held(&mut self, held: Held) -> bool {
-        let fits = self.room >= HELD_BYTES;
+        let fits = self.free_bytes >= HELD_BYTES;
         if fits {
-            self.room -= HELD_BYTES;
+            self.free_bytes -= HELD_BYTES;
             self.message.held.push(held);
         }
         fits
     }
 
-    /// Adds an update if it fits. If it fits no message, the receiver must ask for it.
+    /// Adds an update if it fits. An update that is too large even for an empty message is replaced by its digest
+    /// `held`, so that the receiver pulls it.
     pub(crate) fn push(&mut self, update: Update, held: Held) -> bool {
-        if update.len() > self.bytes {
+        if update.len() > self.limit_bytes {
             self.message.more |= self.push_held(held);
             return self.message.more;
         }
-        let fits = update.len() <= self.room;
+        let fits = update.len() <= self.free_bytes;
         if fits {
-            self.room -= update.len();
+            self.free_bytes -= update.len();
             self.message.updates.push(update);
         }
         fits
     }
 
-    /// Adds an update, however long, if there is room left.
-    pub(crate) fn push_any(&mut self, update: Update) -> bool {
-        let fits = self.room > 0;
+    /// Adds an update unless the message is already full. The update may exceed the size limit.
+    pub(crate) fn push_unless_full(&mut self, update: Update) -> bool {
+        let fits = self.free_bytes > 0;
         if fits {
-            self.room = self.room.saturating_sub(update.len());
+            self.free_bytes = self.free_bytes.saturating_sub(update.len());
             self.message.updates.push(update);
         }
         fits

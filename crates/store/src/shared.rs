@@ -1,11 +1,11 @@
 //! Maps that any member writes. Of two writes to an entry, the later one wins.
 //!
-//! A deleted entry leaves a mark, so that an older value does not return from a member that was away. Nobody owns an
-//! entry, so nobody can forget its mark at the right moment. Instead:
+//! A deleted entry leaves a tombstone, so that a member that was disconnected cannot bring an older value back. An
+//! entry has no owner that could decide when to drop its tombstone, so two rules bound tombstones:
 //!
-//! - Entries of a map may have a lifetime. Afterwards all members drop them and their marks, and refuse them.
-//! - Marks have room of their own. Beyond it each member drops those of the oldest deletions. All members hold the
-//!   latest ones, whatever the order in which they learnt of them.
+//! - A map may have a lifetime. All members drop its expired entries and tombstones, and ignore them from peers.
+//! - Tombstones have their own size limit, above which a member drops those with the oldest timestamps. So all members
+//!   keep the latest tombstones, in whatever order they arrive.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::ops::RangeBounds;
@@ -18,10 +18,10 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::content::{Key, size};
 use crate::item::{Held, Item};
 
-/// The hash of a deleted entry. Of two writes at the same time, the one with the larger hash wins, so a deletion does.
-const DELETED: u32 = u32::MAX;
+/// The hash of a tombstone. The larger hash wins between writes with equal timestamps, so a deletion wins every tie.
+const TOMBSTONE_HASH: u32 = u32::MAX;
 
-/// The log of dropped entries has room for this many, or for as many as there are entries.
+/// The minimum capacity of the removal log. Above this, its capacity is the number of entries.
 const REMOVED_MIN: usize = 1_024;
 
 /// The name of a shared map, and how long its entries live. Maps with different lifetimes are different maps.
@@ -29,7 +29,7 @@ const REMOVED_MIN: usize = 1_024;
 pub struct MapName {
     /// The name.
     pub name: Key,
-    /// Entries live for this many seconds after their last write. 0: for ever.
+    /// Entries expire this many seconds after their last write, or never if this is 0.
     pub lifetime_s: u32,
 }
 
@@ -52,7 +52,10 @@ impl SharedEntry {
     }
 
     pub(crate) fn held(&self) -> Held {
-        let sum = self.value.as_ref().map_or(DELETED, |value| xxh3_64(value) as u32 % DELETED);
+        let sum = self
+            .value
+            .as_ref()
+            .map_or(TOMBSTONE_HASH, |value| xxh3_64(value) as u32 % TOMBSTONE_HASH);
         Held { item: Item::Entry(self.id()), revision: self.written_ms, sum }
     }
 
@@ -71,25 +74,25 @@ fn entry_id(map: &MapName, key: &str) -> u64 {
     xxh3_64_with_seed(key.as_bytes(), seed)
 }
 
-/// All shared maps, as one member holds them.
+/// One member's replica of all shared maps.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared {
     entries: BTreeMap<u64, Record>,
-    /// The keys that have a value, so that a listing passes no marks.
+    /// The keys that have a value, so that listing a map does not scan tombstones.
     keys: BTreeMap<MapName, BTreeSet<Key>>,
     expiries: BTreeSet<(u64, u64)>,
     /// The entries by the number of their last change.
     changes: BTreeMap<u64, u64>,
-    /// Rises when an entry or a mark is dropped.
+    /// Counts the entries and tombstones that were dropped.
     removals: u64,
-    /// The ids of the latest of these.
+    /// The removal log: the most recently dropped ids, oldest first.
     removed: VecDeque<u64>,
-    /// What the living entries take.
+    /// The total size of the entries that have a value.
     bytes: usize,
-    /// The marks of deleted entries, oldest first, and what they take.
-    marks: BTreeSet<(u64, u64)>,
-    marks_bytes: usize,
-    /// The Unix time at a moment.
+    /// The tombstones as (timestamp, id), oldest first.
+    tombstones: BTreeSet<(u64, u64)>,
+    tombstone_bytes: usize,
+    /// A monotonic time, and the Unix milliseconds at that time.
     clock: (Time, u64),
 }
 
@@ -117,14 +120,14 @@ impl Shared {
         Some(self.clock.0 + Duration::from_millis(at_ms.saturating_sub(self.clock.1)))
     }
 
-    /// An entry whose lifetime is over.
+    /// The id of the earliest expired entry.
     pub(crate) fn first_expired(&self, now: Time) -> Option<u64> {
         self.expiries.first().filter(|(at, _)| *at <= self.unix_ms(now)).map(|(_, id)| *id)
     }
 
-    /// The oldest mark, if all marks take more than this.
-    pub(crate) fn mark_beyond(&self, bytes: usize) -> Option<u64> {
-        self.marks.first().filter(|_| self.marks_bytes > bytes).map(|(_, id)| *id)
+    /// The id of the oldest tombstone, if the total size of the tombstones exceeds `bytes`.
+    pub(crate) fn excess_tombstone(&self, bytes: usize) -> Option<u64> {
+        self.tombstones.first().filter(|_| self.tombstone_bytes > bytes).map(|(_, id)| *id)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -153,7 +156,8 @@ impl Shared {
         self.entries.get(&id).is_some_and(|record| record.is_own)
     }
 
-    /// The ids of the entries whose latest write is of this process, or those of all other entries. Oldest first.
+    /// The ids of the entries last written by this process if `here` is true, or else by other processes. The entry
+    /// that changed least recently comes first.
     pub(crate) fn ids_written(&self, here: bool) -> Vec<u64> {
         self.changes.values().copied().filter(|id| self.is_own(*id) == here).collect()
     }
@@ -187,7 +191,7 @@ impl Shared {
         self.changes.range(change + 1..).filter_map(|(at, id)| Some((*at, self.get(*id)?)))
     }
 
-    /// Inserts an entry as the change with this number. Returns the one that it replaces.
+    /// Inserts an entry under the change number `changed`. Returns the replaced entry.
     pub(crate) fn insert(&mut self, entry: &SharedEntry, changed: u64) -> Option<SharedEntry> {
         let id = entry.id();
         let before = self.take(id);
@@ -198,8 +202,8 @@ impl Shared {
             self.bytes += entry.len();
             self.keys.entry(map.clone()).or_default().insert(entry.key.clone());
         } else {
-            self.marks.insert((entry.written_ms, id));
-            self.marks_bytes += entry.len();
+            self.tombstones.insert((entry.written_ms, id));
+            self.tombstone_bytes += entry.len();
         }
         self.expiries.extend(entry.expires_ms().map(|at| (at, id)));
         let entry = SharedEntry { map, ..entry.clone() };
@@ -207,7 +211,7 @@ impl Shared {
         before
     }
 
-    /// Drops an entry, and leaves no mark.
+    /// Drops an entry without leaving a tombstone.
     pub(crate) fn remove(&mut self, id: u64) -> Option<SharedEntry> {
         let entry = self.take(id)?;
         self.removals += 1;
@@ -229,8 +233,8 @@ impl Shared {
                 }
             }
         } else {
-            self.marks.remove(&(entry.written_ms, id));
-            self.marks_bytes -= entry.len();
+            self.tombstones.remove(&(entry.written_ms, id));
+            self.tombstone_bytes -= entry.len();
         }
         if let Some(at) = entry.expires_ms() {
             self.expiries.remove(&(at, id));

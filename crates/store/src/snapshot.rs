@@ -1,4 +1,4 @@
-//! The keys of one process, as readers keep them.
+//! Read-only snapshots of the keys of one process.
 
 use bytes::Bytes;
 

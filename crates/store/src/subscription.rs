@@ -42,11 +42,11 @@ pub enum Published {
 #[derive(Clone, Debug)]
 pub struct Subscription {
     topic: String,
-    /// Number of the last change that was read: see [`Store::last_change`].
+    /// The number of the last change that was read: see [`Store::last_change`].
     position: u64,
-    /// Number of the last process that was read among those that the member table no longer names.
+    /// The number of the last process that was read from [`Store::forgotten`].
     forgotten: u64,
-    /// The latest processes of each member, each with the number of its next message.
+    /// The recent processes of each publisher, as (process id, next expected sequence number).
     next: BTreeMap<Name, Vec<(u64, u64)>>,
     /// The length of `next` at which it is pruned.
     prune_at: usize,
@@ -71,7 +71,7 @@ impl Subscription {
         subscription
     }
 
-    /// The next message, if there is one. Those of one member come in the order in which it published them.
+    /// The next message, if there is one. Each member's messages arrive in the order of publication.
     pub fn next(&mut self, store: &Store) -> Option<Published> {
         while self.ready.is_empty() && self.read_next_process(store) {}
         self.ready.pop_front()

@@ -1,5 +1,4 @@
-//! Messages that reach each member once. A member keeps its last messages in keys of its own, so they spread as all keys
-//! do, and need no rules of their own.
+//! Publishing to topics. A member stores its latest messages as its own keys, so they replicate like any other key.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,17 +15,18 @@ pub(crate) const PREFIX: &str = "messages/";
 const SLOTS: u64 = 64;
 
 /// A message is kept for at least this long, so that members can get it.
-const KEPT: Duration = Duration::from_secs(5);
+const RETENTION_MIN: Duration = Duration::from_secs(5);
 
 /// The messages that this process has published.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
-    /// Distinguishes the numbers of this process from those of earlier ones. Its first instance.
+    /// The instance id at the first publication. It tells this process's sequence numbers from those of earlier
+    /// processes.
     process: Option<u64>,
     count: u64,
-    /// When the messages were published that are still kept.
-    at: VecDeque<Time>,
-    /// The revision that has the last message.
+    /// The publication times of the last [`SLOTS`] messages, oldest first.
+    published_at: VecDeque<Time>,
+    /// The revision at which the last message was written.
     revision: u64,
 }
 
@@ -39,8 +39,10 @@ impl Sent {
         topic: &str,
         content: &[u8],
     ) -> Result<(String, Bytes), Error> {
-        let is_full = self.at.len() as u64 == SLOTS;
-        if is_full && self.at.front().is_some_and(|oldest| now.since(*oldest) < KEPT) {
+        let is_full = self.published_at.len() as u64 == SLOTS;
+        if is_full
+            && self.published_at.front().is_some_and(|oldest| now.since(*oldest) < RETENTION_MIN)
+        {
             return Err(Error::TooFast);
         }
         let process = *self.process.get_or_insert(instance.as_u64());
@@ -58,21 +60,23 @@ impl Sent {
     pub(crate) fn advance(&mut self, now: Time, revision: u64) {
         self.revision = revision;
         self.count += 1;
-        if self.at.len() as u64 == SLOTS {
-            self.at.pop_front();
+        if self.published_at.len() as u64 == SLOTS {
+            self.published_at.pop_front();
         }
-        self.at.push_back(now);
+        self.published_at.push_back(now);
     }
 
     pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The keys of the messages that may make room for a write, oldest first. The newest message stays unless the write
-    /// is a message itself, because its number tells subscribers how many they have missed.
+    /// The keys of the messages that may be deleted to make room for a write, oldest first. The newest message stays
+    /// unless the write is a message itself, because its sequence number tells subscribers how many they have missed.
     pub(crate) fn expendable(&self, now: Time, is_message: bool) -> impl Iterator<Item = String> {
-        let numbers = self.count - self.at.len() as u64..self.count;
-        let old = numbers.zip(&self.at).take_while(move |(_, at)| now.since(**at) >= KEPT);
+        let numbers = self.count - self.published_at.len() as u64..self.count;
+        let old = numbers
+            .zip(&self.published_at)
+            .take_while(move |(_, at)| now.since(**at) >= RETENTION_MIN);
         let numbers = old.map(|(number, _)| number);
         numbers.filter(move |number| is_message || number + 1 < self.count).map(key)
     }
@@ -82,7 +86,7 @@ fn key(number: u64) -> String {
     format!("{PREFIX}{}", number % SLOTS)
 }
 
-/// The process, the number, the topic and the content of a message.
+/// Splits a stored message into process id, sequence number, topic and payload.
 pub(crate) fn parse(value: &Bytes) -> Option<(u64, u64, &str, Bytes)> {
     let (process, rest) = value.split_first_chunk()?;
     let (number, rest) = rest.split_first_chunk()?;

@@ -37,11 +37,11 @@ pub enum Change {
     },
 }
 
-/// What a reader has seen of the keys with a prefix.
+/// A cursor over the changes to all members' keys with a given prefix.
 #[derive(Clone, Debug)]
 pub struct Watch {
     prefix: String,
-    /// Number of the last change that was looked at: see [`Store::last_change`].
+    /// The number of the last change that was read: see [`Store::last_change`].
     position: u64,
     removals: u64,
     seen: BTreeMap<MemberId, Seen>,
@@ -52,7 +52,7 @@ pub struct Watch {
 #[derive(Clone, Debug)]
 struct Seen {
     name: Name,
-    /// Number of the change: see [`Store::last_change`].
+    /// The value of [`Member::changed`] when the member was last read.
     change: u64,
     revision: u64,
     /// Whether the reader has learned of any key.
@@ -60,7 +60,7 @@ struct Seen {
 }
 
 impl Watch {
-    /// Follows the keys with this prefix. All present ones come first.
+    /// Watches the keys with this prefix. The existing keys are reported first.
     pub fn new(prefix: impl Into<String>) -> Watch {
         let (seen, ready) = (BTreeMap::new(), VecDeque::new());
         Watch { prefix: prefix.into(), position: 0, removals: 0, seen, ready }
@@ -85,11 +85,11 @@ impl Watch {
             }
             let (id, member) = store.changed_after(self.position)?;
             self.position = member.changed;
-            self.look_at(id, member);
+            self.queue_changes(id, member);
         }
     }
 
-    fn look_at(&mut self, id: MemberId, member: &Member) {
+    fn queue_changes(&mut self, id: MemberId, member: &Member) {
         let seen = self.seen.get(&id);
         let continues =
             |seen: &Seen| seen.change >= member.replaced && seen.revision >= member.content.floor();

@@ -1,8 +1,8 @@
 //! Admission control: decides which requests may be in flight at once.
 //!
-//! The requests of one service, one peer and one nesting depth form a *lane*. The more a lane, its service and its peer
-//! already hold, the more slots must be free for it to get another one. So a stuck handler or a dead member never takes
-//! all slots, and several of them leave a share to the others. Switches divide their buffers in the same way ("dynamic
+//! The requests of one service, one peer and one nesting depth form a *lane*. The more slots a lane, its service and
+//! its peer already hold, the more must be free before the lane *has room* for another request. So stuck handlers and
+//! dead members leave slots for healthy lanes. Network switches divide their buffers in the same way ("dynamic
 //! thresholds").
 //!
 //! A large request takes several slots. It is admitted like a small one, so that small ones cannot starve it.
@@ -30,26 +30,26 @@ const SLOTS_PER_DEPTH: usize = 4;
 /// Deeper levels get no further slots.
 const DEPTH_MAX: u8 = 8;
 
-/// While this many requests of a lane are on new connections, further ones take turns to open theirs. So a burst of
-/// quick calls reuses the first connections, and saves the handshakes of the others.
+/// Once this many requests of a lane are on new connections, further requests take turns to dial. A burst of quick
+/// calls then reuses the first connections, which saves handshakes.
 const DIALS_AT_ONCE: usize = 2;
 
 /// `None` stands for all callers that do not give their name.
 type Peer = Option<MemberId>;
 
-/// When a request began, and its number.
+/// The position of a request in the queue: its start time, and a sequence number that breaks ties.
 type Arrival = (Instant, u64);
 
-/// Requests that are admitted in the order of their arrival, unless their [`Backlog`] shows overload.
+/// Identifies a queue of requests. The queue is FIFO, unless its [`Backlog`] shows overload.
 #[derive(Clone, Debug)]
 pub(crate) struct Lane {
     pub(crate) service: Arc<str>,
     pub(crate) peer: Peer,
-    /// The number of handlers that wait for the request.
+    /// The nesting depth: the number of handlers up the call chain that wait for the request.
     pub(crate) depth: u8,
 }
 
-/// A fixed number of slots. Clones are the same.
+/// A fixed number of slots. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Slots(Arc<Mutex<State>>);
 
@@ -60,7 +60,7 @@ pub(crate) struct Slot {
     lane: Lane,
     arrival: Arrival,
     weight: usize,
-    /// Resolves when the slot is granted. `None` if it has been.
+    /// Resolves when the slot is granted. `None` once the holder knows of the grant.
     granted: Option<oneshot::Receiver<()>>,
 }
 
@@ -88,23 +88,23 @@ struct Service {
 #[derive(Debug, Default)]
 struct LaneState {
     held: usize,
-    /// The weight of each request, by its arrival.
+    /// The queue: each request's weight, and the channel that grants its slot.
     waiting: BTreeMap<Arrival, (usize, oneshot::Sender<()>)>,
     last_retry: Option<Arc<AsyncMutex<Instant>>>,
     /// Each request on a new connection holds a clone.
     dials: Arc<()>,
     last_dial: Option<Instant>,
-    /// The last request that ended has timed out.
+    /// Whether the most recently finished request timed out.
     is_stuck: bool,
     times: AnswerTimes,
     backlog: Backlog,
     refusals: u64,
-    /// For each [`Stage`].
+    /// Indexed by [`Stage`].
     progress: [Progress; 2],
 }
 
 impl LaneState {
-    /// The oldest waiting request that is not stale. If all are, the newest has the best chance.
+    /// The oldest waiting request that is not stale. If all are stale, the newest, which has the best chance.
     fn next_waiting(&self) -> Option<Arrival> {
         let oldest = *self.waiting.keys().next()?;
         let Some(stale) = self.backlog.stale_ages(|| self.times.usual()) else {
@@ -119,7 +119,7 @@ impl LaneState {
     }
 }
 
-/// Weighs the slots that are held by a request's lane, service and peer.
+/// The weighted sum of the slots that a request's lane, service and peer hold.
 fn load(lane: usize, service: usize, peer: usize) -> usize {
     2 * lane + service + peer
 }
@@ -134,7 +134,7 @@ impl Slots {
         let mut state = self.lock();
         state.arrivals += 1;
         let arrival = (now, state.arrivals);
-        // No waiting request has room, so this one cannot overtake any of its lane.
+        // A lane with room has an empty queue, so this request cannot overtake another in its lane.
         let granted = if state.has_room(&lane) {
             state.hold(&lane, weight);
             None
@@ -156,13 +156,13 @@ impl Slots {
         self.with_lane(lane, |lane| lane.backlog.record_loss(age, had_room));
     }
 
-    /// For what does not affect the room. Cheaper than [`State::change_lane`], which every call would pay for.
+    /// Accesses a lane more cheaply than [`State::change_lane`]. `access` must not change `held` or `waiting`.
     fn with_lane<R>(&self, lane: &Lane, access: impl FnOnce(&mut LaneState) -> R) -> R {
         let mut state = self.lock();
         let service = state.services.get_mut(&(lane.depth, Arc::clone(&lane.service)));
         match service.and_then(|service| service.lanes.get_mut(&lane.peer)) {
             Some(lane) => access(lane),
-            // A lane exists for as long as it has a slot.
+            // The lane was removed with its last request, so changes are discarded.
             None => access(&mut LaneState::default()),
         }
     }
@@ -243,13 +243,14 @@ impl Slot {
         stale.is_some_and(|stale| stale.contains(&age))
     }
 
-    /// Whether the last request of this lane that ended has timed out.
+    /// Whether the most recently finished request of this lane timed out.
     pub(crate) fn is_stuck(&self) -> bool {
         self.with_lane(|lane| lane.is_stuck)
     }
 
-    /// Permission to open a connection, to be held until the reply. It is the request's turn if no other one has opened
-    /// a connection since its last try. So the turns slow down when handshakes keep the runtime busy.
+    /// Returns a permit to open a connection, to be held until the reply. Beyond [`DIALS_AT_ONCE`] permits, a request
+    /// gets one only if its lane has not dialed since `last_try`. So dialing slows down when handshakes keep the
+    /// runtime busy.
     pub(crate) fn try_dial(&self, last_try: Option<Instant>, now: Instant) -> Option<Arc<()>> {
         self.with_lane(|lane| {
             if last_try < lane.last_dial && Arc::strong_count(&lane.dials) > DIALS_AT_ONCE {
@@ -260,8 +261,8 @@ impl Slot {
         })
     }
 
-    /// When the lane last sent a request that its peer had refused, or while it was stuck. Such requests queue for the
-    /// lock, so a request that gives up delays no other.
+    /// When the lane last sent a paced request: a retry after a refusal, or a queued request of a stuck lane. Paced
+    /// requests queue for this lock instead of reserving a time, so a cancelled request delays no other.
     pub(crate) fn last_retry(&self, now: Instant) -> Arc<AsyncMutex<Instant>> {
         self.with_lane(|lane| {
             Arc::clone(lane.last_retry.get_or_insert_with(|| Arc::new(AsyncMutex::new(now))))
@@ -281,7 +282,8 @@ impl Drop for Slot {
 impl State {
     fn load_limit(&self, depth: u8) -> usize {
         let size = self.size + SLOTS_PER_DEPTH * usize::from(depth.min(DEPTH_MAX));
-        // A large request can take more slots than were free. It must not shut out the calls that it waits for.
+        // A large request can take more slots than were free. Its nested calls must still run, so a depth that holds no
+        // slot may admit one request.
         let is_unused = || {
             self.held_by_peer.range((depth, None)..).next().is_none_or(|((at, _), _)| *at != depth)
         };
@@ -332,8 +334,9 @@ impl State {
         }
     }
 
-    /// The lane of the longest waiting request that has room. Unless its whole service is at the limit, a lane lacks
-    /// room only if its peer holds slots. So the time does not grow with the number of waiting lanes.
+    /// Of the lanes with room, the lane whose first request has waited longest. Unless its whole service is at the
+    /// limit, a lane lacks room only if its peer holds slots. So the number of slots bounds the lanes that the search
+    /// skips in a service, however many are waiting.
     fn oldest_with_room(&self) -> Option<Lane> {
         let candidates = self.services.iter().filter_map(|((depth, name), service)| {
             if load(0, service.held, 0) >= self.load_limit(*depth) {
@@ -347,7 +350,8 @@ impl State {
         Some(Lane { service: Arc::clone(service), peer, depth })
     }
 
-    /// Changes a lane, keeps its service's sums true, and forgets both once they are unused.
+    /// Applies `change` to a lane, and updates its service's `held` and `first_waiting`. Removes the lane and the
+    /// service once they are unused.
     fn change_lane<R>(&mut self, lane: &Lane, change: impl FnOnce(&mut LaneState) -> R) -> R {
         let key = (lane.depth, Arc::clone(&lane.service));
         let service = self.services.entry(key.clone()).or_default();

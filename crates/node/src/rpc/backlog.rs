@@ -1,39 +1,41 @@
-//! Tells from the calls that a lane has lost whether it is overloaded, and which waiting calls are then stale.
+//! Detects from lost calls that a lane is overloaded, and decides which waiting calls are then stale.
 //!
-//! A call is *lost* if it had to wait for room, and then expired or was cancelled. Under overload, a queue in the order
-//! of arrival sends each call just before its caller gives up, so that all calls are lost.
+//! A call is *lost* if it had to wait for capacity, and then expired or was cancelled. Under overload, a FIFO queue
+//! sends each call just before its caller gives up, so that all calls are lost. A call is *stale* if its caller will
+//! probably give up before the answer arrives.
 //!
 //! ```text
 //!   age   0 ── fresh ──┬────────────── stale ──────────────┬── patient ──>
 //!                      └ an answer time ┴ callers give up ─┘
 //! ```
-//! Stale calls go last. The others keep their order: serving the newest first would starve patient callers, and a fixed
-//! number of workers would never stop losing calls.
+//! Stale calls are served last, and all other calls in FIFO order. LIFO would starve callers with long deadlines, and a
+//! fixed number of workers would never stop losing calls.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-/// It takes this many answers to make up for one lost call. So a few cancellations are no overload.
+/// This many answers offset one lost call, so that occasional cancellations do not count as overload.
 const ANSWERS_PER_LOSS: usize = 16;
 
-/// Overload begins at this many losses that answers have not made up for, and ends at none.
+/// Overload begins when the debt equals this many losses, and ends when the debt is zero.
 const OVERLOAD_LOSSES: usize = 8;
 
-/// Earlier losses are forgotten.
+/// The number of recent losses that are remembered. It also caps the debt.
 const LOSSES_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// The ages at which the latest calls were lost, the earliest loss first.
     ages: VecDeque<Duration>,
-    /// The number of answers that would make up for the losses.
+    /// The number of answers that would offset the losses.
     debt: usize,
     is_overloaded: bool,
 }
 
 impl Backlog {
-    /// Only calls that have wasted their room begin an overload. The order of the queue does no harm otherwise.
+    /// Records a lost call. Only calls that were admitted (`had_room`) can start an overload: FIFO order is harmless
+    /// unless it wastes slots.
     pub(crate) fn record_loss(&mut self, age: Duration, had_room: bool) {
         if !had_room && !self.is_overloaded {
             return;

@@ -15,18 +15,18 @@ use crate::stats::CallStats;
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";
 
-/// A call of the application takes a slot for each this many bytes of its request. So the slots bound memory, too.
+/// An application call takes one slot per this many bytes of its body, so that the slots also bound memory.
 const SLOT_BYTES: usize = 256 << 10;
 
-/// Traffic with capacity of its own.
+/// A traffic class. Each class has its own slots and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Class {
     /// Calls of the application, and requests for views.
     Application,
     /// Calls to voters.
     Leases,
-    /// The store, and the calls that a voter gets from other voters. Candidates wait for those, so they must not compete
-    /// with them.
+    /// Store requests, and incoming calls from other voters. Candidates' calls depend on the calls between voters, so
+    /// the two must not compete for slots.
     Internal,
 }
 
@@ -35,7 +35,7 @@ impl Class {
         if service == VOTER_SERVICE { Class::Leases } else { Class::Application }
     }
 
-    /// The number of requests in flight in each direction, without the slots for nested calls.
+    /// The limit on requests in flight in each direction, excluding the extra slots for nested calls.
     pub(crate) fn slots(self) -> usize {
         match self {
             Class::Application => 192,
@@ -54,7 +54,7 @@ impl Class {
         }
     }
 
-    /// The number of accepted connections that stay open for another request.
+    /// The limit on incoming connections that stay open for another request.
     pub(crate) fn idle_max(self) -> usize {
         match self {
             Class::Application => 128,
@@ -86,7 +86,7 @@ impl<T> Index<Class> for PerClass<T> {
     }
 }
 
-/// Counts the requests that found no room, and reports them as a problem.
+/// Counts delayed and refused requests, and reports overload as a problem.
 #[derive(Debug)]
 pub(crate) struct Overload {
     waited: AtomicU64,
@@ -118,12 +118,12 @@ impl Overload {
         }
     }
 
-    /// A request of this node has begun to wait for room.
+    /// Counts an outgoing request that has begun to wait for capacity.
     pub(crate) fn waits(&self) {
         self.waited.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A request of this node has waited for so long that it is a problem.
+    /// Reports that an outgoing request has waited too long for capacity.
     pub(crate) fn waits_long(&self, member: &str, service: &str) {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
             let message = format!("calls to its service {service} find no room");
@@ -132,23 +132,24 @@ impl Overload {
         });
     }
 
-    /// A request of this node has ended without ever having room.
+    /// Counts and reports an outgoing request that was shed, or that ended while it waited for capacity.
     pub(crate) fn gave_up(&self, member: &str, service: &str) {
         self.overloaded.fetch_add(1, Ordering::Relaxed);
         self.waits_long(member, service);
     }
 
-    /// This node has refused a banned caller, which reports its eviction itself.
+    /// Counts the refusal of a banned caller. Reports no problem, because the caller reports its own eviction.
     pub(crate) fn refused_banned(&self) {
         self.banned.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// This node has refused an inspector. That is no problem of the node, because no member is affected.
+    /// Counts the refusal of an inspector. Reports no problem, because no member is affected.
     pub(crate) fn refused_inspector(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// This node has refused a request. `service` is `None` if the request was not read.
+    /// Records the refusal of an incoming request for lack of capacity. `service` is `None` if the request was not
+    /// read.
     pub(crate) fn refused(&self, service: Option<&str>) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let mut fault = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);

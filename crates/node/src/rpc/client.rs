@@ -1,4 +1,4 @@
-//! Sends this node's requests to other members: waits for room, chooses a connection, and repeats what did not run.
+//! Sends this node's requests to other members: waits for a slot, chooses a connection, and retries where that is safe.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,41 +17,42 @@ use tokio::time::{Instant, sleep};
 use crate::error::{CallError, NodeError};
 use crate::rpc::CallState;
 use crate::rpc::admission::{Lane, Slot, Slots};
+use crate::rpc::attempt::{Answer, Attempt, Claim};
 use crate::rpc::capacity::{Class, PerClass};
-use crate::rpc::dial::{Dial, Upkeep};
+use crate::rpc::dial::{Dial, KeepAlive};
 use crate::rpc::pool::{Destination, Kept};
 use crate::rpc::request::{self, PING_SERVICE, Reply, StreamLimits};
 use crate::rpc::service::CallScope;
-use crate::rpc::turn::{Answer, Claim, Turn};
 use crate::shared::Shared;
 use crate::transport::meter::{Meter, TRANSFER_TIME_MAX};
 
-/// The pause after a member's first refusal. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// The backoff after a member's first refusal. It doubles with each further refusal.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
 
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// The requests of a lane that is stuck, or that its peer has refused, are sent at least this far apart.
+/// The minimum interval, per lane, between retries of refused requests, and between queued requests of a stuck lane.
 const RETRY_SPACING: Duration = Duration::from_millis(10);
 
-/// The pause of a call that waits for a kept connection, or for its turn to open one.
-const DIAL_PAUSE: Duration = Duration::from_millis(2);
+/// The polling interval of a call that waits for a pooled connection, or for its turn to dial.
+const DIAL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Waiting for room for this long is a problem.
+/// A request that waits this long for capacity is reported as a problem.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// How a request is sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
-    /// The request may run twice.
+    /// The request is idempotent, so it may be retried even if it may already have run.
     pub(crate) is_repeatable: bool,
-    /// The time for all of it. By default, it waits for room for as long as a handler may take.
+    /// The time limit for the whole request, including queueing and retries. Without it, the request waits for capacity
+    /// for up to [`Requester::handler_time`].
     pub(crate) deadline: Option<Duration>,
-    /// Set for a request of the store, which may go on while this meter shows progress.
+    /// Set for a request of the store, whose timeout is extended while this meter shows progress.
     pub(crate) transfer: Option<Meter>,
 }
 
-/// It does not keep the node running.
+/// The RPC client. Holding it does not keep the node running.
 #[derive(Debug)]
 pub(crate) struct Requester {
     cluster: ClusterId,
@@ -66,7 +67,7 @@ pub(crate) struct Requester {
     runtime: Handle,
 }
 
-/// One request, from its start to its end. Dropping it while it waits for room counts as overload.
+/// The state of one request across its attempts. Dropping it while it waits for capacity counts as overload.
 struct Pending<'a> {
     requester: &'a Requester,
     member: &'a str,
@@ -74,16 +75,16 @@ struct Pending<'a> {
     class: Class,
     lane: Lane,
     start: Instant,
-    /// The time after the start for which it waits for room.
+    /// How long after `start` the request stops waiting for capacity.
     wait_limit: Duration,
-    /// The time after the start at which it ends in any case.
+    /// How long after `start` the request times out.
     limit: Duration,
     transfer: Option<Meter>,
     has_waited: bool,
     is_waiting: bool,
-    /// What it awaited last has not come. If it ends now, it has expired or was cancelled.
+    /// The last wait has not completed. A request that is dropped in this state has expired or was cancelled.
     is_unfinished: bool,
-    /// It was refused for lack of time, and counts as lost at its limit.
+    /// The request was shed because too little time was left. It counts as lost at the age `limit`.
     is_shed: bool,
     attempts: &'a mut Attempts,
 }
@@ -108,7 +109,7 @@ impl Attempts {
 }
 
 impl Requester {
-    /// Also returns the driver's end.
+    /// Returns the client, and the channel on which the driver receives its dials.
     pub(crate) fn new(
         cluster: ClusterId,
         name: Name,
@@ -135,7 +136,7 @@ impl Requester {
         let mut attempts = Attempts::default();
         let result = tokio::select! {
             biased;
-            result = self.attempt(name, request, delivery, &mut attempts) => result,
+            result = self.send_with_retries(name, request, delivery, &mut attempts) => result,
             () = self.shared.new_verdict(name), if ends_at_verdict => {
                 Err(attempts.give_up(name, "it was declared failed during the call"))
             }
@@ -145,12 +146,12 @@ impl Requester {
         })
     }
 
-    /// The time that a handler has.
+    /// The time limit of a handler.
     pub(crate) fn handler_time(&self) -> Duration {
         self.limits.total
     }
 
-    async fn attempt(
+    async fn send_with_retries(
         &self,
         name: &str,
         request: Request,
@@ -186,7 +187,8 @@ impl Requester {
         let mut slot = self.slots[class].request(lane, class.weight(&request), pending.start);
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
-            // Stuck calls time out together. The handshakes of all their successors at once would delay other services.
+            // Stuck calls time out together. Pace the calls that take over their slots, because a burst of handshakes
+            // would delay other services.
             if slot.is_stuck() {
                 let mut has_turn = false;
                 let turn = async {
@@ -202,12 +204,12 @@ impl Requester {
             }
         }
         let slot = Arc::new(slot);
-        // Only now, so that waiting calls hold no copy of their bodies.
+        // Encode after admission, so that queued calls hold no copy of their bodies.
         let bytes = self.encode(&member, depth, &request);
         if bytes.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
             return Err(too_long());
         }
-        let (is_call, mut pause) = (matches!(request, Request::Call { .. }), FIRST_PAUSE);
+        let (is_call, mut backoff) = (matches!(request, Request::Call { .. }), BACKOFF_MIN);
         loop {
             match pending.send(&bytes, &slot, is_call, delivery.is_repeatable).await? {
                 Reply::Body(body) => return Ok(body),
@@ -215,7 +217,9 @@ impl Requester {
                     let (member, service) = (name.to_owned(), service.to_owned());
                     return Err(CallError::Service { member, service, failure });
                 }
-                Reply::Refused(Refusal::OtherMember(other)) => return Err(is_other(name, &other)),
+                Reply::Refused(Refusal::OtherMember(other)) => {
+                    return Err(wrong_member_error(name, &other));
+                }
                 Reply::Refused(Refusal::Banned) => {
                     return Err(CallError::not_delivered(name, "this node is banned"));
                 }
@@ -226,9 +230,9 @@ impl Requester {
                 }
                 Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
             }
-            pending.wait_for_room(self.sleep(pause)).await?;
+            pending.wait_for_room(self.sleep(backoff)).await?;
             pending.wait_to_repeat(&slot).await?;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -239,9 +243,9 @@ impl Requester {
         request.encode(self.cluster, &header).into()
     }
 
-    fn upkeep(&self, member: &Member, class: Class) -> Upkeep {
+    fn keep_alive(&self, member: &Member, class: Class) -> KeepAlive {
         let ping = Request::Call { service: PING_SERVICE.to_owned(), body: Bytes::new() };
-        Upkeep {
+        KeepAlive {
             ping: self.encode(member, 0, &ping),
             member: member.id(),
             slots: self.slots[class].clone(),
@@ -259,8 +263,8 @@ impl Requester {
         *last = self.now();
     }
 
-    /// The member of this name, unless its address is known to be another one's. Older members do not check whom a
-    /// request is for.
+    /// Looks up a member. Fails if it is dead and a live member has taken its address, because older releases do not
+    /// check the recipient of a request.
     fn find(&self, name: &str) -> Result<Member, CallError> {
         let member = self.shared.member(name);
         let member = member.ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
@@ -269,7 +273,7 @@ impl Requester {
             let mut others =
                 members.iter_shared().filter(|other| other.is_live() && other.id() != member.id());
             if let Some(other) = others.find(|other| other.address() == member.address()) {
-                return Err(is_other(name, other.name()));
+                return Err(wrong_member_error(name, other.name()));
             }
         }
         Ok(member)
@@ -288,7 +292,7 @@ impl Requester {
 }
 
 impl Pending<'_> {
-    /// Waits for `room`, until the limit for that.
+    /// Awaits `room`, and reports a long wait as a problem. Fails as overloaded at `wait_limit`.
     async fn wait_for_room(&mut self, room: impl Future<Output = ()>) -> Result<(), CallError> {
         let (overload, mut room) = (&self.requester.calls.overload, pin!(room));
         if !std::mem::replace(&mut self.has_waited, true) {
@@ -343,7 +347,7 @@ impl Pending<'_> {
         CallError::Overloaded { member: self.member.to_owned(), service: self.service.to_owned() }
     }
 
-    /// Sends the request over a kept connection if there is one, and otherwise over a new one.
+    /// Sends the request over a pooled connection if possible, and otherwise over a new connection.
     async fn send(
         &mut self,
         request: &Bytes,
@@ -354,9 +358,9 @@ impl Pending<'_> {
         // The member may have moved while the request waited.
         let (member, class) = (self.requester.find(self.member)?, self.class);
         let to = Destination { address: member.address(), instance: member.life().instance, class };
-        let turn = || Turn::new(request.clone(), Arc::clone(slot));
-        // A request that gets stuck uses up its connection, and the next healthy call would pay for a new one.
-        // If the member's host is dead, a new connection fails sooner than a kept one.
+        let new_attempt = || Attempt::new(request.clone(), Arc::clone(slot));
+        // A stuck lane bypasses the pool, because a timeout closes a connection that healthy calls could use. So does a
+        // call to a dead member, because a new connection to a dead host fails sooner than a pooled connection.
         let may_reuse = is_call && !slot.is_stuck() && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
@@ -364,7 +368,7 @@ impl Pending<'_> {
         let mut last_try = None;
         let _dial = loop {
             self.check_time_left(slot, false)?;
-            let (first, claim, answer) = turn();
+            let (first, claim, answer) = new_attempt();
             if may_reuse && self.requester.kept.send(to, first, is_repeatable) {
                 let error = match self.reply(claim, answer).await {
                     Ok(Reply::NotSent) => continue,
@@ -372,30 +376,30 @@ impl Pending<'_> {
                     Err(error) => error,
                     reply => return reply,
                 };
-                // The request may have run. Only one that may run twice gets another connection.
+                // The request may have run, so retry on a new connection only if it is idempotent.
                 if !is_repeatable || self.elapsed() >= self.limit {
                     return Err(error);
                 }
                 self.attempts.first_error.get_or_insert(error);
                 break None;
             }
-            // Before it queues for a turn to connect, or the slots would fill with requests that can never use one.
+            // Shed before waiting to dial, or the slots would fill with requests that have no time for a handshake.
             self.check_time_left(slot, true)?;
             let now = self.requester.now();
             let dial = slot.try_dial(last_try.replace(now), now);
             if dial.is_some() || !may_reuse || class != Class::Application {
                 break dial;
             }
-            if self.until(self.limit, self.requester.sleep(DIAL_PAUSE)).await?.is_none() {
+            if self.until(self.limit, self.requester.sleep(DIAL_POLL_INTERVAL)).await?.is_none() {
                 return Err(CallError::not_delivered(
                     self.member,
                     "no connection became free in time",
                 ));
             }
         };
-        let (turn, claim, answer) = turn();
-        let upkeep = is_call.then(|| self.requester.upkeep(&member, class));
-        let dial = Dial { to, turn, upkeep, transfer: self.transfer.clone() };
+        let (attempt, claim, answer) = new_attempt();
+        let keep_alive = is_call.then(|| self.requester.keep_alive(&member, class));
+        let dial = Dial { to, attempt, keep_alive, transfer: self.transfer.clone() };
         self.requester.dials.send(dial).map_err(|_| NodeError::Stopped)?;
         self.reply(claim, answer).await
     }
@@ -417,7 +421,7 @@ impl Pending<'_> {
         Err(self.attempts.give_up(self.member, &problem))
     }
 
-    /// Awaits `future` until this time after the start.
+    /// Awaits `future`. Returns `None` once `time` has passed since the start of the request.
     async fn until<T>(
         &mut self,
         time: Duration,
@@ -427,7 +431,7 @@ impl Pending<'_> {
         self.is_unfinished = true;
         tokio::select! {
             biased;
-            // First, because a timer panics once the node's runtime has shut down.
+            // Polled first, because a timer panics once the node's runtime has shut down.
             () = self.requester.dials.closed() => Err(NodeError::Stopped),
             output = future => {
                 self.is_unfinished = false;
@@ -462,6 +466,6 @@ pub(crate) fn too_late(limit: Duration) -> String {
     format!("no answer came within {limit:?}")
 }
 
-fn is_other(member: &str, other: &Name) -> CallError {
+fn wrong_member_error(member: &str, other: &Name) -> CallError {
     CallError::not_delivered(member, &format!("another member, {other}, is at its address"))
 }

@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use crate::rpc::service::CallScope;
 
-/// A call that a peer began before it learned of a leave arrives within this time, if it needs a new connection and
-/// the round trip takes up to 100 ms.
+/// The wait for calls that peers began before they learned of the leave. It covers a new connection at a round-trip
+/// time of up to 100 ms.
 const QUIET_TIME: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -40,11 +40,11 @@ impl RunningCalls {
         RunningCall { calls: self.0.clone(), number }
     }
 
-    /// Waits for the calls that have begun so far. Returns their number.
+    /// Waits for the calls that have begun so far. Returns how many had begun since the node started.
     pub(crate) async fn finished(&self) -> u64 {
         // A handler must not wait for itself.
         let (begun, own) = (self.0.borrow().begun, usize::from(CallScope::is_entered()));
-        // Fails only without a sender.
+        // Cannot fail, because `self` holds the sender.
         let _ = self
             .0
             .subscribe()
@@ -53,7 +53,7 @@ impl RunningCalls {
         begun
     }
 
-    /// Waits until no call runs, and none has come for a moment. Returns at once if there never was a call.
+    /// Waits until no call runs, and none has arrived for [`QUIET_TIME`]. Returns at once if there never was a call.
     pub(crate) async fn quiet(&self) {
         let mut calls = self.0.subscribe();
         while let begun @ 1.. = self.finished().await

@@ -1,7 +1,12 @@
 //! Requests between members: framing, admission, connection pooling and services.
+//!
+//! An outgoing request starts in [`client`], and waits for a slot in its *lane* ([`admission`]). Each [`attempt`] to
+//! send it uses an idle connection from the [`pool`], or a new connection ([`dial`]). The receiver of a call runs
+//! the handler of a [`service`].
 
 pub(crate) mod admission;
 mod answer_times;
+pub(crate) mod attempt;
 mod backlog;
 pub(crate) mod capacity;
 pub(crate) mod client;
@@ -11,7 +16,6 @@ pub(crate) mod pool;
 pub(crate) mod progress;
 pub(crate) mod request;
 pub(crate) mod service;
-pub(crate) mod turn;
 
 use crate::problem::ReportedProblems;
 use capacity::Overload;

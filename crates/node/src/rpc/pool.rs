@@ -1,7 +1,7 @@
-//! Connections that stay open between requests, to members that are asked again and again.
+//! The pool of idle outgoing connections.
 //!
-//! A member that will read another request says so in its reply. Older members do not, and may close a connection at
-//! any time. Their connections carry only requests that may be repeated.
+//! A flag in a reply promises that the server will read another request. Older releases do not set it, and may close a
+//! connection at any time, so their connections are reused only for idempotent requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,26 +13,27 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
+use crate::rpc::attempt::Attempt;
 use crate::rpc::capacity::Class;
 use crate::rpc::request::Reply;
-use crate::rpc::turn::Turn;
 use crate::transport::connection::Connection;
 
-/// A caller uses a connection for this time. So a key that was removed is soon worth nothing.
+/// The age at which a caller stops reusing a connection. It bounds how long a connection outlives a removed key.
 pub(crate) const CALLER_TIME: Duration = Duration::from_secs(30);
 
 /// A connection that gets a request at this age opens its successor, so that no caller has to wait for a handshake.
 pub(crate) const REPLACEMENT_AGE: Duration = Duration::from_secs(20);
 
-/// The other side closes a connection after this time. It is longer, so that no request meets a closed connection.
+/// The age at which the server closes a connection. It exceeds [`CALLER_TIME`], so that the close does not race with a
+/// request.
 pub(crate) const ANSWERER_TIME: Duration = Duration::from_secs(60);
 
-/// Of the connections to one member that are idle for this time, only a few stay open. So a burst does not occupy the
-/// member's room for the connections of other callers.
+/// The idle timeout for all but a few connections to a member. Without it, one burst would use up the idle connections
+/// that the member allows for all its callers.
 const SURPLUS_TIME: Duration = Duration::from_secs(2);
 
-/// What a connection leads to. The connections to a process that has restarted are never used again, even if its host
-/// could not close them.
+/// The key of the pool. It includes the instance, so that connections to a member's previous process are never reused,
+/// even if its host could not close them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Destination {
     pub(crate) address: SocketAddr,
@@ -40,46 +41,46 @@ pub(crate) struct Destination {
     pub(crate) class: Class,
 }
 
-/// The open connections that nobody uses at this moment. For each destination, the one that was used last comes last.
+/// The connection pool: the idle connections to each destination, with the most recently used last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Kept(Arc<Mutex<BTreeMap<Destination, Vec<Idle>>>>);
 
-/// Hands a turn to the task of an idle connection.
+/// The pool's handle to the task of an idle connection.
 #[derive(Debug)]
 struct Idle {
-    turn: oneshot::Sender<Turn>,
+    attempt: oneshot::Sender<Attempt>,
     /// The member has promised to read another request.
     is_promised: bool,
 }
 
-/// The place of a connection among the idle ones.
+/// A connection's registration in the pool. Dropping it removes the connection from the pool.
 #[derive(Debug)]
 pub(crate) struct Offer {
     kept: Kept,
     to: Destination,
-    turn: oneshot::Receiver<Turn>,
+    attempt: oneshot::Receiver<Attempt>,
 }
 
 impl Kept {
     /// Hands a request to an idle connection. Returns false if there is none.
-    pub(crate) fn send(&self, to: Destination, mut turn: Turn, is_repeatable: bool) -> bool {
+    pub(crate) fn send(&self, to: Destination, mut attempt: Attempt, is_repeatable: bool) -> bool {
         let mut kept = self.lock();
         let Some(idle) = kept.get_mut(&to) else { return false };
         // The connection's `Offer` removes the list once it is empty.
         while let Some(usable) = idle.iter().rposition(|idle| idle.is_promised || is_repeatable) {
-            match idle.remove(usable).turn.send(turn) {
+            match idle.remove(usable).attempt.send(attempt) {
                 Ok(()) => return true,
-                Err(returned) => turn = returned,
+                Err(returned) => attempt = returned,
             }
         }
         false
     }
 
-    /// Lists a connection as idle.
+    /// Adds an idle connection to the pool.
     pub(crate) fn offer(&self, to: Destination, is_promised: bool) -> Offer {
-        let (sender, turn) = oneshot::channel();
-        self.lock().entry(to).or_default().push(Idle { turn: sender, is_promised });
-        Offer { kept: self.clone(), to, turn }
+        let (sender, attempt) = oneshot::channel();
+        self.lock().entry(to).or_default().push(Idle { attempt: sender, is_promised });
+        Offer { kept: self.clone(), to, attempt }
     }
 
     /// Closes all idle connections, because this node's keys or its address have changed.
@@ -93,15 +94,15 @@ impl Kept {
 }
 
 impl Offer {
-    /// Waits for the next request. `None` if the connection is to be closed: once it has `retired`, to make `room`, or
-    /// because more than `idle_max` are idle.
-    pub(crate) async fn next_turn<S>(
+    /// Waits for the next request. Returns `None` if the connection should close: `retired` has resolved, `room` was
+    /// notified, or more than `idle_max` connections to the destination are idle after [`SURPLUS_TIME`].
+    pub(crate) async fn next_attempt<S>(
         mut self,
         connection: &mut Connection<S>,
         retired: impl Future<Output = ()>,
         room: &Notify,
         idle_max: usize,
-    ) -> Option<Turn>
+    ) -> Option<Attempt>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -114,10 +115,10 @@ impl Offer {
         };
         tokio::select! {
             biased;
-            // The member closed it, or has sent what nobody asked for.
+            // The member has closed the connection, or has sent unsolicited bytes.
             _ = connection.first_bytes() => None,
             () = retired => None,
-            turn = &mut self.turn => turn.ok(),
+            attempt = &mut self.attempt => attempt.ok(),
             () = room.notified() => None,
             () = is_surplus => None,
         }
@@ -126,13 +127,13 @@ impl Offer {
 
 impl Drop for Offer {
     fn drop(&mut self) {
-        self.turn.close();
-        if let Ok(turn) = self.turn.try_recv() {
-            turn.finish(Ok(Reply::NotSent));
+        self.attempt.close();
+        if let Ok(attempt) = self.attempt.try_recv() {
+            attempt.finish(Ok(Reply::NotSent));
         }
         let mut kept = self.kept.lock();
         if let Some(idle) = kept.get_mut(&self.to) {
-            idle.retain(|idle| !idle.turn.is_closed());
+            idle.retain(|idle| !idle.attempt.is_closed());
             if idle.is_empty() {
                 kept.remove(&self.to);
             }

@@ -1,11 +1,12 @@
-//! Decides which requests may go on after their callers have given up.
+//! Decides which requests may continue after their callers have given up.
 //!
-//! Such a request saves the next call a handshake, but holds a slot. That pays only while the member responds. Requests
-//! to silent members and to stuck handlers would take the slots that calls to other members need.
+//! Finishing an abandoned request preserves its connection, which saves the next call a handshake, but it holds a slot.
+//! That is worthwhile only while the member responds. Requests to silent members and to stuck handlers would take the
+//! slots that calls to other members need.
 
 use std::sync::Arc;
 
-/// While a lane makes no progress at a stage, this many of its requests go on. They notice when the member responds.
+/// While a lane makes no progress at a stage, this many abandoned requests continue as probes, to detect a recovery.
 const PROBES_MAX: usize = 2;
 
 /// What a request waits for.
@@ -25,8 +26,9 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Permission to go on, to be held until the stage ends. `completed` is the count at which the request began it.
-    pub(crate) fn try_go_on(&self, completed: u64) -> Option<Arc<()>> {
+    /// Returns a permit for an abandoned request to continue, to be held until the stage ends. `completed` is the value
+    /// of that counter when the request entered the stage.
+    pub(crate) fn try_continue(&self, completed: u64) -> Option<Arc<()>> {
         if self.completed > completed {
             return Some(Arc::default());
         }

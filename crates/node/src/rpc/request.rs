@@ -13,14 +13,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::rpc::capacity::Class;
 use crate::transport::connection::{CLOSED_EARLY, Connection, ConnectionError};
 
-/// A message is read in parts of this size, so that a false length reserves no memory.
+/// A message is read in chunks of this size, so that a false length prefix cannot cause a large allocation.
 const PART_BYTES: usize = 64 * 1024;
 
-/// The bits before a reply that hold its length.
+/// Selects the length in a reply's 32-bit prefix. The other bits are flags.
 const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
 
-/// A service that no member has. A member closes a new connection that stays silent, so a connection without a request
-/// calls this service: the failure comes with the promise to read another request.
+/// A service that no member has. Servers close new connections that stay silent, so a connection without a request
+/// calls this service. The reply is an error, but promises to keep the connection open.
 pub(crate) const PING_SERVICE: &str = "(headcount ping)";
 
 /// Timeouts of a stream.
@@ -43,22 +43,22 @@ impl StreamLimits {
     }
 }
 
-/// What became of a request.
+/// The outcome of one attempt to send a request.
 #[derive(Debug)]
 pub(crate) enum Reply {
     Body(Vec<u8>),
     Failure(CallFailure),
-    /// The member did not carry it out.
+    /// The member refused the request without running it.
     Refused(Refusal),
     /// The member closed the connection without a reply.
     Closed,
-    /// The kept connection that was to carry it ended before any byte of it was sent.
+    /// The pooled connection closed before any byte of the request was sent.
     NotSent,
-    /// The new connection that was to carry it did not open.
+    /// The new connection for the request could not be opened.
     NotOpened(StreamEnd),
 }
 
-/// The class of a request, and the service that it counts for.
+/// The traffic class of a request, and the service name under which it is admitted.
 pub(crate) fn classify(request: &Request) -> (Class, &str) {
     match request {
         Request::View => (Class::Application, "(views)"),
@@ -67,8 +67,7 @@ pub(crate) fn classify(request: &Request) -> (Class, &str) {
     }
 }
 
-/// Sends an encoded request to the member at the other end. Returns its reply, and whether it has promised to read
-/// another request.
+/// Sends an encoded request. Returns the reply, and whether the server has promised to read another request.
 pub(crate) async fn ask<S>(
     connection: &mut Connection<S>,
     request: &[u8],
@@ -79,7 +78,7 @@ where
     let Err(error) = connection.write_all(request).await else {
         return read_reply(connection).await;
     };
-    // A member without room for a large request refuses it and closes the connection without reading it.
+    // An overloaded server refuses a large request and closes the connection unread, so a reply may still be there.
     match read_reply(connection).await {
         Ok((refused @ Reply::Refused(_), _)) => Ok((refused, false)),
         _ => Err(error),
@@ -109,7 +108,7 @@ where
     Ok((reply, word & STAYS_OPEN_BIT != 0))
 }
 
-/// Sends a reply, with these bits set in its length.
+/// Sends a reply, with `flags` set in its length prefix.
 pub(crate) async fn write_reply<S>(
     connection: &mut Connection<S>,
     flags: u32,
@@ -163,7 +162,7 @@ pub(crate) fn timed_out(what: &str, after: Duration) -> StreamEnd {
     StreamEnd::Failed(format!("{what} within {after:?}"))
 }
 
-/// Why there is no answer.
+/// Describes why a request got no reply, for an error message.
 pub(crate) fn describe(end: StreamEnd) -> String {
     match end {
         StreamEnd::Refused => "nothing listens at its address".to_owned(),

@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// At most this many handlers are passed to the application's runtime at once. That is more than the calls in flight, but
-/// a hung runtime also keeps the tasks of cancelled calls.
+/// The limit on handler tasks in the application's runtime. Admission control alone does not bound them, because a hung
+/// runtime also keeps the tasks of cancelled calls.
 const HANDLER_TASKS_MAX: usize = 1_024;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Bytes, CallFailure>> + Send>>;
@@ -96,7 +96,7 @@ impl CallScope {
     }
 }
 
-/// What this node answers to calls, by the name of the service. `None` once the node has stopped.
+/// This node's handlers, by service name. The map is `None` once the node has stopped.
 ///
 /// A handler is never dropped under the lock, because its destructor may use the node.
 #[derive(Clone)]
@@ -107,7 +107,7 @@ pub(crate) struct Services {
     tasks: Arc<Semaphore>,
 }
 
-/// Drops all handlers when it is dropped. A handler that holds its node would otherwise keep both in memory for good.
+/// Drops all handlers when it is dropped. This breaks the reference cycle of a handler that holds its node.
 #[derive(Debug)]
 pub(crate) struct ServicesOwner(Services);
 
@@ -132,7 +132,7 @@ impl Services {
         let _unused = self.lock().as_mut().and_then(|services| services.remove(name));
     }
 
-    /// As [`Services::answer`], for the driver's tasks. Dropping the future cancels the handler.
+    /// Runs [`Services::answer`] on the application's runtime. Dropping the future cancels the handler.
     pub(crate) async fn answer_peer(
         &self,
         service: String,
@@ -162,7 +162,7 @@ impl Services {
         let Some(service) = self.lock().as_ref()?.get(service).cloned() else {
             return Some(Err(CallFailure::UnknownService));
         };
-        // The function runs within the future, so that its own panic is caught too.
+        // Call the handler inside the future, to also catch a panic before the handler returns its own future.
         let mut answer = pin!(call.scope.run(async move { service(call).await }));
         let answer = poll_fn(|context| {
             catch_unwind(AssertUnwindSafe(|| answer.as_mut().poll(context)))

@@ -10,11 +10,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::rpc::dial::{Dial, Upkeep};
+use crate::rpc::attempt::Attempt;
+use crate::rpc::dial::{Dial, KeepAlive};
 use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
 use crate::rpc::progress::Stage;
 use crate::rpc::request::{self, Reply, end_of_error, timed_out};
-use crate::rpc::turn::Turn;
 use crate::streams::faults::Outcome;
 use crate::transport::connection::Connection;
 use crate::transport::meter::SENDER_PATIENCE;
@@ -69,8 +69,8 @@ impl Outgoing {
     ) where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (Dial { to, mut turn, upkeep, transfer }, began) = (dial, Instant::now());
-        let is_call = upkeep.is_some();
+        let (Dial { to, mut attempt, keep_alive, transfer }, began) = (dial, Instant::now());
+        let is_call = keep_alive.is_some();
         // A call's connection goes on opening, or callers with short deadlines would never get one.
         let grace = async {
             if is_call {
@@ -79,7 +79,7 @@ impl Outgoing {
         };
         let connected = tokio::select! {
             biased;
-            () = abandoned(&mut turn, Stage::Connection, grace) => return,
+            () = abandoned(&mut attempt, Stage::Connection, grace) => return,
             connected = connect => connected,
         };
         let connect_time = began.elapsed();
@@ -87,17 +87,17 @@ impl Outgoing {
             Ok(connection) => connection,
             Err(end) => {
                 report(Outcome::NotOpened(request::describe(end.clone())));
-                turn.slot.record_end(connect_time >= STUCK_TIME, None);
-                return turn.finish(Ok(Reply::NotOpened(end)));
+                attempt.slot.record_end(connect_time >= STUCK_TIME, None);
+                return attempt.finish(Ok(Reply::NotOpened(end)));
             }
         };
-        turn.slot.record_connect(connect_time);
-        if !turn.claim() {
-            let Some(upkeep) = &upkeep else { return };
-            (turn.request, turn.is_ping) = (upkeep.ping.clone(), true);
+        attempt.slot.record_connect(connect_time);
+        if !attempt.claim() {
+            let Some(keep_alive) = &keep_alive else { return };
+            (attempt.request, attempt.is_ping) = (keep_alive.ping.clone(), true);
         }
         if let Some(meter) = transfer {
-            let is_upload = turn.request.len() > UPLOAD_BYTES;
+            let is_upload = attempt.request.len() > UPLOAD_BYTES;
             meter.set_patience(self.limit * if is_upload { SENDER_PATIENCE } else { 1 });
             connection.set_meter(meter);
         }
@@ -113,10 +113,10 @@ impl Outgoing {
             },
             is_promised: false,
         };
-        let reply = carrier.ask(&mut turn).await;
+        let reply = carrier.ask(&mut attempt).await;
         match &reply {
             Ok(Reply::Body(body)) => {
-                report(Outcome::Opened { largest_bytes: body.len().max(turn.request.len()) });
+                report(Outcome::Opened { largest_bytes: body.len().max(attempt.request.len()) });
             }
             Err(Unanswered::Abandoned) if !is_call => {}
             Err(Unanswered::TimedOut) if !is_call => {
@@ -124,21 +124,21 @@ impl Outgoing {
             }
             _ => report(Outcome::Opened { largest_bytes: 0 }),
         }
-        match upkeep {
-            Some(upkeep) => carrier.carry_calls(turn, reply, upkeep).await,
-            None => carrier.finish(turn, reply),
+        match keep_alive {
+            Some(keep_alive) => carrier.carry_calls(attempt, reply, keep_alive).await,
+            None => carrier.finish(attempt, reply),
         }
     }
 }
 
 /// Resolves when the caller has given up, and the request has had its `grace` if it may go on.
-async fn abandoned(turn: &mut Turn, stage: Stage, grace: impl Future<Output = ()>) {
-    if turn.is_ping {
+async fn abandoned(attempt: &mut Attempt, stage: Stage, grace: impl Future<Output = ()>) {
+    if attempt.is_ping {
         return grace.await;
     }
-    let completed = turn.slot.progress(stage, |it| it.completed);
-    turn.reply.closed().await;
-    if let Some(_permission) = turn.slot.progress(stage, |it| it.try_go_on(completed)) {
+    let completed = attempt.slot.progress(stage, |it| it.completed);
+    attempt.reply.closed().await;
+    if let Some(_permission) = attempt.slot.progress(stage, |it| it.try_continue(completed)) {
         grace.await;
     }
 }
@@ -147,42 +147,42 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
     /// Passes on the reply to the first call, and carries further calls.
     async fn carry_calls(
         mut self,
-        mut turn: Turn,
+        mut attempt: Attempt,
         mut reply: Result<Reply, Unanswered>,
-        mut upkeep: Upkeep,
+        mut keep_alive: KeepAlive,
     ) {
-        let mut predecessor = upkeep.predecessor.take();
-        upkeep.has_impatient_callers |= predecessor.is_none() && turn.reply.is_closed();
+        let mut predecessor = keep_alive.predecessor.take();
+        keep_alive.has_impatient_callers |= predecessor.is_none() && attempt.reply.is_closed();
         let (replaced, mut has_successor) = (Arc::new(Notify::new()), false);
         while self.is_promised || matches!(reply, Ok(Reply::Body(_) | Reply::Failure(_))) {
             // Before the reply, so that the caller's next request finds the connection.
             let mut offer = self.outgoing.kept.offer(self.to, self.is_promised);
-            self.finish(turn, reply);
+            self.finish(attempt, reply);
             if let Some(predecessor) = predecessor.take().filter(|_| self.is_promised) {
                 predecessor.notify_one();
             }
-            turn = loop {
+            attempt = loop {
                 let end = self.opened + CALLER_TIME;
                 let retired = async { _ = timeout_at(end, replaced.notified()).await };
-                let (room, idle_max) = (&self.outgoing.room, upkeep.idle_max());
-                match offer.next_turn(&mut self.connection, retired, room, idle_max).await {
+                let (room, idle_max) = (&self.outgoing.room, keep_alive.idle_max());
+                match offer.next_attempt(&mut self.connection, retired, room, idle_max).await {
                     Some(next) if next.claim() => break next,
                     Some(_withdrawn) => offer = self.outgoing.kept.offer(self.to, self.is_promised),
                     None => return,
                 }
             };
             if !has_successor && self.is_promised && self.opened.elapsed() >= REPLACEMENT_AGE {
-                has_successor = upkeep.open_successor(self.to, &replaced);
+                has_successor = keep_alive.open_successor(self.to, &replaced);
             }
-            reply = self.ask(&mut turn).await;
+            reply = self.ask(&mut attempt).await;
         }
-        self.finish(turn, reply);
+        self.finish(attempt, reply);
     }
 
     /// Sends a request, reads its reply, and tells the request's lane how that went.
-    async fn ask(&mut self, turn: &mut Turn) -> Result<Reply, Unanswered> {
+    async fn ask(&mut self, attempt: &mut Attempt) -> Result<Reply, Unanswered> {
         let (sent, limit) = (Instant::now(), self.outgoing.limit);
-        let (request, late_answer_time) = (turn.request.clone(), self.late_answer_time);
+        let (request, late_answer_time) = (attempt.request.clone(), self.late_answer_time);
         let grace = async { sleep(late_answer_time).await };
         let meter = self.connection.meter().clone();
         let answer = tokio::select! {
@@ -191,22 +191,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
                 Some(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
                 None => Err(Unanswered::TimedOut),
             },
-            () = abandoned(turn, Stage::Answer, grace) => Err(Unanswered::Abandoned),
+            () = abandoned(attempt, Stage::Answer, grace) => Err(Unanswered::Abandoned),
         };
         self.is_promised = matches!(answer, Ok((_, true)));
         let (reply, time) = (answer.map(|(reply, _)| reply), sent.elapsed());
         match &reply {
             Ok(Reply::Refused(_) | Reply::Failure(CallFailure::UnknownService)) => {
-                turn.slot.record_end(false, None);
+                attempt.slot.record_end(false, None);
             }
-            Ok(Reply::Body(_) | Reply::Failure(_)) => turn.slot.record_end(false, Some(time)),
-            _ => turn.slot.record_end(time >= STUCK_TIME, None),
+            Ok(Reply::Body(_) | Reply::Failure(_)) => attempt.slot.record_end(false, Some(time)),
+            _ => attempt.slot.record_end(time >= STUCK_TIME, None),
         }
         reply
     }
 
-    fn finish(&self, turn: Turn, reply: Result<Reply, Unanswered>) {
-        turn.finish(reply.map_err(|unanswered| match unanswered {
+    fn finish(&self, attempt: Attempt, reply: Result<Reply, Unanswered>) {
+        attempt.finish(reply.map_err(|unanswered| match unanswered {
             Unanswered::Failed(end) => end,
             Unanswered::Abandoned | Unanswered::TimedOut => {
                 timed_out("no answer came", self.outgoing.limit)

@@ -28,7 +28,7 @@ macro_rules! holds {
 
 pub(crate) use holds;
 
-/// The owner remembers this many deletions, and more if it has many keys.
+/// The owner keeps this many tombstones, and more if it has many keys.
 const DELETIONS_KEPT: usize = 1_024;
 
 #[cfg(not(feature = "planted-bugs"))]

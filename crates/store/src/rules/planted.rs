@@ -9,13 +9,13 @@ pub struct Rules {
     pub one_process: bool,
     /// A delta applies only if it is newer.
     pub revisions_rise: bool,
-    /// A delta applies only if the outcome is what the owner had.
+    /// A delta applies only if the result matches the owner's checksum.
     pub sums_match: bool,
-    /// Only the owner forgets deletions.
+    /// Only the owner compacts tombstones.
     pub owner_forgets: bool,
-    /// The owner remembers this many deletions, and more if it has many keys.
+    /// The owner keeps this many tombstones, and more if it has many keys.
     pub deletions_kept: usize,
-    /// An owner that resumed from an old copy of itself goes on above the revisions that others hold.
+    /// An owner that was restored from a snapshot raises its revision past the revisions that its peers hold.
     pub resumed_owner_climbs: bool,
     /// Of two writes to an entry of a shared map, the later one wins.
     pub latest_wins: bool,

@@ -1,9 +1,13 @@
 //! How a member that has joined learns that it has caught up with its peers.
 //!
-//! It sends a sketch to one random peer after another, as a *question*. It has caught up when a peer that has caught up
-//! itself finds no difference. While others keep writing there is always a difference, so the member then requests all
-//! that it lacks from such a peer, and has caught up when that transfer ends. If it finds no such peer, all members are
-//! new, and the same proof from any peer counts. The passing of time alone proves nothing.
+//! The member sends its sketch, as a *question*, to one random peer after another. It needs one of two proofs from a
+//! peer that has itself caught up:
+//!
+//! - The peer finds no difference.
+//! - A full pull from the peer completes. This is needed under constant writes, when there is always a difference.
+//!
+//! If no such peer answers, all members count as new, and a proof from any peer is enough. Elapsed time alone proves
+//! nothing.
 
 use std::time::Duration;
 
@@ -13,10 +17,10 @@ use crate::message::Message;
 use crate::store::Store;
 use crate::store::exchange::SYMBOLS;
 
-/// All members count as new if none that has caught up has answered this long after the join.
+/// All members count as new if no caught-up peer has answered within this time after the join.
 const ALL_NEW_AFTER: Duration = Duration::from_secs(10);
 
-/// The pause between two questions doubles from the first of these times to the second.
+/// The bounds of the exponential backoff between two questions.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -59,7 +63,7 @@ impl CatchUp {
 }
 
 impl Store {
-    /// Whether this member has had all keys of its peers once since it joined.
+    /// Whether this member has completed its initial synchronization since it joined.
     pub fn has_caught_up(&self) -> bool {
         self.catch_up.is_done
     }
@@ -70,12 +74,12 @@ impl Store {
         self.has_caught_up() || is_alone && now.since(self.catch_up.started) >= ALL_NEW_AFTER
     }
 
-    /// This member begins a cluster, so there is nothing that it lacks.
+    /// Marks this member as caught up, for example because it starts a new cluster.
     pub fn set_complete(&mut self) {
         self.catch_up.is_done = true;
     }
 
-    /// This member was alone and has joined a cluster, so it must catch up again.
+    /// Restarts the catch-up. Call it when a member that was alone joins a cluster.
     pub fn set_incomplete(&mut self, now: Time) {
         self.catch_up = CatchUp::new(now);
     }
@@ -92,14 +96,14 @@ impl Store {
         let (next, all_new_at) = (now + waited.clamp(PAUSE_MIN, PAUSE_MAX), joined + ALL_NEW_AFTER);
         self.catch_up.next_question = if now < all_new_at { next.min(all_new_at) } else { next };
         let symbols = self.symbols(SYMBOLS);
-        self.exchange.tell(peer, Message { symbols, confirm: true, ..Message::default() });
+        self.exchange.send_datagram(peer, Message { symbols, confirm: true, ..Message::default() });
         if self.are_all_new(now) && waited >= ALL_NEW_AFTER + TRANSFER_AFTER {
             self.pull_as_proof(now, peer);
         }
     }
 
-    /// Takes in a datagram that may answer a question.
-    pub(super) fn hear_answer(&mut self, now: Time, peer: MemberId, message: &Message) {
+    /// Advances the catch-up if a datagram is the answer to a question.
+    pub(super) fn handle_catch_up_answer(&mut self, now: Time, peer: MemberId, message: &Message) {
         if self.has_caught_up() {
             return;
         }

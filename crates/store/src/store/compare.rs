@@ -1,4 +1,4 @@
-//! Finds how what two members hold differs.
+//! Digests and sketches, which find the differences between two stores.
 
 use std::ops::RangeInclusive;
 
@@ -11,23 +11,23 @@ use crate::shared::SharedEntry;
 use crate::store::Store;
 
 impl Store {
-    /// What this member holds of the item with this id. `None` if it knows none, or if its member is dead.
-    pub(super) fn held_with_id(&self, id: u64) -> Option<Held> {
+    /// The local digest of the item with this id. `None` if the item is unknown, or its owner is dead.
+    pub(super) fn digest_by_id(&self, id: u64) -> Option<Held> {
         let member = MemberId::from_u64(id).and_then(|id| Some((id, self.members.get(&id)?)));
         match member.filter(|(_, member)| member.is_live) {
-            Some((id, member)) => Some(member.wanted(id)),
+            Some((id, member)) => Some(member.advertised(id)),
             None => self.shared.get(id).map(SharedEntry::held),
         }
     }
 
-    /// What this member holds of an item. `None` if it knows no such process.
-    pub(super) fn own_side(&self, item: Item) -> Option<Held> {
-        let held = self.held_with_id(item.id()).filter(|held| held.item == item);
+    /// The local digest of an item. An unknown entry has revision 0. `None` for the keys of an unknown or dead process.
+    pub(super) fn local_digest(&self, item: Item) -> Option<Held> {
+        let held = self.digest_by_id(item.id()).filter(|held| held.item == item);
         held.or(matches!(item, Item::Entry(_)).then_some(Held { item, revision: 0, sum: 0 }))
     }
 
-    /// What a peer lacks that holds this of an item.
-    pub(super) fn since(&self, theirs: &Held) -> Option<Update> {
+    /// The update for a peer whose digest is `theirs`. `None` if this member has nothing newer.
+    pub(super) fn update_for(&self, theirs: &Held) -> Option<Update> {
         match theirs.item {
             Item::Keys(owner) => {
                 let member = self.members.get(&owner.member).filter(|member| member.is_live)?;
@@ -41,7 +41,7 @@ impl Store {
         }
     }
 
-    /// The ids in a range of all items of which this member holds something, in order.
+    /// The ids in `range` of the shared entries and of the live members that have written keys, in ascending order.
     pub(super) fn ids(&self, range: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
         let members = self.members.range(member_ids(range));
         let live = members.filter(|(_, it)| it.is_live && it.content.revision() > 0);
@@ -54,14 +54,18 @@ impl Store {
         })
     }
 
-    /// What this member holds of the dead and forgotten members with ids in a range. They may have returned at a peer.
-    pub(super) fn held_of_dead(&self, range: &RangeInclusive<u64>) -> impl Iterator<Item = Held> {
+    /// The digests of the dead and forgotten members in `range`. A peer may already see them as live again, and would
+    /// otherwise send their full state.
+    pub(super) fn digests_of_dead(
+        &self,
+        range: &RangeInclusive<u64>,
+    ) -> impl Iterator<Item = Held> {
         let dead = self.members.range(member_ids(range)).filter(|(_, member)| !member.is_live);
-        let dead = dead.map(|(id, member)| member.wanted(*id)).filter(|held| held.revision > 0);
+        let dead = dead.map(|(id, member)| member.advertised(*id)).filter(|held| held.revision > 0);
         dead.chain(self.forgotten.held(member_ids(range)))
     }
 
-    /// The first symbols of a sketch of all that this member holds.
+    /// The first `count` symbols of this store's sketch.
     pub(super) fn symbols(&mut self, count: usize) -> Vec<Symbol> {
         let members = self.members.iter().filter_map(|(id, member)| member.element(*id));
         let entries = self.shared.range(..).filter_map(|(_, entry)| entry.held().element());
@@ -69,7 +73,7 @@ impl Store {
         self.sketch.symbols().iter().take(count).copied().collect()
     }
 
-    /// What this member holds of the items that differ from a peer's. `None` if too many do.
+    /// The local digests of the items that differ from a peer's sketch. `None` if there are too many to decode.
     pub(super) fn differing(&mut self, theirs: &[Symbol]) -> Option<Vec<Held>> {
         let mut decoder = Decoder::new();
         decoder.extend(theirs, &self.symbols(theirs.len()));
@@ -77,11 +81,11 @@ impl Store {
             return None;
         }
         let ids = decoder.found().iter().flat_map(|difference| ids_with_key(difference.key));
-        // Also members without keys here: the peer has some.
+        // Includes members at revision 0, whose keys only the peer has.
         let members = |ids: &RangeInclusive<u64>| self.members.range(member_ids(ids));
         let held = ids.flat_map(|ids| {
             let live = members(&ids).filter(|(_, member)| member.is_live);
-            let keys = live.map(|(id, member)| member.wanted(*id));
+            let keys = live.map(|(id, member)| member.advertised(*id));
             let entries = self.shared.range(ids).map(|(_, entry)| entry.held());
             keys.chain(entries).collect::<Vec<Held>>()
         });

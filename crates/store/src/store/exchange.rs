@@ -1,5 +1,7 @@
-//! How changes spread: each member tells news to a few random peers, which tell them on. Members whose sums differ
-//! compare sketches of all that they hold, and exchange what differs. [`pull`](super::pull) has the large transfers.
+//! Replication over datagrams. [`pull`](super::pull) has the large transfers.
+//!
+//! - Gossip: a member sends recent changes (*news*) to a few random peers, which forward them.
+//! - Anti-entropy: members whose checksums differ compare sketches, and exchange the items that differ.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,31 +18,31 @@ use crate::news::{Builder, News};
 use crate::store::pull::Pulls;
 use crate::store::{Received, Store};
 
-/// Shortest time between two rounds of news. Writes in between travel together.
-const NEWS_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum time between two gossip rounds. Writes in between are batched.
+const GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// News go to this many random members.
-const NEWS_PEERS: usize = 4;
+/// Each gossip message goes to this many random peers.
+const GOSSIP_FANOUT: usize = 4;
 
-/// Members name the new revisions to a few more peers this long after the news. Peers that missed the news ask for it.
+/// This long after gossiping changes, a member gossips their digests, so that peers that missed a change ask for it.
 const REMINDER_AFTER: Duration = Duration::from_millis(150);
 
-/// Shortest time between two comparisons that a member begins.
+/// The minimum time between two sketch comparisons that this member starts.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The symbols of a comparison. They find about ten differences.
+/// The number of sketch symbols in a datagram: enough to decode about ten differences.
 pub(super) const SYMBOLS: usize = 16;
 
 /// At most this many members are asked at once to confirm a revision.
 const CONFIRMATIONS: usize = 50;
 
-/// What a member has to tell, and whom it may ask.
+/// The state of replication: queues, timers, peers and pending requests.
 #[derive(Clone, Debug)]
 pub(super) struct Exchange {
     pub(super) news: News,
     next_news: Time,
-    /// The items whose news were told, and when to remind others of these.
-    told: BTreeSet<u64>,
+    /// The ids of the items that were gossiped since the last reminder.
+    gossiped: BTreeSet<u64>,
     next_reminder: Time,
     next_comparison: Time,
     pub(super) peers: Peers,
@@ -54,7 +56,7 @@ impl Exchange {
         Exchange {
             news: News::default(),
             next_news: now,
-            told: BTreeSet::new(),
+            gossiped: BTreeSet::new(),
             next_reminder: now,
             next_comparison: now,
             peers: Peers::new(own),
@@ -73,14 +75,14 @@ impl Exchange {
         }
     }
 
-    /// Tells a few random peers.
-    fn tell_some(&mut self, message: &Message) {
+    /// Sends a message to a few random peers.
+    fn gossip(&mut self, message: &Message) {
         let mut targets = Vec::new();
-        self.peers.gossip_targets(&mut self.random, NEWS_PEERS, &mut targets);
-        targets.into_iter().for_each(|peer| self.tell(peer, message.clone()));
+        self.peers.gossip_targets(&mut self.random, GOSSIP_FANOUT, &mut targets);
+        targets.into_iter().for_each(|peer| self.send_datagram(peer, message.clone()));
     }
 
-    pub(super) fn tell(&mut self, peer: MemberId, message: Message) {
+    pub(super) fn send_datagram(&mut self, peer: MemberId, message: Message) {
         if message != Message::default() {
             self.outputs.push_back(Output::Tell(peer, message));
         }
@@ -88,7 +90,7 @@ impl Exchange {
 }
 
 impl Store {
-    /// What to send, until there is nothing more.
+    /// The next message to send. Call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.exchange.outputs.pop_front()
     }
@@ -97,13 +99,14 @@ impl Store {
     pub fn poll_timeout(&self) -> Option<Time> {
         let exchange = &self.exchange;
         let news = exchange.news.first().map(|_| exchange.next_news);
-        let reminder = (!exchange.told.is_empty()).then_some(exchange.next_reminder);
+        let reminder = (!exchange.gossiped.is_empty()).then_some(exchange.next_reminder);
         let question = self.catch_up.next_question().filter(|_| !exchange.peers.is_empty());
         let expiries = [self.expiries.next_due(), self.shared.next_expiry()];
         expiries.into_iter().chain([news, reminder, question, exchange.pulls.due()]).flatten().min()
     }
 
-    /// Deletes the keys that have expired, and tells news. Call it after each write and at [`Store::poll_timeout`].
+    /// Deletes expired keys, and queues the messages that are due. Call it after each write and at
+    /// [`Store::poll_timeout`].
     pub fn tick(&mut self, now: Time) {
         self.expire(now);
         self.expire_entries(now);
@@ -112,84 +115,85 @@ impl Store {
         if now >= self.exchange.next_news
             && let Some(news) = self.news(now)
         {
-            self.exchange.next_news = now + NEWS_INTERVAL;
-            self.exchange.tell_some(&news);
+            self.exchange.next_news = now + GOSSIP_INTERVAL;
+            self.exchange.gossip(&news);
         }
-        if now >= self.exchange.next_reminder && !self.exchange.told.is_empty() {
+        if now >= self.exchange.next_reminder && !self.exchange.gossiped.is_empty() {
             let mut reminder = Builder::new(self.limits.datagram_bytes);
-            let told = std::mem::take(&mut self.exchange.told).into_iter();
-            // Those without room are found by comparisons.
-            told.filter_map(|id| self.held_with_id(id)).all(|held| reminder.push_held(held));
-            self.exchange.tell_some(&reminder.message);
+            let gossiped = std::mem::take(&mut self.exchange.gossiped).into_iter();
+            // Digests that do not fit are left to anti-entropy.
+            gossiped.filter_map(|id| self.digest_by_id(id)).all(|held| reminder.push_held(held));
+            self.exchange.gossip(&reminder.message);
         }
         self.ask_if_complete(now);
         self.resume_pulls(now);
     }
 
-    /// The changes since the last call, or as many of them as fit into a datagram.
+    /// Takes as many changes from the gossip queue as fit into a datagram.
     fn news(&mut self, now: Time) -> Option<Message> {
         let mut builder = Builder::new(self.limits.datagram_bytes);
         while let Some((id, before)) = self.exchange.news.first() {
-            let held = self.held_with_id(id);
+            let held = self.digest_by_id(id);
             let change = held.and_then(|held| {
-                Some((self.since(&Held { revision: before, sum: 0, ..held })?, held))
+                Some((self.update_for(&Held { revision: before, sum: 0, ..held })?, held))
             });
             if change.is_some_and(|(update, held)| !builder.push(update, held)) {
                 break;
             }
             self.exchange.news.remove_first();
-            if self.exchange.told.is_empty() {
+            if self.exchange.gossiped.is_empty() {
                 self.exchange.next_reminder = now + REMINDER_AFTER;
             }
-            self.exchange.told.insert(id);
+            self.exchange.gossiped.insert(id);
         }
         let mut message = builder.message;
         message.is_news = !message.updates.is_empty() || !message.held.is_empty();
         message.is_news.then_some(message)
     }
 
-    /// A heartbeat of this peer had another sum than [`Store::sum`].
+    /// Starts a rate-limited comparison with a peer. Call it when the checksum in the peer's heartbeat differs from
+    /// [`Store::sum`].
     pub fn differs_from(&mut self, now: Time, peer: MemberId) {
         if now >= self.exchange.next_comparison && self.is_member() {
             self.exchange.next_comparison = now + COMPARE_INTERVAL;
             let symbols = self.symbols(SYMBOLS);
-            self.exchange.tell(peer, Message { symbols, ..Message::default() });
+            self.exchange.send_datagram(peer, Message { symbols, ..Message::default() });
         }
     }
 
-    /// Takes in a datagram of a peer.
+    /// Handles a datagram from a peer.
     pub fn hear(&mut self, now: Time, peer: MemberId, message: &Message) {
         let mut reply = Builder::new(self.limits.datagram_bytes);
         let mut wanted = Vec::new();
         for update in &message.updates {
-            if self.take_in(now, update, message.is_news) == Received::Behind {
-                wanted.extend(self.held_with_id(update.id()));
+            if self.apply_update(now, update, message.is_news) == Received::Behind {
+                wanted.extend(self.digest_by_id(update.id()));
             }
         }
         if !message.symbols.is_empty() {
             match self.differing(&message.symbols) {
-                // Those without room are found by the next comparison.
+                // Digests that do not fit are left to the next comparison.
                 Some(held) => held.into_iter().all(|held| reply.push_held(held)),
                 None => std::mem::replace(&mut reply.message.more, true),
             };
         }
         for theirs in &message.held {
-            self.hear_of_own(Some(peer), theirs);
-            let Some(own) = self.own_side(theirs.item) else { continue };
+            self.check_digest_of_own_keys(Some(peer), theirs);
+            let Some(own) = self.local_digest(theirs.item) else { continue };
             self.differences.compare(now, (self.own.member, own), (peer, *theirs));
             if message.more {
-                // It stands for a change. An answer with what is newer here would bring another one, without end while
-                // somebody writes.
+                // The digest announces an update that is too large for a datagram. Do not reply with a newer digest:
+                // the two members would keep answering each other for as long as the writes continue.
                 wanted.extend(own.lacks(theirs).then_some(own));
                 continue;
             }
-            let update = self.since(theirs);
+            let update = self.update_for(theirs);
             if own.lacks(theirs) {
                 reply.push_held(own);
             } else if update.is_none()
                 && (message.confirm || is_owner(peer, theirs) && own != *theirs)
             {
-                // An owner must hear that it was resumed from an old copy.
+                // A digest that differs from its own shows an owner that it was restored from a snapshot.
                 reply.push_held(own);
             }
             if let Some(update) = update {
@@ -197,8 +201,8 @@ impl Store {
             }
         }
         self.catch_up.answer_question(message, &mut reply.message);
-        self.exchange.tell(peer, reply.message);
-        self.hear_answer(now, peer, message);
+        self.exchange.send_datagram(peer, reply.message);
+        self.handle_catch_up_answer(now, peer, message);
         if message.more && message.held.is_empty() {
             self.pull_all(now, peer);
         } else if !wanted.is_empty() {
@@ -206,9 +210,9 @@ impl Store {
         }
     }
 
-    /// Applies an update. News are told on.
-    pub(super) fn take_in(&mut self, now: Time, update: &Update, is_news: bool) -> Received {
-        let before = self.held_with_id(update.id()).map_or(0, |held| held.revision);
+    /// Applies an update. If it is news and changed this store, queues it for gossip.
+    pub(super) fn apply_update(&mut self, now: Time, update: &Update, is_news: bool) -> Received {
+        let before = self.digest_by_id(update.id()).map_or(0, |held| held.revision);
         let received = match update {
             Update::Keys(delta) => self.receive(delta),
             Update::Entry(entry) => self.merge(now, entry),
@@ -219,8 +223,9 @@ impl Store {
         received
     }
 
-    /// Takes in which revision of this process's keys a peer holds.
-    pub(super) fn hear_of_own(&mut self, peer: Option<MemberId>, theirs: &Held) {
+    /// If `theirs` is a digest of this process's keys, records it as the peer's confirmation, or detects from it that
+    /// this process was restored from a snapshot.
+    pub(super) fn check_digest_of_own_keys(&mut self, peer: Option<MemberId>, theirs: &Held) {
         if theirs.item != Item::Keys(self.own) || theirs.revision == 0 {
             return;
         }
@@ -228,13 +233,13 @@ impl Store {
         if theirs.revision > own.revision
             || (theirs.revision == own.revision && theirs.sum != own.sum)
         {
-            self.resumed(theirs.revision);
+            self.recover_from_restore(theirs.revision);
         } else if let Some(peer) = peer.and_then(|peer| self.members.get_mut(&peer)) {
             peer.confirmed = peer.confirmed.max(theirs.revision);
         }
     }
 
-    /// Whether a process has confirmed this revision of this process's keys.
+    /// Whether the peer `process` has confirmed that it holds the local keys at `revision` or later.
     pub fn has_confirmed(&self, process: Owner, revision: u64) -> bool {
         let member = self.members.get(&process.member).filter(|it| it.instance == process.instance);
         member.map_or(0, |member| member.confirmed) >= revision
@@ -245,14 +250,14 @@ impl Store {
         self.behind(revision).map(|(_, name)| name)
     }
 
-    /// Asks some of these members to confirm it.
+    /// Asks a random sample of the [unconfirmed](Store::unconfirmed) members to confirm `revision`.
     pub fn ask_to_confirm(&mut self, revision: u64) {
         let behind: Vec<MemberId> = self.behind(revision).map(|(id, _)| id).collect();
         let held = vec![self.members[&self.own.member].held(self.own.member)];
         let message = Message { held, confirm: true, ..Message::default() };
         let exchange = &mut self.exchange;
         for peer in behind.into_iter().sample(&mut exchange.random, CONFIRMATIONS) {
-            exchange.tell(peer, message.clone());
+            exchange.send_datagram(peer, message.clone());
         }
     }
 
@@ -265,7 +270,7 @@ impl Store {
     }
 }
 
-/// Whether these are the peer's own keys.
+/// Whether `held` describes the peer's own keys.
 fn is_owner(peer: MemberId, held: &Held) -> bool {
     matches!(held.item, Item::Keys(owner) if owner.member == peer)
 }

@@ -1,5 +1,5 @@
-//! Before a member leaves, it gives the entries of shared maps to peers that stay. After it has returned, it checks that
-//! it has them again.
+//! Hands the entries of shared maps to the remaining peers before a graceful leave, and checks that a member that has
+//! rejoined has the entries again.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +7,11 @@ use crate::item::{Held, Item};
 use crate::message::{Message, Update};
 use crate::news::Builder;
 use crate::store::Store;
-use crate::store::pull::{LONGEST_LIST, REPLY_BYTES, SYMBOLS_MAX};
+use crate::store::pull::{DIGESTS_MAX, REPLY_BYTES, SYMBOLS_MAX};
 
-/// The requests that give one peer entries of shared maps, the latest first. A request lists
-/// entries, the reply names those that the peer lacks, and the following requests carry them. The peer passes each
-/// request to [`Store::answer_at`].
+/// Generates the requests that hand shared entries to one peer, newest first. A request lists digests, the reply names
+/// the entries that the peer lacks, and the following requests carry those entries. The peer passes each request to
+/// [`Store::answer_at`].
 #[derive(Clone, Debug)]
 pub struct HandOver {
     /// The ids that no request has listed yet, oldest first.
@@ -36,8 +36,8 @@ impl HandOver {
         (!unlisted.is_empty()).then_some(HandOver { unlisted, lacked: Vec::new() })
     }
 
-    /// Leaves out the entries that the peer has, by its reply to [`Store::comparison`]. So the size of the requests
-    /// depends on the difference, and not on the size of the maps. Older releases do not reply with a sketch.
+    /// Skips the entries that the peer already has, according to its reply to [`Store::comparison`]. The requests then
+    /// grow with the difference, not with the maps. Skips nothing for older releases, which reply without a sketch.
     #[doc(hidden)]
     pub fn skip_equal(&mut self, store: &mut Store, reply: &Message) {
         if (1..=SYMBOLS_MAX).contains(&reply.symbols.len())
@@ -66,7 +66,7 @@ impl HandOver {
         let mut request = Builder::new(bytes.clamp(1, REPLY_BYTES));
         while let Some(id) = self.lacked.last() {
             let entry = store.shared.get(*id).cloned();
-            if entry.is_some_and(|entry| !request.push_any(Update::Entry(entry))) {
+            if entry.is_some_and(|entry| !request.push_unless_full(Update::Entry(entry))) {
                 break;
             }
             self.lacked.pop();
@@ -74,14 +74,14 @@ impl HandOver {
         if !request.message.updates.is_empty() {
             return Some(Message { is_news: true, ..request.message });
         }
-        let ids = self.unlisted.split_off(self.unlisted.len().saturating_sub(LONGEST_LIST));
+        let ids = self.unlisted.split_off(self.unlisted.len().saturating_sub(DIGESTS_MAX));
         let held = ids.iter().filter_map(|id| Some(store.shared.get(*id)?.held())).collect();
         (!ids.is_empty()).then(|| Message { held, confirm: true, ..Message::default() })
     }
 }
 
 impl Store {
-    /// A request that compares all that this member holds with a peer. It finds about 700 differences.
+    /// Builds a request that compares this store's sketch with a peer's. It can find about 700 differences.
     #[doc(hidden)]
     pub fn comparison(&mut self) -> Message {
         Message { symbols: self.symbols(SYMBOLS_MAX), confirm: true, ..Message::default() }
@@ -93,9 +93,9 @@ impl Store {
         !reply.more && self.lacked_entries(&reply.held).next().is_none()
     }
 
-    /// What this member holds of the entries of which a peer has a later write.
+    /// The local digests of the shared entries for which `theirs` shows a later write.
     pub(super) fn lacked_entries(&self, theirs: &[Held]) -> impl Iterator<Item = Held> {
         let entries = theirs.iter().filter(|theirs| matches!(theirs.item, Item::Entry(_)));
-        entries.filter_map(|theirs| self.own_side(theirs.item).filter(|own| own.lacks(theirs)))
+        entries.filter_map(|theirs| self.local_digest(theirs.item).filter(|own| own.lacks(theirs)))
     }
 }

@@ -12,18 +12,18 @@ use crate::rules::holds;
 use crate::shared::{MapName, SharedEntry};
 use crate::store::{Received, Store};
 
-/// Entries that were written later than this after the present time are refused: the clock of their writer is wrong.
+/// An entry whose timestamp is further in the future than this is refused, because its writer's clock must be wrong.
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
 
-/// If the time goes back by less than this, that is noise, and not worth a look at every entry.
+/// A smaller backward step of the clock is jitter, and not worth a scan of all entries.
 const CORRECTION_MIN_MS: u64 = 1_000;
 
-/// The marks of deleted entries may take one in this many bytes of what living entries may, besides these.
-const MARKS_SHARE: usize = 4;
+/// Tombstones have their own size limit: the limit of live entries divided by this number.
+const TOMBSTONE_LIMIT_DIVISOR: usize = 4;
 
 impl Store {
-    /// Sets the Unix time in milliseconds. If it goes back, entries that are then more than an hour ahead were written by
-    /// the wrong time, and go back by as much. Otherwise no peer would accept them, and no write could replace them.
+    /// Sets the Unix time in milliseconds. If the clock steps back, timestamps that end up more than an hour ahead move
+    /// back with it. Otherwise no peer would accept those entries, and no write could replace them.
     pub fn set_unix_time(&mut self, now: Time, unix_ms: u64) {
         let back_ms = self.shared.unix_ms(now).saturating_sub(unix_ms);
         self.shared.set_unix_time(now, unix_ms);
@@ -43,8 +43,8 @@ impl Store {
         }
     }
 
-    /// Writes an entry of a shared map, or deletes it. `written_ms` is the time of the write, by default the present
-    /// one. Returns whether it is the latest write; if not, nothing changes.
+    /// Writes an entry of a shared map, or deletes it if `value` is `None`. The timestamp `written_ms` defaults to the
+    /// current time. Returns whether this is the latest write; if not, nothing changes.
     ///
     /// # Errors
     /// The key, the value or all maps exceed the [`Limits`](crate::Limits), or the time is more than an hour ahead.
@@ -65,7 +65,7 @@ impl Store {
         let living = held.filter(|held| held.value.is_some());
         let (old, max) = (living.map_or(0, SharedEntry::len), self.limits.shared_bytes);
         let value = value.map(detached);
-        // 0 stands for no entry.
+        // In a digest, the timestamp 0 means that there is no entry.
         let entry = SharedEntry { map: map.clone(), key, written_ms: written_ms.max(1), value };
         let bytes = self.shared.bytes() + entry.len() - old;
         if entry.value.is_some() && bytes > max {
@@ -83,12 +83,12 @@ impl Store {
         }
     }
 
-    /// The room that is left for shared maps, in bytes.
+    /// The remaining capacity of the shared maps, in bytes.
     pub fn shared_room_bytes(&self) -> usize {
         self.limits.shared_bytes.saturating_sub(self.shared.bytes())
     }
 
-    /// Takes in an entry, unless a later write is known.
+    /// Stores an entry, unless it has expired, is too far in the future, or loses to the stored write.
     pub(super) fn merge(&mut self, now: Time, entry: &SharedEntry) -> Received {
         let (id, unix_ms) = (entry.id(), self.shared.unix_ms(now));
         if is_too_far_ahead(entry, unix_ms) {
@@ -102,8 +102,10 @@ impl Store {
         }
         self.last_change += 1;
         let before = self.shared.insert(entry, self.last_change).and_then(|it| it.held().element());
-        self.count(before, entry.held().element());
-        while let Some(oldest) = self.shared.mark_beyond(self.limits.shared_bytes / MARKS_SHARE) {
+        self.update_sketch(before, entry.held().element());
+        while let Some(oldest) =
+            self.shared.excess_tombstone(self.limits.shared_bytes / TOMBSTONE_LIMIT_DIVISOR)
+        {
             self.drop_entry(oldest);
         }
         let is_news = before.is_some() || self.shared.get(id).is_some();
@@ -120,7 +122,7 @@ impl Store {
     fn drop_entry(&mut self, id: u64) {
         let Some(entry) = self.shared.remove(id) else { return };
         self.last_change += 1;
-        self.count(entry.held().element(), None);
+        self.update_sketch(entry.held().element(), None);
     }
 
     /// The maps that have entries.
@@ -128,7 +130,7 @@ impl Store {
         self.shared.maps()
     }
 
-    /// What this member holds of an entry.
+    /// The digest of an entry or of its tombstone.
     pub fn held_entry(&self, map: &MapName, key: &str) -> Option<Held> {
         Some(self.shared.find(map, key)?.held())
     }

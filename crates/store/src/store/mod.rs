@@ -1,4 +1,4 @@
-//! The keys of all members, as one member holds them. Only the files of this folder change a [`Store`].
+//! The [`Store`] and its table of members. Only the files of this folder change a store.
 
 mod catch_up;
 mod compare;
@@ -33,22 +33,22 @@ use lag::Differences;
 pub use lag::Lag;
 pub use own::{Batch, KeyRevision};
 
-/// What became of a delta.
+/// The outcome of receiving a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Received {
-    /// It was news.
+    /// The delta was new, and has been applied.
     Applied,
-    /// This member held it already, or something newer.
+    /// This member already has that revision or a later one.
     Old,
-    /// It continues a revision that this member does not hold. A pull gets what is between.
+    /// The delta builds on content that this member does not have. A pull fetches the missing changes.
     Behind,
-    /// It exceeds the limits of this member. All must have the same.
+    /// The delta exceeds this member's limits. All members must have the same limits.
     Refused,
-    /// The member table names no such process. It will be asked for again once it does.
+    /// The owner is not in the member table. Its keys are requested again once it is.
     Stranger,
 }
 
-/// The keys of all members, as one member holds them.
+/// One member's replica of all members' keys and of the shared maps.
 #[derive(Clone, Debug)]
 pub struct Store {
     limits: Limits,
@@ -63,14 +63,14 @@ pub struct Store {
     /// The members by the number of their last change.
     changes: BTreeMap<u64, MemberId>,
     last_change: u64,
-    /// Rises when a member is removed.
+    /// Counts the members that were removed.
     removals: u64,
     own: Owner,
     shared: Shared,
     sent: Sent,
-    /// A sketch of all that this member holds, for comparisons.
+    /// A set reconciliation sketch of the live members' keys and the shared entries.
     sketch: Sketch,
-    sum: u32,
+    checksum: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -78,20 +78,20 @@ pub(crate) struct Member {
     pub(crate) name: Name,
     instance: Instance,
     pub(crate) is_live: bool,
-    /// Stores of one process may share it.
+    /// Copied on write, because [`Store::bootstrap_from`] shares it between stores.
     pub(crate) content: Arc<Content>,
-    /// The content does not lead to the owner's, so only the whole state helps.
-    needs_whole: bool,
+    /// This copy has diverged from the owner's history, so a partial delta cannot repair it.
+    needs_full_state: bool,
     /// Number of the last change, in [`Store::changes`].
     pub(crate) changed: u64,
-    /// Number of the last change that replaced all keys. Readers that saw less start anew.
+    /// Number of the last change that replaced all keys. A watch that has not seen that change resets.
     pub(crate) replaced: u64,
     /// The revision of this process's keys that the member has confirmed.
     confirmed: u64,
 }
 
 impl Store {
-    /// A store of this process, which starts now, with no keys yet. All its random choices follow from `seed`.
+    /// Creates an empty store for a process that starts at `now`. `seed` determines all random choices.
     pub fn new(now: Time, name: &Name, instance: Instance, limits: Limits, seed: u64) -> Store {
         let own = Owner { member: name.id(), instance };
         let mut store = Store {
@@ -110,7 +110,7 @@ impl Store {
             shared: Shared::default(),
             sent: Sent::default(),
             sketch: Sketch::default(),
-            sum: 0,
+            checksum: 0,
         };
         store.put_member(name, instance, true);
         store
@@ -122,16 +122,16 @@ impl Store {
         self.rules = rules;
     }
 
-    /// Tells which process a member is now, and whether it is live. Nobody reads the keys of its earlier process.
-    /// Those of a member that failed are kept, because it may return.
+    /// Sets a member's current process, and whether it is live. The keys of its previous process are no longer visible.
+    /// The keys of a failed member are kept, because it may return.
     pub fn set_member(&mut self, name: &Name, instance: Instance, is_live: bool) {
         if name.id() != self.own.member {
             self.put_member(name, instance, is_live);
         }
     }
 
-    /// Tells whether this process is a member. It is none while another process has its name. Then nobody reads its
-    /// keys.
+    /// Sets whether this process is a member, which it is not while another process holds its name. Its keys are
+    /// visible only while it is a member.
     pub fn set_is_member(&mut self, is_member: bool) {
         if is_member != self.is_member() {
             let id = self.own.member;
@@ -161,7 +161,7 @@ impl Store {
                     let changed = member.changed;
                     Some(std::mem::replace(member, Member { changed, ..new }))
                 });
-                earlier.into_iter().for_each(|member| self.keep(id, member));
+                earlier.into_iter().for_each(|member| self.cache_forgotten(id, member));
             }
         }
         let change = self.last_change + 1;
@@ -170,12 +170,12 @@ impl Store {
         });
     }
 
-    /// Keeps the keys of a process that the member table no longer names, in case it returns.
-    fn keep(&mut self, id: MemberId, member: Member) {
+    /// Caches the keys of a process that is no longer in the member table, in case it returns.
+    fn cache_forgotten(&mut self, id: MemberId, member: Member) {
         self.forgotten.add(member.owner(id), member.name, member.content);
     }
 
-    /// This process has another instance now: its machine was cloned, or resumed from an old copy. It keeps its keys.
+    /// Changes this process's instance id, after its machine was cloned or restored from a snapshot. Its keys are kept.
     pub fn set_own_instance(&mut self, instance: Instance) {
         if instance != self.own.instance {
             self.own.instance = instance;
@@ -185,8 +185,8 @@ impl Store {
         }
     }
 
-    /// Starts with the keys that `other` holds of the processes that both know, as if it had learnt them long ago. Call
-    /// it on a new store. The two share memory until a key changes.
+    /// Copies from `other` the keys of the processes that both stores know, without gossiping them. Call it on a new
+    /// store. The stores share memory until a key changes.
     pub fn bootstrap_from(&mut self, other: &Store) {
         let own = self.own.member;
         for (id, theirs) in other.members.iter().filter(|(id, _)| **id != own) {
@@ -199,23 +199,23 @@ impl Store {
         }
     }
 
-    /// Drops all members but these: see [`Store::remove_member`].
+    /// Calls [`Store::remove_member`] for each member for which `known` returns false.
     pub fn retain_members(&mut self, known: impl Fn(MemberId) -> bool) {
         let gone: Vec<MemberId> = self.members.keys().copied().filter(|id| !known(*id)).collect();
         gone.into_iter().for_each(|id| self.remove_member(id));
     }
 
-    /// Drops a member that the member table has forgotten. Its keys are back if the same process returns soon enough.
+    /// Removes a member that the member table has forgotten. Its keys are restored if the same process returns soon.
     pub fn remove_member(&mut self, id: MemberId) {
         if id != self.own.member
             && let Some(member) = self.members.remove(&id)
         {
-            self.count(member.element(id), None);
+            self.update_sketch(member.element(id), None);
             self.exchange.set_peer(id, false);
             self.changes.remove(&member.changed);
             self.removals += 1;
             self.last_change += 1;
-            self.keep(id, member);
+            self.cache_forgotten(id, member);
         }
     }
 
@@ -224,7 +224,7 @@ impl Store {
         self.members.get(&MemberId::of(member)).filter(|member| member.is_live)?.content.get(key)
     }
 
-    /// The keys of a process, live or not. Empty if its member is unknown, or is another process.
+    /// The keys of a process, live or not. Empty unless it is the current process of a known member.
     pub fn keys_of(&self, owner: Owner) -> Keys {
         let member = self.members.get(&owner.member).filter(|it| it.instance == owner.instance);
         member.map(|member| Keys::of(&member.content)).unwrap_or_default()
@@ -241,13 +241,13 @@ impl Store {
         })
     }
 
-    /// What this member holds of the keys of each live one, in the order of their ids.
+    /// The digest of each live member's keys, in the order of member ids.
     pub fn held(&self) -> impl Iterator<Item = Held> {
         let live = self.members.iter().filter(|(_, member)| member.is_live);
         live.map(|(id, member)| member.held(*id))
     }
 
-    /// What changed after [`Store::last_change`] had this number: keys of live members, and entries of shared maps.
+    /// The digests of the live members' keys and shared entries that changed since [`Store::last_change`] was `change`.
     pub fn held_since(&self, change: u64) -> impl Iterator<Item = Held> {
         let members = self.changes.range(change + 1..).filter_map(|(_, id)| {
             self.members.get_key_value(id).filter(|(_, member)| member.is_live)
@@ -262,7 +262,7 @@ impl Store {
         self.members.len()
     }
 
-    /// Rises with each change of any key or member.
+    /// The local *change number*, which increases with each change to a key, a shared entry or a member.
     pub fn last_change(&self) -> u64 {
         self.last_change
     }
@@ -277,12 +277,12 @@ impl Store {
         self.members[&self.own.member].is_live
     }
 
-    /// A hash of all that this member holds. Members with equal sums hold the same.
+    /// A checksum of the live members' keys and the shared entries. It is equal on members that have converged.
     pub fn sum(&self) -> u32 {
-        self.sum
+        self.checksum
     }
 
-    /// Takes in the changes of a member.
+    /// Applies a delta to this store's copy of the owner's keys.
     pub fn receive(&mut self, delta: &Delta) -> Received {
         let Owner { member: id, instance } = delta.owner;
         let Some(member) = self.members.get(&id) else { return Received::Stranger };
@@ -290,13 +290,13 @@ impl Store {
         if member.instance != instance && holds!(rules, one_process) {
             return Received::Stranger;
         }
-        // After a resumed owner, the same revision may have another content.
-        let replaces = member.needs_whole && delta.from == 0 && delta.to == before;
+        // An owner that was restored from a snapshot may have reused this revision for different content.
+        let replaces = member.needs_full_state && delta.from == 0 && delta.to == before;
         if delta.to <= before && holds!(rules, revisions_rise) && !replaces {
             return Received::Old;
         }
         if id == self.own.member {
-            self.resumed(delta.to);
+            self.recover_from_restore(delta.to);
             return Received::Old;
         }
         if delta.from > before {
@@ -308,26 +308,26 @@ impl Store {
         }
         let change = self.last_change + 1;
         let applied = self.change(id, |member| {
-            member.needs_whole = !Arc::make_mut(&mut member.content).apply(delta, rules);
+            member.needs_full_state = !Arc::make_mut(&mut member.content).apply(delta, rules);
             if delta.from == 0 {
                 member.replaced = change;
             }
-            !member.needs_whole
+            !member.needs_full_state
         });
         if applied { Received::Applied } else { Received::Behind }
     }
 
-    /// Peers hold a revision that this process has not written, or has written otherwise: it was resumed from an
-    /// old copy, such as a snapshot of its machine. It goes on above that revision.
-    fn resumed(&mut self, revision: u64) {
+    /// Handles a peer's `revision` of this process's keys that this process never wrote, or wrote with different
+    /// content. This process must have been restored from a snapshot, so it skips past that revision.
+    fn recover_from_restore(&mut self, revision: u64) {
         if holds!(self.rules, resumed_owner_climbs) {
             let id = self.own.member;
-            self.change(id, |own| Arc::make_mut(&mut own.content).climb_above(revision));
+            self.change(id, |own| Arc::make_mut(&mut own.content).bump_revision_past(revision));
             self.exchange.news.add(id.as_u64(), 0);
         }
     }
 
-    /// Writes keys of this member. Returns the revision that has them.
+    /// Writes this member's keys, and queues the change for gossip. Returns the resulting revision.
     fn write_own(&mut self, changes: Vec<(Key, Option<Bytes>)>) -> u64 {
         let (id, before, rules) = (self.own.member, self.own().revision(), self.rules);
         let limits = self.limits;
@@ -343,7 +343,7 @@ impl Store {
         &self.members[&self.own.member].content
     }
 
-    /// Changes a known member, and with it the sum and the order of changes.
+    /// Applies `change` to a member, and updates the sketch and the change numbers. Does nothing for an unknown member.
     fn change<R: Default>(&mut self, id: MemberId, change: impl FnOnce(&mut Member) -> R) -> R {
         let Some(member) = self.members.get_mut(&id) else { return R::default() };
         self.last_change += 1;
@@ -351,33 +351,33 @@ impl Store {
         self.changes.remove(&member.changed);
         self.changes.insert(self.last_change, id);
         member.changed = self.last_change;
-        self.count(before, after);
+        self.update_sketch(before, after);
         result
     }
 
-    /// Replaces an element of the sketch.
-    fn count(&mut self, before: Option<SketchElement>, after: Option<SketchElement>) {
+    /// Replaces an element in the sketch and in the checksum.
+    fn update_sketch(&mut self, before: Option<SketchElement>, after: Option<SketchElement>) {
         if before == after {
             return;
         }
         if let Some(element) = before {
             self.sketch.take(element);
-            self.sum = self.sum.wrapping_sub(element.mark);
+            self.checksum = self.checksum.wrapping_sub(element.mark);
         }
         if let Some(element) = after {
             self.sketch.add(element);
-            self.sum = self.sum.wrapping_add(element.mark);
+            self.checksum = self.checksum.wrapping_add(element.mark);
         }
     }
 }
 
-/// What watches read.
+/// Accessors for watches and subscriptions.
 impl Store {
     pub(crate) fn knows(&self, id: MemberId) -> bool {
         self.members.contains_key(&id)
     }
 
-    /// The member that changed next after the change with this number.
+    /// The first member whose change number is above `change`.
     pub(crate) fn changed_after(&self, change: u64) -> Option<(MemberId, &Member)> {
         let (_, id) = self.changes.range(change + 1..).next()?;
         Some((*id, self.members.get(id)?))
@@ -404,24 +404,24 @@ impl Member {
             instance,
             is_live: false,
             content,
-            needs_whole: false,
+            needs_full_state: false,
             changed: 0,
             replaced: 0,
             confirmed: 0,
         }
     }
 
-    /// As [`Member::held`], with revision 0 if only the whole state helps.
-    fn wanted(&self, id: MemberId) -> Held {
+    /// The digest to send to peers. Its revision is 0 if this copy needs the full state.
+    fn advertised(&self, id: MemberId) -> Held {
         let held = self.held(id);
-        Held { revision: if self.needs_whole { 0 } else { held.revision }, ..held }
+        Held { revision: if self.needs_full_state { 0 } else { held.revision }, ..held }
     }
 
     fn owner(&self, id: MemberId) -> Owner {
         Owner { member: id, instance: self.instance }
     }
 
-    /// `None` for a dead member: nobody reads its keys, and not all members know of it.
+    /// The sketch element. `None` for a dead member, because its keys are hidden and some peers do not know it.
     fn element(&self, id: MemberId) -> Option<SketchElement> {
         self.held(id).element().filter(|_| self.is_live)
     }

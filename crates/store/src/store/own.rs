@@ -1,4 +1,4 @@
-//! What the owner writes.
+//! Writes to this member's own keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub struct KeyRevision {
 }
 
 impl Store {
-    /// Sets a key of this member. Returns the revision that has it.
+    /// Sets a key of this member. Returns the resulting revision.
     ///
     /// # Errors
     /// The key or the value exceeds the [`Limits`].
@@ -74,7 +74,7 @@ impl Store {
         self.write(now, batch)
     }
 
-    /// Deletes a key of this member. Returns the revision without it.
+    /// Deletes a key of this member. Returns the resulting revision.
     ///
     /// # Errors
     /// The key exceeds the [`Limits`].
@@ -84,7 +84,7 @@ impl Store {
         self.write(now, batch)
     }
 
-    /// Makes all changes of a batch. No member ever sees a part of them. Returns the revision that has them.
+    /// Applies a batch atomically. Returns the resulting revision.
     ///
     /// # Errors
     /// A key, a value or all keys together exceed the [`Limits`].
@@ -111,8 +111,8 @@ impl Store {
         Ok(self.write_own(changes))
     }
 
-    /// Makes all changes of a batch if a key of this member has the `expected` revision. `None` expects that there is
-    /// no such key. Returns its revision after the write.
+    /// Compare-and-swap: applies a batch if this member's `key` has the `expected` revision, where `None` means that
+    /// the key must not exist. Returns the key's revision after the write.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has another revision. Else as [`Store::write`].
@@ -145,7 +145,7 @@ impl Store {
         Ok(())
     }
 
-    /// The revision of this member's keys that has its last message. 0 if it has published none.
+    /// The revision at which this member published its last message. 0 if it has published none.
     pub fn message_revision(&self) -> u64 {
         self.sent.revision()
     }
@@ -168,7 +168,7 @@ impl Store {
         }
     }
 
-    /// Checks a key and its value on their own.
+    /// Validates one key and its value, without checking the total size.
     pub(super) fn check_entry(&self, key: &str, value: Option<&Bytes>) -> Result<(), Error> {
         if !(1..=Limits::KEY_BYTES).contains(&key.len()) {
             return Err(Error::Key(key.len()));
@@ -180,7 +180,7 @@ impl Store {
         if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
     }
 
-    /// Checks a batch against the limits. If it does not fit, adds deletions of old messages to it until it does.
+    /// Checks a batch against the limits. If needed, extends the batch to delete old messages until it fits.
     fn make_room(&self, now: Time, batch: &mut Batch, is_message: bool) -> Result<(), Error> {
         let own = self.own();
         let bytes_of = |key: &str, value: Option<&Bytes>| value.map_or(0, |_| size(key, value));

@@ -1,5 +1,4 @@
-//! Requests over streams, for what has no room in datagrams. Members ask at their own pace, so that nobody is sent more
-//! than it can take.
+//! Pulls data that is too large for datagrams over streams. The receiver sets the pace, which provides backpressure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -17,67 +16,68 @@ use crate::store::{Received, Store};
 /// and a list of items, so smaller replies would slow down distant members.
 pub(super) const REPLY_BYTES: usize = 1 << 20;
 
-/// At most this many requests wait for a reply.
+/// A rate-limited pull starts only while fewer requests than this are in flight.
 const PULLS_MAX: usize = 2;
 
-/// A newcomer asks this many members at once, each for a part of all.
+/// The first full pull divides the id space among up to this many peers.
 const NEWCOMER_PULLS: usize = 16;
 
-/// Shortest time between two requests that news or a comparison caused.
+/// The minimum time between two pulls of the same kind that gossip or anti-entropy triggers.
 const PULL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An item that has been wanted for this long comes before newer announcements.
+/// An item that has been wanted for this long takes priority over newer announcements.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
 /// After a transfer has taken this long, other peers get a chance to be faster.
 const LONG_TRANSFER: Duration = Duration::from_secs(5);
 
-/// Up to this many items, a list of all is shorter than a sketch.
-const SHORT_LIST: usize = 400;
+/// Up to this many items, listing all digests takes fewer bytes than a sketch.
+const SKETCH_THRESHOLD: usize = 400;
 
 /// A request lists at most this many items.
-pub(super) const LONGEST_LIST: usize = 16_384;
+pub(super) const DIGESTS_MAX: usize = 16_384;
 
-/// The symbols of a request. They find about 170 differences. If there are more, the next one has four times as many.
+/// The number of sketch symbols in a request: enough to decode about 170 differences. If decoding fails, the next
+/// request has four times as many.
 const SYMBOLS: usize = 256;
 pub(super) const SYMBOLS_MAX: usize = 1_024;
 
-/// The requests without a reply, by peer.
+/// The requests in flight, and the items that are still to be requested.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pulls {
-    waiting: BTreeMap<MemberId, Pull>,
+    in_flight: BTreeMap<MemberId, Pull>,
     pub(super) sources: Sources,
     /// The earliest time of the next request for single items.
     next: Time,
-    /// The earliest time of the next request for everything. It is separate, so that steady news cannot starve a newcomer.
+    /// The earliest time of the next full pull. It is separate, so that steady gossip cannot starve a new member.
     next_full: Time,
     /// The items that peers have announced, by id. Each stays until it changes here, or its announcer has been asked.
     wanted: BTreeMap<u64, Wanted>,
     /// Whether an announcement or a reply has arrived since the last attempt to ask for `wanted` failed.
     may_resume: bool,
-    /// Whether this member has asked for everything once.
+    /// Whether this member has started its first full pull.
     has_begun: bool,
 }
 
 /// An item of which a peer has a newer revision.
 #[derive(Clone, Copy, Debug)]
 struct Wanted {
-    /// What this member held at the announcement.
+    /// The local digest at the time of the announcement.
     held: Held,
     announcer: MemberId,
     since: Time,
     is_news: bool,
 }
 
-/// What was asked for. `began` is the time of the request for the first page.
+/// A request in flight. `began` is when its first page was requested.
 #[derive(Clone, Debug)]
 enum Pull {
     /// The items with these ids.
     Items { ids: BTreeSet<u64>, is_news: bool, began: Time },
-    /// Which items differ, with this many symbols.
+    /// A sketch comparison with this many symbols.
     Differences(usize),
-    /// All items with ids in a range, which ends at `asked` for now. `is_proof`: this member has caught up
-    /// once it has received them all.
+    /// All items with ids in `range`. The current request covers the ids up to `asked`. If `is_proof` is set, this
+    /// member has caught up once it has received the whole range.
     Range { range: RangeInclusive<u64>, asked: u64, is_proof: bool, began: Time },
 }
 
@@ -88,23 +88,23 @@ impl Pulls {
     }
 
     fn has_room_for(&self, now: Time, peer: MemberId) -> bool {
-        self.waiting.len() < PULLS_MAX && self.may_ask(now, peer)
+        self.in_flight.len() < PULLS_MAX && self.may_ask(now, peer)
     }
 
     fn may_ask(&self, now: Time, peer: MemberId) -> bool {
-        !self.waiting.contains_key(&peer) && self.sources.may_ask(now, peer)
+        !self.in_flight.contains_key(&peer) && self.sources.may_ask(now, peer)
     }
 
-    /// When a range was first requested that has been in transfer for long.
-    fn long_range(&self, now: Time) -> Option<Time> {
-        self.waiting.values().find_map(|pull| match pull {
+    /// The start time of a range transfer that has run for at least [`LONG_TRANSFER`].
+    fn long_transfer_start(&self, now: Time) -> Option<Time> {
+        self.in_flight.values().find_map(|pull| match pull {
             Pull::Range { began, .. } if now.since(*began) >= LONG_TRANSFER => Some(*began),
             _ => None,
         })
     }
 
     fn includes(&self, id: u64) -> bool {
-        self.waiting.values().any(|pull| match pull {
+        self.in_flight.values().any(|pull| match pull {
             Pull::Items { ids, .. } => ids.contains(&id),
             Pull::Range { range, .. } => range.contains(&id),
             Pull::Differences(_) => false,
@@ -112,7 +112,7 @@ impl Pulls {
     }
 
     pub(super) fn has_range(&self) -> bool {
-        self.waiting.values().any(|pull| matches!(pull, Pull::Range { .. }))
+        self.in_flight.values().any(|pull| matches!(pull, Pull::Range { .. }))
     }
 }
 
@@ -122,7 +122,7 @@ impl Store {
         let pulls = &mut self.exchange.pulls;
         for held in held {
             let known = pulls.wanted.get(&held.item.id());
-            if known.is_some() || pulls.wanted.len() < LONGEST_LIST {
+            if known.is_some() || pulls.wanted.len() < DIGESTS_MAX {
                 let same = known.filter(|known| known.held == held);
                 let since = same.map_or(now, |same| same.since);
                 let is_news = is_news || same.is_some_and(|same| same.is_news);
@@ -135,14 +135,14 @@ impl Store {
         self.resume_pulls(now);
     }
 
-    /// Asks the announcer of the newest wanted item for all wanted items, because it probably has the older items too.
-    /// Two members could then ask only each other for good, so the announcer of an overdue item comes first.
+    /// Requests all wanted items from the peer that announced the newest, because it probably has the older items too.
+    /// The announcer of an overdue item takes priority, or two members could keep asking only each other.
     pub(super) fn resume_pulls(&mut self, now: Time) {
         if self.exchange.pulls.due().is_none_or(|due| now < due) {
             return;
         }
         let mut wanted = std::mem::take(&mut self.exchange.pulls.wanted);
-        wanted.retain(|_, it| self.own_side(it.held.item) == Some(it.held));
+        wanted.retain(|_, it| self.local_digest(it.held.item) == Some(it.held));
         let pulls = &mut self.exchange.pulls;
         let unasked: Vec<Wanted> =
             wanted.values().filter(|it| !pulls.includes(it.held.item.id())).copied().collect();
@@ -165,8 +165,8 @@ impl Store {
         );
     }
 
-    /// Asks for everything that this member lacks. A newcomer asks many members for a part each, because all have
-    /// what it lacks.
+    /// Starts a *full pull*, of everything that this member lacks. The first full pull is divided among many peers,
+    /// because any peer has the data that a new member needs.
     pub(super) fn pull_all(&mut self, now: Time, peer: MemberId) {
         if now < self.exchange.pulls.next_full || !self.exchange.pulls.has_room_for(now, peer) {
             return;
@@ -182,19 +182,21 @@ impl Store {
                 self.pull_range(source, first..=last, false, now);
                 first = last.wrapping_add(1);
             }
-        } else if let Some(began) = self.exchange.pulls.long_range(now) {
-            let Pulls { sources, waiting, .. } = &mut self.exchange.pulls;
-            if let Some(second) = sources.second(now, began, peer, |it| !waiting.contains_key(it)) {
+        } else if let Some(began) = self.exchange.pulls.long_transfer_start(now) {
+            let Pulls { sources, in_flight, .. } = &mut self.exchange.pulls;
+            if let Some(second) =
+                sources.choose_hedge(now, began, peer, |it| !in_flight.contains_key(it))
+            {
                 self.pull_range(second, 0..=u64::MAX, false, began);
             }
-        } else if self.members.len() + self.shared.len() <= SHORT_LIST {
+        } else if self.members.len() + self.shared.len() <= SKETCH_THRESHOLD {
             self.pull_range(peer, 0..=u64::MAX, false, now);
         } else {
             self.pull_differences(peer, SYMBOLS);
         }
     }
 
-    /// Asks one peer for everything that this member lacks, unless a transfer is in progress.
+    /// Starts a full pull from one peer, which completes the catch-up. Does nothing during another range transfer.
     pub(super) fn pull_as_proof(&mut self, now: Time, peer: MemberId) {
         let pulls = &self.exchange.pulls;
         if !pulls.has_range() && pulls.may_ask(now, peer) {
@@ -214,25 +216,28 @@ impl Store {
         is_proof: bool,
         began: Time,
     ) {
-        let mut ids: Vec<u64> = self.ids(&range).take(LONGEST_LIST + 1).collect();
-        let all = ids.len() <= LONGEST_LIST;
-        ids.truncate(LONGEST_LIST);
+        let mut ids: Vec<u64> = self.ids(&range).take(DIGESTS_MAX + 1).collect();
+        let all = ids.len() <= DIGESTS_MAX;
+        ids.truncate(DIGESTS_MAX);
         let asked = ids.last().copied().filter(|_| !all).unwrap_or(*range.end());
         let part = *range.start()..=asked;
-        let held = ids.into_iter().filter_map(|id| self.held_with_id(id));
-        let held = held.chain(self.held_of_dead(&part)).collect();
+        let held = ids.into_iter().filter_map(|id| self.digest_by_id(id));
+        let held = held.chain(self.digests_of_dead(&part)).collect();
         let message = Message { held, range: Some(part), ..Message::default() };
         self.ask(peer, Pull::Range { range, asked, is_proof, began }, message);
     }
 
     fn ask(&mut self, peer: MemberId, pull: Pull, message: Message) {
-        self.exchange.pulls.waiting.insert(peer, pull);
+        self.exchange.pulls.in_flight.insert(peer, pull);
         self.exchange.outputs.push_back(Output::Ask(peer, message));
     }
 
-    /// Answers a request, and takes in the entries that a leaving member [hands over](crate::HandOver) with it.
+    /// Answers a request, after applying any entries that a leaving member [hands over](crate::HandOver) in it.
     pub fn answer_at(&mut self, now: Time, request: &Message) -> Message {
-        request.updates.iter().for_each(|update| _ = self.take_in(now, update, request.is_news));
+        request
+            .updates
+            .iter()
+            .for_each(|update| _ = self.apply_update(now, update, request.is_news));
         self.answer(request)
     }
 
@@ -245,7 +250,7 @@ impl Store {
                 None => reply.message.more = true,
             }
         }
-        request.held.iter().for_each(|theirs| self.hear_of_own(None, theirs));
+        request.held.iter().for_each(|theirs| self.check_digest_of_own_keys(None, theirs));
         if request.confirm {
             if !request.symbols.is_empty() {
                 reply.message.symbols = self.symbols(request.symbols.len().min(SYMBOLS_MAX));
@@ -260,11 +265,11 @@ impl Store {
             None => Box::new(theirs.keys().map(|item| item.id())),
         };
         for id in ids {
-            let Some(own) = self.held_with_id(id) else { continue };
+            let Some(own) = self.digest_by_id(id) else { continue };
             let nothing = Held { revision: 0, sum: 0, ..own };
             let held = theirs.get(&own.item).copied().unwrap_or(&nothing);
-            if let Some(update) = self.since(held)
-                && !reply.push_any(update)
+            if let Some(update) = self.update_for(held)
+                && !reply.push_unless_full(update)
             {
                 reply.message.more = true;
                 break;
@@ -273,9 +278,9 @@ impl Store {
         reply.message
     }
 
-    /// Takes in the reply of a peer. `None`: there is none.
+    /// Handles the reply to an [`Output::Ask`]. Pass `None` if the request failed.
     pub fn answered(&mut self, now: Time, peer: MemberId, reply: Option<&Message>) {
-        let Some(pull) = self.exchange.pulls.waiting.remove(&peer) else { return };
+        let Some(pull) = self.exchange.pulls.in_flight.remove(&peer) else { return };
         self.exchange.pulls.may_resume = true;
         let Some(reply) = reply else {
             if self.members.get(&peer).is_some_and(|member| member.is_live) {
@@ -290,7 +295,7 @@ impl Store {
             // News must be passed on, whichever request has fetched it.
             let wanted = self.exchange.pulls.wanted.get(&update.id());
             let is_news = is_news || wanted.is_some_and(|wanted| wanted.is_news);
-            let received = self.take_in(now, update, is_news);
+            let received = self.apply_update(now, update, is_news);
             applied |= received == Received::Applied;
             has_all &= matches!(received, Received::Applied | Received::Old);
         }
@@ -298,7 +303,7 @@ impl Store {
             Pull::Items { ids, is_news, began } => {
                 // After a long transfer, comparisons find the rest, possibly at a faster peer.
                 if reply.more && applied && now.since(began) < LONG_TRANSFER {
-                    let held = ids.iter().filter_map(|id| self.held_with_id(*id)).collect();
+                    let held = ids.iter().filter_map(|id| self.digest_by_id(*id)).collect();
                     let message = Message { held, ..Message::default() };
                     self.ask(peer, Pull::Items { ids, is_news, began }, message);
                 }
@@ -306,12 +311,12 @@ impl Store {
             Pull::Differences(count) if reply.more && count < SYMBOLS_MAX => {
                 self.pull_differences(peer, count * 4);
             }
-            // Another peer may be sending the same.
+            // The range transfer in progress may already cover these differences.
             Pull::Differences(_) if reply.more && self.exchange.pulls.has_range() => {}
             Pull::Differences(_) if reply.more => self.pull_range(peer, 0..=u64::MAX, false, now),
             Pull::Differences(_) => {
                 let lacked = reply.held.iter().filter_map(|theirs| {
-                    self.own_side(theirs.item).filter(|own| own.lacks(theirs))
+                    self.local_digest(theirs.item).filter(|own| own.lacks(theirs))
                 });
                 let lacked = lacked.collect();
                 self.exchange.pulls.next = now;

@@ -1,25 +1,26 @@
 //! Which peers a member may ask for data, after failures and during a long transfer.
 //!
-//! A member cannot tell whether its own link or its source makes a transfer slow. So it asks a second peer for the same
-//! data, and the faster peer goes on. That wastes bandwidth if its own link is slow, so these attempts back off.
+//! A member cannot tell whether its own link or its source makes a transfer slow. So it sends a hedged request to a
+//! second peer, and continues with the faster peer. That wastes bandwidth if its own link is slow, so hedging backs
+//! off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-/// The pause after a failed request to a peer doubles from the first of these times to the second.
+/// The bounds of the exponential backoff after a failed request to a peer.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sources {
-    /// The live peers whose last request has failed: when, and the pause after that.
+    /// The live peers whose last request failed, with the time of the failure and the backoff.
     failed: BTreeMap<MemberId, (Time, Duration)>,
-    /// The peer that has last finished sending a range with data.
+    /// The last peer that completed a range transfer with new data.
     last_finished: Option<MemberId>,
     /// When a second source was last asked.
-    last_second: Time,
+    last_hedge: Time,
 }
 
 impl Sources {
@@ -32,7 +33,7 @@ impl Sources {
         self.failed.insert(peer, (now, pause));
     }
 
-    /// The peer has replied, returned, restarted or died.
+    /// Ends the backoff, because the peer has replied, returned, restarted or died.
     pub(super) fn forget_failures(&mut self, peer: MemberId) {
         self.failed.remove(&peer);
     }
@@ -42,19 +43,19 @@ impl Sources {
     }
 
     /// Chooses a second source for a transfer that `began` long ago, once for each doubling of the transfer's age.
-    pub(super) fn second(
+    pub(super) fn choose_hedge(
         &mut self,
         now: Time,
         began: Time,
         offered: MemberId,
         is_idle: impl Fn(&MemberId) -> bool,
     ) -> Option<MemberId> {
-        if now.since(self.last_second) < self.last_second.since(began) {
+        if now.since(self.last_hedge) < self.last_hedge.since(began) {
             return None;
         }
         let mut peers = self.last_finished.take().into_iter().chain([offered]);
         let peer = peers.find(|peer| is_idle(peer) && !self.failed.contains_key(peer))?;
-        self.last_second = now;
+        self.last_hedge = now;
         Some(peer)
     }
 }

@@ -16,10 +16,10 @@ use super::error::Refusal;
 /// Number of changes from which a reader can resume. A slower reader gets a snapshot instead.
 pub(super) const CHANGES_KEPT: usize = 1_024;
 
-/// A comment after this silence shows the reader of a stream that the agent is there.
+/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is still running.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// nginx collects answers before it passes them on, unless they say otherwise.
+/// Turns off nginx's response buffering, which would delay events.
 const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 
 /// The changes that the agent has seen since the first client asked for them.

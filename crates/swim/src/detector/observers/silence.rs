@@ -1,4 +1,5 @@
-//! The bound on every wait of the detector: a member that stays silent gets no work from this node.
+//! Marks a member as unreachable once it has been silent for too long, even without a verdict, so that this node stops
+//! routing work to it.
 //!
 //! ```text
 //!   a ping ── an ack, or another member vouches ──> nothing to do
@@ -104,7 +105,8 @@ impl FailureDetector {
         for (_, id) in silent.into_iter().take(count) {
             let record = self.records.entry(id);
             let is_overdue = record.is_overdue();
-            // The short wait ends in the next period, wherever in it the timer falls.
+            // Any wait shorter than a period makes the member due at the next periodic check. With a full period, timer
+            // jitter could make it miss that check.
             let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
             record.silence.iter_mut().for_each(|silence| silence.next_ping = cx.now + wait);
             // The observers of a reported member investigate it already. If all members did, a member that half of

@@ -1,4 +1,4 @@
-//! One request on one connection, which the caller and the connection's task share.
+//! One attempt to send a request on one connection. The caller hands it to the connection's task.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,12 +10,12 @@ use tokio::sync::oneshot;
 use crate::rpc::admission::Slot;
 use crate::rpc::request::Reply;
 
-/// Receives the outcome of a [`Turn`].
+/// Receives the outcome of an [`Attempt`].
 pub(crate) type Answer = oneshot::Receiver<Result<Reply, StreamEnd>>;
 
-/// The side of the connection's task.
+/// A request for a connection's task to send, with the channel for its reply.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct Attempt {
     /// The encoded request.
     pub(crate) request: Bytes,
     /// Shared with the caller, so that a request counts as in flight until both are done with it.
@@ -26,7 +26,8 @@ pub(crate) struct Turn {
     claim: Claim,
 }
 
-/// Decides whether a request is sent. The connection claims the request to send it, and the caller to withdraw it.
+/// Settles the race between the connection, which sends a request, and the caller, which may withdraw it. The first to
+/// take the claim wins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claim(Arc<AtomicBool>);
 
@@ -37,20 +38,20 @@ impl Claim {
     }
 }
 
-impl Turn {
-    /// Also returns the caller's side.
-    pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Turn, Claim, Answer) {
+impl Attempt {
+    /// Returns the attempt, and the caller's handles to withdraw it and to await its outcome.
+    pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Attempt, Claim, Answer) {
         let ((reply, answer), claim) = (oneshot::channel(), Claim::default());
-        (Turn { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)
+        (Attempt { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)
     }
 
-    /// Returns false if the caller has given up. The request must not be sent then.
+    /// Claims the request for sending. Returns false if the caller has given up, in which case it must not be sent.
     pub(crate) fn claim(&self) -> bool {
         !self.reply.is_closed() && self.claim.take()
     }
 
     pub(crate) fn finish(self, outcome: Result<Reply, StreamEnd>) {
-        // First, so that the caller's next request finds the room.
+        // Drop the slot before replying, so that it is free for the caller's next request.
         drop(self.slot);
         // The caller may have stopped waiting.
         let _ = self.reply.send(outcome);

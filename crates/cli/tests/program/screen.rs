@@ -174,7 +174,7 @@ fn help_the_demo_and_simulations_fit_80_columns_and_lose_no_word() {
         "local --steps fly",
         "local --nodes 2 --fast",
         "sim list",
-        "sim run partition-heal --nodes 4",
+        "sim run partition-heal --nodes 7",
         "sim replay partition-heal --node n2 --from 22s --to 23s",
         "sim sweep partition-heal --seeds 1..2",
         "sim compare example --b engine.detector=swim --seeds 1..2",

@@ -174,7 +174,9 @@ impl Store {
         self.exchange.pulls.next_full = now + PULL_INTERVAL;
         if !std::mem::replace(&mut self.exchange.pulls.has_begun, true) {
             let (exchange, mut sources) = (&mut self.exchange, Vec::new());
-            exchange.peers.sample(&mut exchange.random, NEWCOMER_PULLS, &[], &mut sources);
+            // Replies are matched by peer, so a peer must not get a second request.
+            let busy: Vec<MemberId> = exchange.pulls.in_flight.keys().copied().collect();
+            exchange.peers.sample(&mut exchange.random, NEWCOMER_PULLS, &busy, &mut sources);
             let width = u64::MAX / sources.len().max(1) as u64;
             let mut first = 0;
             while let Some(source) = sources.pop() {

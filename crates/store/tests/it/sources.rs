@@ -60,3 +60,19 @@ fn of_two_sources_of_the_same_page_only_the_faster_goes_on() {
         assert_eq!(next_request(&mut reader).is_some(), goes_on, "{peer}");
     }
 }
+
+#[test]
+fn the_first_full_pull_leaves_out_a_peer_that_has_a_request_in_flight() {
+    let (mut owner, mut reader) = pair(Limits::default());
+    let map = MapName { name: "map".into(), lifetime_s: 0 };
+    owner.put(Time::ZERO, &map, "key".to_owned(), Some(vec![7; 60_000].into()), None).unwrap();
+    set_member(&mut owner, "reader", 1, true);
+    owner.tick(Time::ZERO);
+    while let Some(Output::Tell(_, message)) = owner.poll_output() {
+        reader.hear(Time::ZERO, MemberId::of("owner"), &message);
+    }
+    assert!(next_request(&mut reader).is_some_and(|request| request.range.is_none()));
+    set_member(&mut reader, "other", 1, true);
+    assert_eq!(offer(&mut reader, 1, "other").unwrap().range, Some(0..=u64::MAX));
+    assert!(next_request(&mut reader).is_none());
+}

@@ -44,6 +44,8 @@ pub(super) struct Progress {
     began: Instant,
     updated: Instant,
     received_bytes: usize,
+    /// Whether the last reply that was counted is slow.
+    is_slow: bool,
 }
 
 impl Downloads {
@@ -61,10 +63,14 @@ impl Downloads {
     }
 
     pub(super) fn end(&mut self, peer: MemberId, reply: Option<&Message>) {
-        let is_full_page = reply.is_some_and(|reply| reply.more && !reply.updates.is_empty());
+        let page = reply.filter(|reply| !reply.updates.is_empty());
+        let is_full_page = page.is_some_and(|page| page.more);
         let ended = self.running.remove(&peer);
         if let Some(mut download) = ended.filter(|it| is_full_page || it.is_slow()) {
             download.add_to(&mut self.long_transfer);
+        } else if page.is_some() && self.running.is_empty() {
+            // A quick transfer ends with its last page, or repeated bursts of writes would add up to a long transfer.
+            self.long_transfer.take_if(|progress| !progress.is_slow);
         }
     }
 
@@ -85,10 +91,12 @@ impl Download {
 
     fn add_to(&mut self, transfer: &mut Option<Progress>) {
         let (began, updated, bytes) = (self.began, Instant::now(), self.meter.received_bytes());
-        let progress = transfer.get_or_insert(Progress { began, updated, received_bytes: 0 });
+        let is_slow = self.is_slow();
+        let progress =
+            transfer.get_or_insert(Progress { began, updated, received_bytes: 0, is_slow });
         let added = bytes - std::mem::replace(&mut self.counted_bytes, bytes);
         progress.received_bytes = progress.received_bytes.saturating_add(added);
-        progress.updated = updated;
+        (progress.updated, progress.is_slow) = (updated, is_slow);
     }
 }
 

@@ -78,6 +78,21 @@ async fn a_member_that_had_caught_up_reports_a_long_transfer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn bursts_of_writes_on_a_fast_link_are_no_problem() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(2).await;
+    let map = nodes[0].store().map("map", None);
+    for burst in 1..=7 {
+        for number in 0..30 {
+            map.put(format!("k{burst}-{number}"), vec![7; 3 * VALUE_BYTES]).unwrap();
+        }
+        sleep(secs(5)).await;
+        assert_eq!(entries(&nodes[1]), 30 * burst);
+        assert!(nodes[1].problems().is_empty(), "{:?}", problems(&nodes[1]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_newcomer_whose_transfers_fail_reports_that_it_is_behind() {
     let (network, _nodes) = filled_cluster(1, 50).await;
     network.set(Faults { bytes_max: Some(1_280), ..Faults::default() });

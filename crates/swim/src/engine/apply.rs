@@ -162,8 +162,8 @@ impl Engine {
             .get(id)
             .map(|it| (it.claim.status(), Arc::clone(it.attributes), it.since));
         let merged = self.shared.table.merge(now, update, trust);
-        if let Some((_, attributes, since)) = &before {
-            self.follow_record(now, id, attributes.address, *since, merged);
+        if let Some((status, attributes, since)) = &before {
+            self.follow_record(now, id, *status, attributes.address, *since, merged);
         }
         if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))
             && let Some(record) = self.shared.table.get(id)
@@ -204,11 +204,12 @@ impl Engine {
         if is_sender_behind { SenderNeeds::Correction } else { SenderNeeds::Nothing }
     }
 
-    /// Compares the record of a member with the address and the time that it had before a merge.
+    /// Compares the record of a member with the status, address and time that it had before a merge.
     fn follow_record(
         &mut self,
         now: Time,
         id: MemberId,
+        status: Status,
         address: SocketAddr,
         since: Time,
         merged: Merged,
@@ -222,7 +223,7 @@ impl Engine {
             self.view.renewals.keep(id, since);
         }
         if matches!(merged.outcome, Outcome::Changed(_) | Outcome::Own(_)) {
-            let has_past = self.facts.members.claim(id).is_some();
+            let has_past = !status.is_live() || self.facts.members.claim(id).is_some();
             self.view.replacements.keep_arrival(id, since, has_past);
         }
         if (merged.attributes_changed || matches!(merged.outcome, Outcome::Changed(_)))

@@ -42,7 +42,7 @@ pub(crate) struct Replacements {
     vacated: BTreeSet<u64>,
     /// Whether the last search found a live member at one of these addresses.
     has_occupants: bool,
-    /// When a name first appeared, if its record has a later time. An entry lasts as long as the record.
+    /// When a name first appeared, if its record has a later time.
     appeared: BTreeMap<MemberId, Time>,
     /// The names in this node's state file that have had no record yet, and whether the file lists each as live.
     restored: BTreeMap<MemberId, bool>,
@@ -109,6 +109,10 @@ impl Replacements {
         self.recheck(id);
         if self.restored.remove(&id).is_some() {
             self.rule_out(id);
+        }
+        // A name that returns is not new, so only a successor needs its arrival after it has ended.
+        if !record.is_live() && !self.successors.contains(&id) {
+            self.appeared.remove(&id);
         }
         if record.is_live() {
             self.latest_arrival = self.latest_arrival.max(self.arrival(&record, &|_| None));

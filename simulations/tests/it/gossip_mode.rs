@@ -19,7 +19,7 @@ fn the_mode_survives_settings_shrinking_and_writing() {
 #[test]
 fn an_error_in_the_engine_table_names_its_line_and_the_choices() {
     for (right, wrong, start, end) in [
-        ("tables", "rumors", "line 5: gossip: ", "`changes` or `tables`"),
+        ("tables", "rumors", "line 5: engine.gossip: ", "`changes` or `tables`"),
         ("gossip", "gosip", "line 5: gosip: ", ", `gossip`"),
         ("= 2", "= 0", "line 6: engine.copies: ", "1 to 64"),
     ] {

@@ -84,7 +84,7 @@ pub struct Report {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Advice {
-    /// Who holds the lease.
+    /// The state of the lease.
     pub outlook: Outlook,
     /// The candidate should claim the lease: it was chosen by position, or the lease is already granted to its term.
     pub is_next: bool,
@@ -100,7 +100,7 @@ pub struct Advice {
     pub report_in: Duration,
 }
 
-/// Who holds the lease of a group, from one candidate's point of view.
+/// The state of a group's lease, from one candidate's point of view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outlook {

@@ -1,4 +1,4 @@
-//! Whom a member asks for data, when requests fail or take long.
+//! The choice of a source for data, when requests fail or take long.
 
 use headcount_state::{MemberId, Time};
 use headcount_store::{Limits, MapName, Message, Output, Store};

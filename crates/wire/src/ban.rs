@@ -26,6 +26,11 @@ impl Ban {
         self.reason.len() <= MAX_BAN_REASON_BYTES && !self.reason.contains(is_control)
     }
 
+    pub(crate) fn to_proto(&self) -> proto::Ban {
+        let Ban { name, until_ms, reason } = self;
+        proto::Ban { name: name.as_str().to_owned(), until_ms: *until_ms, reason: reason.clone() }
+    }
+
     pub(crate) fn all_from_proto(bans: Vec<proto::Ban>) -> Result<Vec<Ban>, DecodeError> {
         if bans.len() > MAX_BANS {
             return Err(DecodeError::invalid("hello.bans"));

@@ -14,7 +14,7 @@ use crate::proto::datagram::Body as ProtoBody;
 use crate::sketch::{self, SketchPart};
 use crate::target::{Process, Target};
 use crate::will::Will;
-use crate::{proto, update};
+use crate::{proto, update, whole_millis};
 
 /// The default datagram budget. Fits an Ethernet frame, with room for tunnel headers.
 pub const DEFAULT_BUDGET: usize = 1_400;
@@ -176,16 +176,17 @@ impl DatagramBuilder {
     ) -> DatagramBuilder {
         let budget = budget.clamp(MIN_BUDGET, MAX_BUDGET);
         let mut writer = FrameWriter::datagram(cluster);
-        writer.payload().heartbeat_field(heartbeat);
+        let heartbeat = Some(heartbeat.to_proto());
+        writer.append(&proto::Datagram { heartbeat, ..Default::default() });
         let items = sketch::items_within(body, budget.saturating_sub(writer.len()));
-        writer.payload().body(body, items);
+        writer.append(&proto::Datagram { body: Some(body.to_proto(items)), ..Default::default() });
         DatagramBuilder { writer, budget, updates: 0 }
     }
 
     /// Adds the hash of the sender's facts to an ack. Call it before any update is added.
     #[doc(hidden)]
     pub fn add_facts_hash(&mut self, hash: u32) {
-        self.writer.payload().facts_hash_field(hash);
+        self.writer.append(&proto::Datagram { facts_hash: hash, ..Default::default() });
     }
 
     /// Adds `update` if it fits, and returns whether it did. No more than [`MAX_UPDATES`] fit.
@@ -195,8 +196,10 @@ impl DatagramBuilder {
 
     /// Like [`DatagramBuilder::push`], with the will that proves a failure.
     pub fn push_with_proof(&mut self, update: &Update, proof: Option<&Will>) -> bool {
-        let secret = proof.map_or(&[][..], |will| &will.secret);
-        let fits = self.updates < MAX_UPDATES && self.writer.push(update, secret, self.budget);
+        let secret = proof.map_or_else(Vec::new, |will| will.secret.into());
+        let updates = vec![proto::Update { secret, ..update::to_proto(update) }];
+        let part = proto::Datagram { updates, ..Default::default() };
+        let fits = self.updates < MAX_UPDATES && self.writer.append_within(&part, self.budget);
         self.updates += usize::from(fits);
         fits
     }
@@ -280,6 +283,46 @@ pub(crate) fn read_fast(payload: &[u8], pool: Option<&AttributesPool>) -> Option
 }
 
 impl Body {
+    /// Keeps only the first `items` coded symbols or requested keys.
+    fn to_proto(&self, items: usize) -> ProtoBody {
+        match *self {
+            Body::Ping { nonce, target } => {
+                ProtoBody::Ping(proto::Ping { nonce, target: target.map(Process::as_u32) })
+            }
+            Body::Ack { nonce, responder, not_me } => {
+                let responder = responder.map(Target::to_proto);
+                ProtoBody::Ack(proto::Ack { nonce, responder, not_me })
+            }
+            Body::PingReq { nonce, target, want_nack } => {
+                let target = Some(target.to_proto());
+                ProtoBody::PingReq(proto::PingReq { nonce, target, want_nack })
+            }
+            Body::Nack { nonce } => ProtoBody::Nack(proto::Nack { nonce }),
+            Body::Compare => ProtoBody::Compare(proto::Compare {}),
+            Body::Gossip { table } => ProtoBody::Gossip(proto::Gossip {
+                table: table
+                    .map(|TablePart { complete, reply }| proto::TablePart { complete, reply }),
+            }),
+            Body::Sketch(SketchPart { first, live, ref symbols }) => {
+                let symbols = sketch::to_bytes(&symbols[..items.min(symbols.len())]);
+                ProtoBody::Sketch(proto::Sketch { first, live, symbols })
+            }
+            Body::More { first, count } => ProtoBody::More(proto::More { first, count }),
+            Body::Wants { ref keys } => {
+                ProtoBody::Wants(proto::Wants { keys: keys.iter().copied().take(items).collect() })
+            }
+            Body::Query { nonce, subject, since, refused, link_test } => {
+                let (subject, since_ms) = (Some(subject.to_proto()), whole_millis(since));
+                ProtoBody::Query(proto::Query { nonce, subject, since_ms, refused, link_test })
+            }
+            Body::Opinion { nonce, finding, word, refused } => {
+                let (finding, last_ack_age_ms) = (finding.to_proto().into(), whole_millis(word));
+                ProtoBody::Opinion(proto::Opinion { nonce, finding, last_ack_age_ms, refused })
+            }
+            Body::Store(ref message) => ProtoBody::Store(message.to_vec()),
+        }
+    }
+
     fn from_proto(body: ProtoBody) -> Result<Body, DecodeError> {
         Ok(match body {
             ProtoBody::Ping(ping) => {
@@ -331,6 +374,14 @@ impl Body {
 }
 
 impl Finding {
+    fn to_proto(self) -> proto::Finding {
+        match self {
+            Finding::Abstain => proto::Finding::Abstain,
+            Finding::Vouch => proto::Finding::Vouch,
+            Finding::Confirm => proto::Finding::Confirm,
+        }
+    }
+
     fn from_proto(finding: proto::Finding) -> Finding {
         match finding {
             proto::Finding::Abstain => Finding::Abstain,

@@ -1,10 +1,10 @@
 //! Bans, parameters and missing members, as versioned facts that merge. Internal to the engine and its state file.
 
 use headcount_state::{Claim, Status, Update};
+use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ban::Ban;
-use crate::encode::Message;
 use crate::error::DecodeError;
 use crate::parameters::Parameters;
 use crate::{proto, update};
@@ -59,8 +59,7 @@ pub struct FactsMessage {
 impl Facts {
     /// A hash of the encoded list. 0 if it is empty.
     pub fn hash(&self) -> u32 {
-        let mut bytes = Vec::new();
-        Message(&mut bytes).facts(self);
+        let bytes = self.to_proto().encode_to_vec();
         if bytes.is_empty() { 0 } else { xxh3_64(&bytes) as u32 }
     }
 
@@ -69,9 +68,40 @@ impl Facts {
         let members = vec![Update::claim(Claim { over: None, ..claim })];
         Facts { members, ..Facts::default() }.hash()
     }
+
+    fn to_proto(&self) -> proto::Facts {
+        let ban = |fact: &BanFact| proto::BanFact {
+            ban: Some(fact.ban.to_proto()),
+            stamp_ms: fact.stamp_ms,
+            epoch: fact.epoch,
+            keep_until_ms: fact.keep_until_ms,
+        };
+        proto::Facts {
+            bans: self.bans.iter().map(ban).collect(),
+            set: self.set.map(|(_, parameters)| parameters.to_proto()),
+            set_stamp_ms: self.set.map_or(0, |(stamp_ms, _)| stamp_ms),
+            older_parameters: self.older_parameters.map(Parameters::to_proto),
+            older_bans: self.older_bans.iter().map(Ban::to_proto).collect(),
+            older_epoch: self.older_epoch,
+            members: self.members.iter().map(update::to_proto).collect(),
+            ..proto::Facts::default()
+        }
+    }
 }
 
 impl FactsMessage {
+    pub(crate) fn to_proto(&self) -> proto::Facts {
+        proto::Facts {
+            established: self.is_established,
+            settings_hash: self.settings_hash,
+            members_hash: self.members_hash,
+            buckets: self.buckets.clone(),
+            cursor: self.cursor,
+            parameters: self.parameters.map(Parameters::to_proto),
+            ..self.facts.to_proto()
+        }
+    }
+
     pub(crate) fn from_proto(message: proto::Facts) -> Result<FactsMessage, DecodeError> {
         let ban = |fact: proto::BanFact| -> Result<BanFact, DecodeError> {
             let proto::BanFact { ban, stamp_ms, epoch, keep_until_ms } = fact;

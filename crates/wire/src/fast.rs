@@ -1,11 +1,11 @@
 //! A fast decoder for the frequent messages, which builds no prost messages with heap memory.
 //!
-//! It decodes only what [`crate::encode`] writes. Protobuf allows much more: fields in any order or
+//! It decodes only what this crate encodes. Protobuf allows much more: fields in any order or
 //! repeated, longer varints, fields of later versions. For such payloads this decoder returns
 //! `None`, and prost takes over. Otherwise it returns the same result as prost.
 //!
-//! So prost alone decides what is refused. This file and the encoder must follow `proto/`; tests
-//! compare both with prost.
+//! So prost alone decides what is refused. This file must follow `proto/`; tests
+//! compare it with prost.
 
 use std::sync::Arc;
 
@@ -232,17 +232,11 @@ impl<'a> Fields<'a> {
 
 #[cfg(test)]
 mod tests {
-    use headcount_state::{Claim, Instance, MemberId, Status, Version};
     use proptest::prelude::*;
     use prost::Message as _;
-    use std::time::Duration;
 
     use super::*;
     use crate::datagram::{self, Body as DomainBody, DatagramMessage};
-    use crate::encode::Message;
-    use crate::parameters::Parameters;
-    use crate::stream::{Frame, Hello, Purpose, Refuse, RefuseCode};
-    use crate::target::Process;
 
     /// Any number, but often zero, because protobuf omits zeros.
     fn number() -> impl Strategy<Value = u32> {
@@ -415,57 +409,6 @@ mod tests {
             if let Some(datagram) = datagram::read(&bytes).ok().filter(is_frequent) {
                 prop_assert_eq!(datagram::read_fast(&bytes, Some(&pool)), Some(datagram));
             }
-        }
-
-        #[test]
-        fn datagrams_are_encoded_like_prost_does(bytes in payload()) {
-            let Ok(DatagramMessage { heartbeat, body, updates, .. }) = datagram::read(&bytes) else {
-                return Ok(());
-            };
-            let mut encoded = Vec::new();
-            Message(&mut encoded).heartbeat_field(&heartbeat);
-            Message(&mut encoded).body(&body, usize::MAX);
-            updates.iter().for_each(|update| Message(&mut encoded).update_element(update));
-            let prost = proto::Datagram::decode(encoded.as_slice()).unwrap().encode_to_vec();
-            prop_assert_eq!(encoded, prost);
-        }
-    }
-
-    #[test]
-    fn stream_frames_are_encoded_like_prost_does() {
-        let life = Life { generation: 300, instance: Instance::from_u64(7).unwrap() };
-        let version = Version::new(life, 1, Status::Left);
-        let own = Claim { id: MemberId::of("a"), version, over: None };
-        let own = Some(Update::claim(own));
-        let parameters = Parameters {
-            epoch: 1 << 20,
-            detector: 0,
-            detection_time: Duration::MAX,
-            period: Duration::from_millis(7),
-            changed_by: MemberId::from_u64(3),
-        };
-        let parameters = Some(parameters);
-        let (purpose, after) = (Purpose::Exchange, MemberId::from_u64(7));
-        let name = headcount_state::Name::new("b").unwrap();
-        let ban = |until_ms, reason: &str| crate::Ban {
-            name: name.clone(),
-            until_ms,
-            reason: reason.to_owned(),
-        };
-        let bans = vec![ban(u64::MAX, "too slow"), ban(0, "")];
-        let hello =
-            Hello { purpose, protocol: crate::PROTOCOL, own, parameters, after, bans, unix_ms: 9 };
-        let detail = "x".repeat(199) + "\u{e9}";
-        for frame in [
-            Frame::Hello(hello),
-            Frame::Refuse(Refuse { code: RefuseCode::Leaving, detail, others: Vec::new() }),
-            Frame::Ping { nonce: 0, target: Process::from_u32(0) },
-            Frame::Ack { nonce: 1 << 31, not_me: true },
-        ] {
-            let mut encoded = Vec::new();
-            Message(&mut encoded).frame(&frame);
-            let prost = proto::StreamFrame::decode(encoded.as_slice()).unwrap().encode_to_vec();
-            assert_eq!(encoded, prost, "{frame:?}");
         }
     }
 }

@@ -8,11 +8,10 @@
 //! ```
 
 use bytes::{Buf, Bytes};
-use headcount_state::Update;
+use prost::Message;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::ClusterId;
-use crate::encode::Message;
 use crate::error::DecodeError;
 
 /// The size of the header.
@@ -87,15 +86,16 @@ impl FrameWriter {
         self.bytes.len() - self.header_at
     }
 
-    /// The payload, to append fields to.
-    pub(crate) fn payload(&mut self) -> Message<'_> {
-        Message(&mut self.bytes)
+    /// Appends the fields that are set in `part`.
+    pub(crate) fn append(&mut self, part: &impl Message) {
+        // Encoding fails only for lack of room, and a `Vec` grows.
+        let _ = part.encode(&mut self.bytes);
     }
 
-    /// Appends `update` and its secret if the frame stays within `limit` bytes. Returns whether it fits.
-    pub(crate) fn push(&mut self, update: &Update, secret: &[u8], limit: usize) -> bool {
+    /// Appends `part` if the frame stays within `limit` bytes. Returns whether it fits.
+    pub(crate) fn append_within(&mut self, part: &impl Message, limit: usize) -> bool {
         let before = self.bytes.len();
-        self.payload().proven_update_element(update, secret);
+        self.append(part);
         let fits = self.len() <= limit;
         if !fits {
             self.bytes.truncate(before);

@@ -48,15 +48,35 @@ pub struct Vitals {
 }
 
 /// The largest load, grade and warning.
-pub(crate) const MAX_PERCENT: u8 = 100;
+const MAX_PERCENT: u8 = 100;
 
 /// The bits of the clock reading that are sent.
-pub(crate) const CLOCK_MASK: u16 = (1 << 14) - 1;
+const CLOCK_MASK: u16 = (1 << 14) - 1;
 
 /// The most bytes of a heartbeat, including its field key and length.
 pub(crate) const MAX_HEARTBEAT_BYTES: usize = 67;
 
 impl Heartbeat {
+    pub(crate) fn to_proto(self) -> proto::Heartbeat {
+        let Heartbeat { sender, seq, view, sync, dead, vitals, clock, epoch, grade, store } = self;
+        let percent = |value: u8| u32::from(value.min(MAX_PERCENT));
+        proto::Heartbeat {
+            id: sender.id.as_u64(),
+            process: sender.process.as_u32(),
+            seq,
+            view,
+            sync,
+            dead,
+            uptime_s: vitals.map(|vitals| vitals.uptime.as_secs().try_into().unwrap_or(u32::MAX)),
+            load: vitals.and_then(|vitals| vitals.load).map(percent),
+            clock: clock.map(|clock| (clock & CLOCK_MASK).into()),
+            epoch,
+            grade: percent(grade),
+            warning: vitals.map_or(0, |vitals| percent(vitals.warning)),
+            store,
+        }
+    }
+
     pub(crate) fn from_proto(
         heartbeat: Option<proto::Heartbeat>,
     ) -> Result<Heartbeat, DecodeError> {

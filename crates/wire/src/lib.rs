@@ -25,7 +25,6 @@ mod cluster;
 mod compact;
 mod compat;
 mod datagram;
-mod encode;
 mod error;
 mod facts;
 mod fast;
@@ -78,7 +77,14 @@ pub use update::update_bytes;
 pub use view::{LinkReport, ViewMessage, ViewReply};
 pub use will::Will;
 
+use std::time::Duration;
+
 use headcount_state::ProtocolRange;
 
 /// The protocol versions that this build supports.
 pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 2 };
+
+/// A duration as the messages carry it. Saturates.
+fn whole_millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use headcount_state::MemberId;
 
-use crate::proto;
+use crate::{proto, whole_millis};
 
 /// The detector settings of a cluster. All members use the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,6 +21,16 @@ pub struct Parameters {
 }
 
 impl Parameters {
+    pub(crate) fn to_proto(self) -> proto::Parameters {
+        proto::Parameters {
+            epoch: self.epoch,
+            detector: self.detector,
+            detection_time_ms: whole_millis(self.detection_time),
+            period_ms: whole_millis(self.period),
+            changed_by: self.changed_by.map_or(0, MemberId::as_u64),
+        }
+    }
+
     pub(crate) fn from_proto(parameters: proto::Parameters) -> Parameters {
         let proto::Parameters { epoch, detector, detection_time_ms, period_ms, changed_by } =
             parameters;

@@ -1,7 +1,7 @@
 use headcount_reconcile::Symbol;
+use prost::length_delimiter_len as varint_bytes;
 
 use crate::datagram::{Body, MAX_BUDGET, MIN_BUDGET};
-use crate::encode::varint_bytes;
 use crate::error::DecodeError;
 use crate::header::HEADER_BYTES;
 use crate::heartbeat::MAX_HEARTBEAT_BYTES;
@@ -11,7 +11,7 @@ use crate::proto;
 pub const SYMBOL_BYTES: usize = 12;
 
 /// The bytes of one requested key.
-pub(crate) const KEY_BYTES: usize = 4;
+const KEY_BYTES: usize = 4;
 
 /// The most bytes of a 32-bit varint field, including its field key.
 const MAX_NUMBER_BYTES: usize = 6;
@@ -46,7 +46,7 @@ pub fn wants_room(budget: usize) -> usize {
 /// The number of symbols or requested keys that a body can have within `room` bytes. Unlimited for
 /// bodies that have neither.
 pub(crate) fn items_within(body: &Body, room: usize) -> usize {
-    let field_bytes = |value: u32| if value == 0 { 0 } else { 1 + varint_bytes(value.into()) };
+    let field_bytes = |value: u32| if value == 0 { 0 } else { 1 + varint_bytes(value as usize) };
     match body {
         Body::Sketch(SketchPart { first, live, .. }) => {
             max_items(SYMBOL_BYTES, field_bytes(*first) + field_bytes(*live), room)
@@ -63,7 +63,7 @@ fn body_room(budget: usize) -> usize {
 /// The number of items that fit a body of `room` bytes. Each item takes `item_bytes`, and the other
 /// fields of the body take `other_bytes`.
 fn max_items(item_bytes: usize, other_bytes: usize, room: usize) -> usize {
-    let field = |content: usize| 1 + varint_bytes(content as u64) + content;
+    let field = |content: usize| 1 + varint_bytes(content) + content;
     let mut count = room / item_bytes;
     // Keys and lengths take only a few bytes, so this takes one or two steps.
     while count > 0 && field(other_bytes + field(count * item_bytes)) > room {
@@ -84,12 +84,7 @@ pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Vec<Symbol>, DecodeError> {
 }
 
 pub(crate) fn to_bytes(symbols: &[Symbol]) -> Vec<u8> {
-    symbols.iter().flat_map(bytes_of).collect()
-}
-
-/// The encoding of a symbol.
-pub(crate) fn bytes_of(symbol: &Symbol) -> impl Iterator<Item = u8> {
-    symbol.sums().into_iter().flat_map(u32::to_le_bytes)
+    symbols.iter().flat_map(|symbol| symbol.sums()).flat_map(u32::to_le_bytes).collect()
 }
 
 fn symbol(&[a, b, c, d, e, f, g, h, i, j, k, l]: &[u8; SYMBOL_BYTES]) -> Symbol {

@@ -149,18 +149,20 @@ impl ChunkBuilder {
     /// Clamps the budget to [`MIN_CHUNK_BYTES`] and [`MAX_FRAME_BYTES`].
     pub fn new(cluster: ClusterId, budget: usize, heartbeat: &Heartbeat) -> ChunkBuilder {
         let mut writer = FrameWriter::stream(cluster);
-        writer.payload().heartbeat_field(heartbeat);
+        let heartbeat = Some(heartbeat.to_proto());
+        writer.append(&proto::StreamFrame { heartbeat, ..Default::default() });
         ChunkBuilder { writer, budget: budget.clamp(MIN_CHUNK_BYTES, MAX_FRAME_BYTES) }
     }
 
     /// Adds `update` if it fits, and returns whether it did. The first update always fits.
     pub fn push(&mut self, update: &Update) -> bool {
-        self.writer.push(update, &[], self.budget - CHUNK_BODY_BYTES)
+        self.writer.append_within(&update_part(update), self.budget - CHUNK_BODY_BYTES)
     }
 
     /// The bytes to send, including the length. `last` marks the last chunk of the table.
     pub fn finish(mut self, last: bool) -> Bytes {
-        self.writer.payload().frame(&Frame::Chunk { updates: Vec::new(), last });
+        let frame = Some(ProtoFrame::Chunk(proto::Chunk { last }));
+        self.writer.append(&proto::StreamFrame { frame, ..Default::default() });
         self.writer.finish()
     }
 }
@@ -184,7 +186,7 @@ impl FrameMessage {
         let mut writer = self.write_without_updates(cluster);
         if let Frame::Refuse(Refuse { others, .. }) = &self.frame {
             for other in others.iter().take(MAX_REFUSE_OTHERS) {
-                writer.push(other, &[], MAX_FRAME_BYTES);
+                writer.append_within(&update_part(other), MAX_FRAME_BYTES);
             }
         }
         writer.finish()
@@ -192,12 +194,15 @@ impl FrameMessage {
 
     pub(crate) fn write_without_updates(&self, cluster: ClusterId) -> FrameWriter {
         let mut writer = FrameWriter::stream(cluster);
-        writer.payload().heartbeat_field(&self.heartbeat);
-        writer.payload().frame(&self.frame);
-        self.datagrams.iter().for_each(|datagram| writer.payload().datagram_element(datagram));
-        if let Some(facts) = &self.facts {
-            writer.payload().facts_field(facts);
-        }
+        writer.append(&proto::StreamFrame {
+            heartbeat: Some(self.heartbeat.to_proto()),
+            frame: Some(frame_to_proto(&self.frame)),
+            datagrams: self.datagrams.iter().map(|datagram| datagram.to_vec()).collect(),
+            ..Default::default()
+        });
+        // All releases send the facts after the datagrams, although their field number is lower.
+        let facts = self.facts.as_ref().map(FactsMessage::to_proto);
+        writer.append(&proto::StreamFrame { facts, ..Default::default() });
         writer
     }
 
@@ -265,6 +270,46 @@ fn read(payload: &[u8]) -> Result<FrameMessage, DecodeError> {
     Ok(FrameMessage { heartbeat, frame, datagrams, facts })
 }
 
+/// The part of a frame that carries one update.
+fn update_part(update: &Update) -> proto::StreamFrame {
+    proto::StreamFrame { updates: vec![update::to_proto(update)], ..Default::default() }
+}
+
+/// Converts a frame without its updates.
+fn frame_to_proto(frame: &Frame) -> ProtoFrame {
+    match *frame {
+        Frame::Hello(ref hello) => ProtoFrame::Hello(hello_to_proto(hello)),
+        Frame::Refuse(ref refuse) => ProtoFrame::Refuse(proto::Refuse {
+            code: refuse_code_to_proto(refuse.code).into(),
+            detail: truncate_detail(&refuse.detail).to_owned(),
+        }),
+        Frame::Chunk { last, .. } => ProtoFrame::Chunk(proto::Chunk { last }),
+        Frame::Ping { nonce, target } => {
+            ProtoFrame::Ping(proto::Ping { nonce, target: Some(target.as_u32()) })
+        }
+        Frame::Ack { nonce, not_me } => {
+            ProtoFrame::Ack(proto::Ack { nonce, responder: None, not_me })
+        }
+    }
+}
+
+fn hello_to_proto(hello: &Hello) -> proto::Hello {
+    let purpose = match hello.purpose {
+        Purpose::Join => proto::Purpose::Join,
+        Purpose::Exchange => proto::Purpose::Exchange,
+    };
+    proto::Hello {
+        purpose: purpose.into(),
+        protocol_min: hello.protocol.min,
+        protocol_max: hello.protocol.max,
+        own: hello.own.as_ref().map(update::to_proto),
+        parameters: hello.parameters.map(Parameters::to_proto),
+        after: hello.after.map_or(0, MemberId::as_u64),
+        bans: hello.bans.iter().map(Ban::to_proto).collect(),
+        unix_ms: hello.unix_ms,
+    }
+}
+
 fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {
     let purpose = match proto::Purpose::try_from(hello.purpose) {
         Ok(proto::Purpose::Join) => Purpose::Join,
@@ -285,6 +330,16 @@ fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {
         bans: Ban::all_from_proto(hello.bans)?,
         unix_ms: hello.unix_ms,
     })
+}
+
+fn refuse_code_to_proto(code: RefuseCode) -> proto::RefuseCode {
+    match code {
+        RefuseCode::Other => proto::RefuseCode::Other,
+        RefuseCode::Protocol => proto::RefuseCode::Protocol,
+        RefuseCode::Busy => proto::RefuseCode::Busy,
+        RefuseCode::Leaving => proto::RefuseCode::Leaving,
+        RefuseCode::NameInUse => proto::RefuseCode::NameInUse,
+    }
 }
 
 fn refuse_from_proto(
@@ -308,7 +363,7 @@ fn refuse_from_proto(
 }
 
 /// Truncates the detail text of a refusal at a character boundary.
-pub(crate) fn truncate_detail(detail: &str) -> &str {
+fn truncate_detail(detail: &str) -> &str {
     let mut end = detail.len().min(MAX_REFUSE_DETAIL_BYTES);
     while !detail.is_char_boundary(end) {
         end -= 1;

@@ -47,6 +47,10 @@ impl Target {
         Target { id, process: Process::of(id, life.instance) }
     }
 
+    pub(crate) fn to_proto(self) -> proto::Target {
+        proto::Target { id: self.id.as_u64(), process: self.process.0 }
+    }
+
     pub(crate) fn from_proto(target: proto::Target) -> Result<Target, DecodeError> {
         let id = MemberId::from_u64(target.id).ok_or(DecodeError::invalid("target.id"))?;
         Ok(Target { id, process: Process(target.process) })

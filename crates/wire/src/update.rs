@@ -5,22 +5,65 @@ use headcount_state::{
     Attributes, AttributesError, AttributesVersion, Claim, Evidence, Instance, KeyId, KeyIds, Life,
     MemberId, Name, ProtocolRange, Reason, Serving, Status, Update, Version, Witnesses,
 };
+use prost::Message;
 
-use crate::encode::Message;
 use crate::error::DecodeError;
-use crate::{address, proto};
+use crate::{address, proto, whole_millis};
 
 /// The size of one witness.
-pub(crate) const WITNESS_BYTES: usize = size_of::<u32>();
+const WITNESS_BYTES: usize = size_of::<u32>();
 
 /// The size of an update in a datagram or a chunk.
 ///
 /// A node uses this to refuse tags with which its own record would never fit a datagram. An update
 /// without attributes takes at most 88 bytes.
 pub fn update_bytes(update: &Update) -> usize {
-    let mut bytes = Vec::new();
-    Message(&mut bytes).update_element(update);
-    bytes.len()
+    proto::Datagram { updates: vec![to_proto(update)], ..Default::default() }.encoded_len()
+}
+
+pub(crate) fn to_proto(update: &Update) -> proto::Update {
+    let Update { claim, attributes, age, accuser, evidence } = update;
+    let life = claim.life();
+    let mut message = proto::Update {
+        // The name in the attributes implies the id.
+        id: if attributes.is_some() { 0 } else { claim.id.as_u64() },
+        generation: life.generation,
+        instance: life.instance.as_u64(),
+        incarnation: claim.version.incarnation(),
+        status: status_to_proto(claim.status()).into(),
+        over: claim.over.map_or(0, Instance::as_u64),
+        age_ms: whole_millis(*age),
+        accuser: accuser.map_or(0, MemberId::as_u64),
+        attributes: attributes.as_ref().map(|attributes| attributes_to_proto(attributes, life)),
+        ..Default::default()
+    };
+    if let Some(Evidence { reason, last_ack_age, witnesses }) = evidence {
+        message.reason = reason_to_proto(*reason).into();
+        message.last_ack_age_ms = whole_millis(*last_ack_age);
+        message.witnesses = witnesses.prefixes().iter().flat_map(|it| it.to_le_bytes()).collect();
+    }
+    message
+}
+
+/// The attributes omit their life if it is that of the claim in the same update.
+fn attributes_to_proto(attributes: &Attributes, claim_life: Life) -> proto::Attributes {
+    let life = Some(attributes.version.life).filter(|life| *life != claim_life);
+    let keys = if attributes.keys == KeyIds::PLAIN { &[] } else { attributes.keys.as_slice() };
+    proto::Attributes {
+        name: attributes.name.as_str().to_owned(),
+        address: Some(address::to_proto(attributes.address)),
+        counter: attributes.version.counter,
+        serving: serving_to_proto(attributes.serving).into(),
+        zone: attributes.zone.clone(),
+        tags: attributes.tags.clone(),
+        protocol_min: attributes.protocol.min,
+        protocol_max: attributes.protocol.max,
+        generation: life.map_or(0, |life| life.generation),
+        instance: life.map_or(0, |life| life.instance.as_u64()),
+        unreachable: attributes.unreachable.iter().map(|id| id.as_u64()).collect(),
+        digest: attributes.version.digest,
+        keys: keys.iter().map(|id| id.as_u8()).collect(),
+    }
 }
 
 pub(crate) fn from_proto(mut update: proto::Update) -> Result<Update, DecodeError> {
@@ -128,12 +171,31 @@ pub(crate) fn attributes_from_proto(
     }
 }
 
+fn reason_to_proto(reason: Reason) -> proto::Reason {
+    match reason {
+        Reason::Silent => proto::Reason::Silent,
+        Reason::Refused => proto::Reason::Refused,
+        Reason::Link => proto::Reason::Link,
+    }
+}
+
 fn reason_from_proto(reason: proto::Reason) -> Option<Reason> {
     match reason {
         proto::Reason::Unspecified => None,
         proto::Reason::Silent => Some(Reason::Silent),
         proto::Reason::Refused => Some(Reason::Refused),
         proto::Reason::Link => Some(Reason::Link),
+    }
+}
+
+fn status_to_proto(status: Status) -> proto::Status {
+    match status {
+        Status::Alive => proto::Status::Alive,
+        Status::Suspect => proto::Status::Suspect,
+        Status::Failed => proto::Status::Failed,
+        Status::Closed => proto::Status::Closed,
+        Status::Left => proto::Status::Left,
+        Status::Evicted => proto::Status::Evicted,
     }
 }
 
@@ -145,6 +207,15 @@ fn status_from_proto(status: proto::Status) -> Status {
         proto::Status::Closed => Status::Closed,
         proto::Status::Left => Status::Left,
         proto::Status::Evicted => Status::Evicted,
+    }
+}
+
+fn serving_to_proto(serving: Serving) -> proto::ServingState {
+    match serving {
+        Serving::Starting => proto::ServingState::Starting,
+        Serving::Serving => proto::ServingState::Serving,
+        Serving::Draining => proto::ServingState::Draining,
+        Serving::NotServing => proto::ServingState::NotServing,
     }
 }
 

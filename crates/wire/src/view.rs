@@ -5,9 +5,8 @@ use std::time::Duration;
 use headcount_state::{MemberId, Name, Update};
 use prost::Message as _;
 
-use crate::encode::Message;
 use crate::error::DecodeError;
-use crate::{proto, update};
+use crate::{proto, update, whole_millis};
 
 /// What one member sees.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,11 +66,9 @@ impl ViewMessage {
             joined: *joined,
             links: links.iter().map(link_to_proto).collect(),
             details: self.details.clone(),
-            updates: Vec::new(),
+            updates: updates.iter().map(update::to_proto).collect(),
         };
-        let mut bytes = message.encode_to_vec();
-        updates.iter().for_each(|update| Message(&mut bytes).update_element(update));
-        bytes
+        message.encode_to_vec()
     }
 
     /// Checks and decodes a reply.
@@ -97,7 +94,7 @@ fn link_to_proto(link: &LinkReport) -> proto::Link {
     let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
     proto::Link {
         member: member.as_u64(),
-        heard_ms: u32::try_from(heard.as_millis()).unwrap_or(u32::MAX),
+        heard_ms: whole_millis(heard),
         pings,
         lost,
         latency_us: latency.map(micros),

@@ -6,7 +6,6 @@ use prost::Message;
 
 use crate::cluster::ClusterId;
 use crate::error::DecodeError;
-use crate::fast::{self, Payload};
 use crate::header::{self, FrameWriter};
 use crate::heartbeat::Heartbeat;
 use crate::pool::AttributesPool;
@@ -243,10 +242,7 @@ impl DatagramMessage {
             return Err(DecodeError::TooLong);
         }
         let payload = header::open(cluster, bytes)?;
-        let datagram = match read_fast(payload, pool) {
-            Some(datagram) => datagram,
-            None => read(payload)?,
-        };
+        let datagram = read(payload, pool)?;
         match datagram.updates.len() > MAX_UPDATES {
             true => Err(DecodeError::invalid("updates")),
             false => Ok(datagram),
@@ -254,32 +250,18 @@ impl DatagramMessage {
     }
 }
 
-/// Decodes any payload.
-pub(crate) fn read(payload: &[u8]) -> Result<DatagramMessage, DecodeError> {
+fn read(payload: &[u8], pool: Option<&AttributesPool>) -> Result<DatagramMessage, DecodeError> {
     let datagram = proto::Datagram::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(datagram.heartbeat)?;
     let body = Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?;
     let (mut updates, mut proofs) = (Vec::with_capacity(datagram.updates.len()), Vec::new());
     for update in datagram.updates {
         let secret = update.secret.as_slice().try_into().ok();
-        let update = update::from_proto(update)?;
+        let update = update::from_proto(update, pool)?;
         proofs.extend(secret.map(|secret| Will::new(update.claim.id, secret)));
         updates.push(update);
     }
     Ok(DatagramMessage { heartbeat, body, updates, proofs, facts_hash: datagram.facts_hash })
-}
-
-/// Decodes a frequent message that a Headcount node encoded. Same result as [`read`], in less time.
-/// `None` for everything else.
-pub(crate) fn read_fast(payload: &[u8], pool: Option<&AttributesPool>) -> Option<DatagramMessage> {
-    let Payload { heartbeat, body, updates } = fast::datagram(payload, pool)?;
-    Some(DatagramMessage {
-        heartbeat: Heartbeat::from_proto(Some(heartbeat)).ok()?,
-        body: Body::from_proto(body).ok()?,
-        updates,
-        proofs: Vec::new(),
-        facts_hash: 0,
-    })
 }
 
 impl Body {

@@ -27,7 +27,6 @@ mod compat;
 mod datagram;
 mod error;
 mod facts;
-mod fast;
 mod header;
 mod heartbeat;
 mod parameters;

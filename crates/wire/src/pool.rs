@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use headcount_state::{Attributes, Life};
-use prost::Message;
-use xxhash_rust::xxh3::xxh3_64;
+use headcount_state::{Attributes, AttributesVersion, MemberId};
 
 use crate::error::DecodeError;
-use crate::{proto, update};
 
-/// A cache of recently decoded attributes, by their bytes.
+/// A cache of recently decoded attributes.
 ///
 /// A node receives the attributes of a member again and again, from many peers. The cache saves the
-/// time to decode them, and the memory of equal copies. It never changes the result.
+/// time to check them, and the memory of equal copies. It never changes the result.
 ///
 /// Clones share their entries. A driver of many engines gives each of them a clone.
 #[derive(Clone, Debug)]
@@ -25,19 +22,12 @@ pub struct AttributesPool {
 /// it becomes the old one, and the entries of the old one are dropped.
 #[derive(Debug)]
 struct Generations {
-    young: BTreeMap<u64, Entry>,
-    old: BTreeMap<u64, Entry>,
+    young: BTreeMap<Key, Arc<Attributes>>,
+    old: BTreeMap<Key, Arc<Attributes>>,
     capacity: usize,
 }
 
-#[derive(Clone, Debug)]
-struct Entry {
-    /// The life of the claim in the same update. The attributes belong to it unless they name
-    /// another one.
-    life: Life,
-    bytes: Box<[u8]>,
-    attributes: Arc<Attributes>,
-}
+type Key = (MemberId, AttributesVersion);
 
 impl AttributesPool {
     /// A pool with at most twice this many entries of about 300 bytes each. 0 disables the cache.
@@ -58,21 +48,24 @@ impl AttributesPool {
         self.len() == 0
     }
 
-    /// Decodes the attributes in an update about `life`.
-    pub(crate) fn decode(&self, life: Life, bytes: &[u8]) -> Result<Arc<Attributes>, DecodeError> {
-        let mut generations = self.generations();
-        if generations.capacity == 0 {
-            drop(generations);
-            return decode(life, bytes);
-        }
-        let hash = xxh3_64(bytes);
-        if let Some(known) = generations.find(hash, life, bytes) {
+    /// Returns the pool's copy of `attributes`. New attributes must pass `check`.
+    pub(crate) fn share(
+        &self,
+        attributes: Attributes,
+        check: fn(Attributes) -> Result<Arc<Attributes>, DecodeError>,
+    ) -> Result<Arc<Attributes>, DecodeError> {
+        let (mut generations, key) =
+            (self.generations(), (attributes.name.id(), attributes.version));
+        let is_equal = |known: &Arc<Attributes>| **known == attributes;
+        if let Some(known) = generations.young.get(&key).cloned().filter(is_equal) {
             return Ok(known);
         }
-        let attributes = decode(life, bytes)?;
-        let entry = Entry { life, bytes: bytes.into(), attributes: Arc::clone(&attributes) };
-        generations.insert(hash, entry);
-        Ok(attributes)
+        let shared = match generations.old.remove(&key).filter(is_equal) {
+            Some(known) => known,
+            None => check(attributes)?,
+        };
+        generations.insert(key, Arc::clone(&shared));
+        Ok(shared)
     }
 
     fn generations(&self) -> MutexGuard<'_, Generations> {
@@ -82,67 +75,70 @@ impl AttributesPool {
 }
 
 impl Generations {
-    fn find(&mut self, hash: u64, life: Life, bytes: &[u8]) -> Option<Arc<Attributes>> {
-        let matches = |entry: &&Entry| entry.life == life && *entry.bytes == *bytes;
-        if let Some(entry) = self.young.get(&hash).filter(matches) {
-            return Some(Arc::clone(&entry.attributes));
+    fn insert(&mut self, key: Key, attributes: Arc<Attributes>) {
+        if self.capacity == 0 {
+            return;
         }
-        let entry = self.old.get(&hash).filter(matches)?.clone();
-        let attributes = Arc::clone(&entry.attributes);
-        self.insert(hash, entry);
-        Some(attributes)
-    }
-
-    fn insert(&mut self, hash: u64, entry: Entry) {
         if self.young.len() >= self.capacity {
             self.old = std::mem::take(&mut self.young);
         }
-        self.young.insert(hash, entry);
+        self.young.insert(key, attributes);
     }
-}
-
-/// Decodes the attributes in an update about `life`, without a cache.
-pub(crate) fn decode(life: Life, bytes: &[u8]) -> Result<Arc<Attributes>, DecodeError> {
-    let message = proto::Attributes::decode(bytes)?;
-    update::attributes_from_proto(message, life).map(Arc::new)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headcount_state::Instance;
+    use crate::{proto, update};
+    use headcount_state::{Instance, Life};
 
     fn life(generation: u64) -> Life {
         Life { generation, instance: Instance::from_u64(1).unwrap() }
     }
 
-    fn bytes(name: &str) -> Vec<u8> {
+    fn message(name: &str) -> proto::Attributes {
         let ip = Some(proto::address::Ip::Ipv4(0x0a00_0001));
         let address = Some(proto::Address { ip, port: 1 });
-        proto::Attributes { name: name.to_owned(), address, ..Default::default() }.encode_to_vec()
+        proto::Attributes { name: name.to_owned(), address, ..Default::default() }
+    }
+
+    fn decode(
+        pool: &AttributesPool,
+        life: Life,
+        message: proto::Attributes,
+    ) -> Result<Arc<Attributes>, DecodeError> {
+        update::attributes_from_proto(message, life, Some(pool))
     }
 
     #[test]
-    fn equal_bytes_and_lives_share_one_entry() {
-        let (pool, clone) = (AttributesPool::new(4), AttributesPool::new(4).clone());
-        let first = pool.decode(life(1), &bytes("a")).unwrap();
-        assert!(Arc::ptr_eq(&first, &pool.clone().decode(life(1), &bytes("a")).unwrap()));
-        assert!(!Arc::ptr_eq(&first, &clone.decode(life(1), &bytes("a")).unwrap()));
-        let later = pool.decode(life(2), &bytes("a")).unwrap();
+    fn equal_attributes_share_one_entry() {
+        let (pool, other) = (AttributesPool::new(4), AttributesPool::new(4));
+        let first = decode(&pool, life(1), message("a")).unwrap();
+        assert!(Arc::ptr_eq(&first, &decode(&pool.clone(), life(1), message("a")).unwrap()));
+        assert!(!Arc::ptr_eq(&first, &decode(&other, life(1), message("a")).unwrap()));
+        let later = decode(&pool, life(2), message("a")).unwrap();
         assert_eq!((first.version.life, later.version.life), (life(1), life(2)));
-        assert!(pool.decode(life(1), b"junk").is_err());
+    }
+
+    #[test]
+    fn other_contents_under_a_known_version_are_checked() {
+        let pool = AttributesPool::new(4);
+        let in_zone = |zone: &str| proto::Attributes { zone: zone.to_owned(), ..message("a") };
+        decode(&pool, life(1), in_zone("east")).unwrap();
+        assert_eq!(decode(&pool, life(1), in_zone("west")).unwrap().zone, "west");
+        assert!(decode(&pool, life(1), in_zone("\n")).is_err());
     }
 
     #[test]
     fn reused_entries_outlive_others_within_the_bound() {
         let pool = AttributesPool::new(4);
-        let reused = pool.decode(life(1), &bytes("reused")).unwrap();
+        let reused = decode(&pool, life(1), message("reused")).unwrap();
         for number in 0..100 {
-            pool.decode(life(1), &bytes(&format!("other {number}"))).unwrap();
-            let again = pool.decode(life(1), &bytes("reused")).unwrap();
+            decode(&pool, life(1), message(&format!("other {number}"))).unwrap();
+            let again = decode(&pool, life(1), message("reused")).unwrap();
             assert!(Arc::ptr_eq(&reused, &again));
             assert!(pool.len() <= 8);
         }
-        assert!(AttributesPool::new(0).decode(life(1), &bytes("a")).is_ok());
+        assert!(decode(&AttributesPool::new(0), life(1), message("a")).is_ok());
     }
 }

@@ -6,7 +6,6 @@ use crate::ban::Ban;
 use crate::cluster::ClusterId;
 use crate::error::DecodeError;
 use crate::facts::FactsMessage;
-use crate::fast::{self, Payload};
 use crate::header::{self, FrameWriter, HEADER_BYTES, LENGTH_BYTES};
 use crate::heartbeat::Heartbeat;
 use crate::parameters::Parameters;
@@ -220,7 +219,7 @@ impl FrameMessage {
             return Err(DecodeError::TooLong);
         }
         let payload = header::open(cluster, bytes)?;
-        read_fast(payload, pool).map_or_else(|| read(payload), Ok)
+        read(payload, pool)
     }
 }
 
@@ -238,23 +237,14 @@ pub fn frame_length(prefix: [u8; LENGTH_BYTES]) -> Result<usize, DecodeError> {
     }
 }
 
-/// Decodes a chunk that a Headcount node encoded. Same result as [`read`], in less time. `None` for
-/// everything else.
-fn read_fast(payload: &[u8], pool: Option<&AttributesPool>) -> Option<FrameMessage> {
-    let Payload { heartbeat, body, updates } = fast::chunk(payload, pool)?;
-    let heartbeat = Heartbeat::from_proto(Some(heartbeat)).ok()?;
-    Some(FrameMessage::new(heartbeat, Frame::Chunk { updates, last: body.last }))
-}
-
-/// Decodes any payload.
-fn read(payload: &[u8]) -> Result<FrameMessage, DecodeError> {
+fn read(payload: &[u8], pool: Option<&AttributesPool>) -> Result<FrameMessage, DecodeError> {
     let decoded = proto::StreamFrame::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(decoded.heartbeat)?;
     let frame = match decoded.frame.ok_or(DecodeError::invalid("frame"))? {
         ProtoFrame::Hello(hello) => Frame::Hello(hello_from_proto(hello)?),
         ProtoFrame::Refuse(refuse) => Frame::Refuse(refuse_from_proto(refuse, decoded.updates)?),
         ProtoFrame::Chunk(proto::Chunk { last }) => {
-            Frame::Chunk { updates: update::all_from_proto(decoded.updates)?, last }
+            Frame::Chunk { updates: update::all_from_proto(decoded.updates, pool)?, last }
         }
         ProtoFrame::Ping(ping) => Frame::Ping {
             nonce: ping.nonce,
@@ -324,7 +314,7 @@ fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {
     Ok(Hello {
         purpose,
         protocol: ProtocolRange { min: hello.protocol_min, max: hello.protocol_max },
-        own: hello.own.map(update::from_proto).transpose()?,
+        own: hello.own.map(|own| update::from_proto(own, None)).transpose()?,
         parameters: hello.parameters.map(Parameters::from_proto),
         after: MemberId::from_u64(hello.after),
         bans: Ban::all_from_proto(hello.bans)?,
@@ -356,7 +346,7 @@ fn refuse_from_proto(
         Ok(proto::RefuseCode::NameInUse) => RefuseCode::NameInUse,
         Ok(proto::RefuseCode::Other) | Err(_) => RefuseCode::Other,
     };
-    let others = update::all_from_proto(others)?;
+    let others = update::all_from_proto(others, None)?;
     // It is printed as it is.
     let detail = truncate_detail(&refuse.detail).replace(is_control, "?");
     Ok(Refuse { code, detail, others })

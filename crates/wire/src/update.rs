@@ -8,6 +8,7 @@ use headcount_state::{
 use prost::Message;
 
 use crate::error::DecodeError;
+use crate::pool::AttributesPool;
 use crate::{address, proto, whole_millis};
 
 /// The size of one witness.
@@ -66,22 +67,9 @@ fn attributes_to_proto(attributes: &Attributes, claim_life: Life) -> proto::Attr
     }
 }
 
-pub(crate) fn from_proto(mut update: proto::Update) -> Result<Update, DecodeError> {
-    let attributes = update.attributes.take();
-    from_parts(&update, &update.witnesses, |life| {
-        attributes.map(|attributes| attributes_from_proto(attributes, life).map(Arc::new))
-    })
-}
-
-/// Converts an update whose witnesses and attributes are passed separately. Ignores those fields of
-/// `message`.
-///
-/// `attributes` decodes the attributes, if there are any. Its argument is the life of the claim, to
-/// which they belong unless they name another one.
-pub(crate) fn from_parts(
-    message: &proto::Update,
-    witnesses: &[u8],
-    attributes: impl FnOnce(Life) -> Option<Result<Arc<Attributes>, DecodeError>>,
+pub(crate) fn from_proto(
+    mut message: proto::Update,
+    pool: Option<&AttributesPool>,
 ) -> Result<Update, DecodeError> {
     let instance =
         Instance::from_u64(message.instance).ok_or(DecodeError::invalid("update.instance"))?;
@@ -89,7 +77,8 @@ pub(crate) fn from_parts(
     let status = proto::Status::try_from(message.status)
         .map(status_from_proto)
         .map_err(|_| DecodeError::invalid("update.status"))?;
-    let attributes = attributes(life).transpose()?;
+    let attributes =
+        message.attributes.take().map(|it| attributes_from_proto(it, life, pool)).transpose()?;
 
     let of_name = attributes.as_ref().map(|attributes| attributes.name.id());
     let id = match (MemberId::from_u64(message.id), of_name) {
@@ -105,15 +94,12 @@ pub(crate) fn from_parts(
         attributes,
         age: Duration::from_millis(message.age_ms.into()),
         accuser: MemberId::from_u64(message.accuser),
-        evidence: evidence_from_proto(message, witnesses)?,
+        evidence: evidence_from_proto(&message)?,
     })
 }
 
-fn evidence_from_proto(
-    message: &proto::Update,
-    witnesses: &[u8],
-) -> Result<Option<Evidence>, DecodeError> {
-    let (witnesses, rest) = witnesses.as_chunks::<WITNESS_BYTES>();
+fn evidence_from_proto(message: &proto::Update) -> Result<Option<Evidence>, DecodeError> {
+    let (witnesses, rest) = message.witnesses.as_chunks::<WITNESS_BYTES>();
     if !rest.is_empty() || witnesses.len() > Witnesses::MAX {
         return Err(DecodeError::invalid("update.witnesses"));
     }
@@ -125,14 +111,18 @@ fn evidence_from_proto(
     Ok(reason_from_proto(message.reason()).map(evidence))
 }
 
-pub(crate) fn all_from_proto(updates: Vec<proto::Update>) -> Result<Vec<Update>, DecodeError> {
-    updates.into_iter().map(from_proto).collect()
+pub(crate) fn all_from_proto(
+    updates: Vec<proto::Update>,
+    pool: Option<&AttributesPool>,
+) -> Result<Vec<Update>, DecodeError> {
+    updates.into_iter().map(|update| from_proto(update, pool)).collect()
 }
 
 pub(crate) fn attributes_from_proto(
     attributes: proto::Attributes,
     life: Life,
-) -> Result<Attributes, DecodeError> {
+    pool: Option<&AttributesPool>,
+) -> Result<Arc<Attributes>, DecodeError> {
     let life = match Instance::from_u64(attributes.instance) {
         Some(instance) => Life { generation: attributes.generation, instance },
         None => life,
@@ -153,8 +143,15 @@ pub(crate) fn attributes_from_proto(
         unreachable: attributes.unreachable.into_iter().filter_map(MemberId::from_u64).collect(),
         keys: KeyIds::new(attributes.keys.into_iter().map(KeyId::from_u8)),
     };
+    match pool {
+        Some(pool) => pool.share(decoded, check),
+        None => check(decoded),
+    }
+}
+
+fn check(decoded: Attributes) -> Result<Arc<Attributes>, DecodeError> {
     match decoded.check() {
-        Ok(()) if decoded.is_intact() => Ok(decoded),
+        Ok(()) if decoded.is_intact() => Ok(Arc::new(decoded)),
         Ok(()) => Err(DecodeError::invalid("attributes.digest")),
         Err(error) => Err(DecodeError::invalid(match error {
             AttributesError::ZoneTooLong(_) | AttributesError::ZoneControl(_) => "attributes.zone",

@@ -83,7 +83,7 @@ impl ViewMessage {
             view_id,
             joined,
             links: links.into_iter().map(link_from_proto).collect::<Result<_, _>>()?,
-            updates: update::all_from_proto(updates)?,
+            updates: update::all_from_proto(updates, None)?,
         };
         Ok(ViewMessage { reply, details })
     }

@@ -23,11 +23,6 @@ pub fn framed(payload: &[u8]) -> Vec<u8> {
         .concat()
 }
 
-/// The same message behind the unknown field 1000. The fast decoder gives up there, and prost skips the field.
-pub fn framed_for_prost(payload: &[u8]) -> Vec<u8> {
-    framed(&[&[0xc0, 0x3e, 0], payload].concat())
-}
-
 fn payload(frame: &[u8]) -> Vec<u8> {
     let payload = &frame[HEADER_BYTES..];
     assert_eq!(framed(payload), frame, "the header has changed");

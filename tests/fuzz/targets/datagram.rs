@@ -1,9 +1,9 @@
-//! The fast decoder agrees with prost on every datagram, and a decoded datagram can be sent on.
+//! The pool of attributes never changes a result, and a decoded datagram can be sent on.
 
 #![no_main]
 
 use headcount_fuzz::seed;
-use headcount_fuzz::wire::{CLUSTER, datagrams, framed, framed_for_prost};
+use headcount_fuzz::wire::{CLUSTER, datagrams, framed};
 use headcount_wire::{self as wire, AttributesPool, DatagramBuilder, DatagramMessage};
 
 libfuzzer_sys::fuzz_target!(init: seed("datagram", datagrams()), |input: &[u8]| check(input));
@@ -13,7 +13,7 @@ fn check(input: &[u8]) {
     let decode = |bytes: &[u8]| DatagramMessage::decode(CLUSTER, bytes, Some(&pool)).ok();
     // Reaches the checks of the header.
     decode(input);
-    let expected = decode(&framed_for_prost(input));
+    let expected = DatagramMessage::decode(CLUSTER, &framed(input), None).ok();
     assert_eq!(decode(&framed(input)), expected);
     let Some(datagram) = &expected else { return };
     assert_eq!(decode(&framed(input)), expected, "with attributes from the pool");

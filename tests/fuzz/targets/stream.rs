@@ -1,9 +1,9 @@
-//! The fast decoder agrees with prost on every stream frame. Requests and replies survive a round trip.
+//! The pool of attributes never changes a decoded frame. Requests and replies survive a round trip.
 
 #![no_main]
 
 use headcount_fuzz::seed;
-use headcount_fuzz::wire::{CLUSTER, framed, framed_for_prost, frames, requests};
+use headcount_fuzz::wire::{CLUSTER, framed, frames, requests};
 use headcount_wire::{self as wire, AttributesPool, FrameMessage, Request, ViewMessage};
 
 libfuzzer_sys::fuzz_target!(
@@ -13,8 +13,8 @@ libfuzzer_sys::fuzz_target!(
 
 fn check(input: &[u8]) {
     let pool = AttributesPool::new(8);
-    let decode = |bytes: &[u8]| FrameMessage::decode(CLUSTER, bytes, Some(&pool)).ok();
-    assert_eq!(decode(&framed(input)), decode(&framed_for_prost(input)));
+    let decode = |pool| FrameMessage::decode(CLUSTER, &framed(input), pool).ok();
+    assert_eq!(decode(Some(&pool)), decode(None));
 
     if let Ok((header, request)) = Request::decode(input) {
         let encoded = request.encode(CLUSTER, &header);

@@ -75,8 +75,18 @@ pub struct Attributes {
     /// ascending order, without duplicates.
     #[prost(fixed64, repeated, tag = "11")]
     pub unreachable: ::prost::alloc::vec::Vec<u64>,
-    /// The low 32 bits of a hash of the fields 1, 2, 4 to 8 and 11, as the member computed it. A receiver
-    /// refuses attributes with another one. Absent: not checked.
+    /// The low 32 bits of XXH3-64, with seed 0, over a UTF-8 text; 1 if these bits are 0. The text has
+    /// these lines, each ended by a line feed:
+    ///
+    /// - the name
+    /// - the address, as `10.0.0.1:7946`; an IPv6 address is in square brackets, in the form of RFC 5952
+    /// - `starting`, `serving`, `draining` or `not_serving`
+    /// - the zone, even if it is empty
+    /// - the protocol versions, as `1..=2`
+    /// - for each tag, in the byte order of the keys: the key, a tab and the value
+    /// - for each unreachable member: its id, as 16 lower-case hexadecimal digits
+    ///
+    /// A receiver refuses attributes with another digest. Absent: not checked.
     #[prost(fixed32, tag = "12")]
     pub digest: u32,
     /// The ids of the keys with which the member opens frames, one byte each, the preferred one first. 0

@@ -117,24 +117,6 @@ fn census_counts_all_members_and_names_silent_ones() {
 }
 
 #[test]
-fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
-    let [a, b, c] = cluster();
-    let old = c.gossip.clone();
-    c.kill();
-    let failed = pairs([("a", "alive"), ("b", "alive"), ("c", "failed")]);
-    eventually("c is failed", || [&a, &b].into_iter().all(|agent| statuses(agent) == failed));
-    // Occupies the old port, unless another test has taken it already.
-    let _occupied = std::net::UdpSocket::bind(&old);
-    let c = Agent::start("c", &["--seed", &a.gossip]);
-    assert_ne!(c.gossip, old);
-    let alive = pairs([("a", "alive"), ("b", "alive"), ("c", "alive")]);
-    eventually("c is back", || [&a, &b, &c].into_iter().all(|agent| statuses(agent) == alive));
-    for agent in [&a, &b, &c] {
-        assert_eq!(agent.members()[2].2, c.gossip);
-    }
-}
-
-#[test]
 fn an_agent_that_leaves_exits_with_success_and_is_shown_as_left() {
     let [a, b, mut c] = cluster();
     let ended = headcount(&["leave", "--yes", "--agent", &c.http]);

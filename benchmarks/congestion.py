@@ -25,8 +25,8 @@ BURST_BYTES = 3200
 IN_NAMESPACE = "CONGESTION_IN_NAMESPACE"
 
 
-def run(*command: str) -> str:
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout
+def run(*command: str, check: bool = True) -> str:
+    return subprocess.run(command, check=check, stdout=subprocess.PIPE, text=True, timeout=60).stdout
 
 
 def shell(script: str) -> None:
@@ -116,7 +116,8 @@ class Cluster:
         flags = ["--json", f"--agent=unix:{self.folder}/s{site}-1"]
         if self.is_serf:
             flags = ["-format=json", "-rpc-addr=127.0.0.1:7001"]
-        answer = json.loads(run("ip", "netns", "exec", f"s{site}", self.program, "members", *flags))
+        # An agent that is outside its cluster prints its view, but the command fails.
+        answer = json.loads(run("ip", "netns", "exec", f"s{site}", self.program, "members", *flags, check=False))
         return sum(member["status"] in ("alive", "suspect") for member in answer["members"])
 
 

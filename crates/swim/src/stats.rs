@@ -94,6 +94,8 @@ pub struct Stats {
     pub records_withheld: u64,
     /// Replies to outdated gossip that this node did not send, because the sender had reached its rate limit.
     pub corrections_withheld: u64,
+    /// Datagrams and streams that this node withheld, because the network path to their recipient was congested.
+    pub congestion_withheld: u64,
     /// Datagrams that this node sent over TCP, because the recipient could not be reached by UDP.
     pub datagrams_tunneled: u64,
     /// Datagrams that could not be tunneled over TCP, because no connection was available in time.

@@ -48,6 +48,7 @@ impl Counters {
             ("dissemination_dropped", stats.dissemination_dropped),
             ("streams_refused", stats.streams_refused),
             ("corrections_withheld", stats.corrections_withheld),
+            ("congestion_withheld", stats.congestion_withheld),
             ("relays_dropped", stats.relays_dropped),
         ] {
             *self.engines.entry(name).or_default() += count;

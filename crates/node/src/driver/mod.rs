@@ -3,6 +3,7 @@
 //! It passes input to the engine, ticks the engine when a timer is due, and carries out the
 //! engine's requests. All protocol decisions are the engine's.
 
+pub(crate) mod congestion;
 pub(crate) mod encryption;
 pub(crate) mod endpoint;
 pub(crate) mod event_log;
@@ -22,6 +23,7 @@ use headcount_swim::{Census, Engine, Event, SeedError, StoreInput, StreamEnd, Tr
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use self::congestion::CongestionWatch;
 use self::encryption::Sealing;
 use self::endpoint::{Endpoint, lacks_descriptors};
 use self::event_log::EventLog;
@@ -64,6 +66,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) sealing: Sealing,
     pub(crate) streams: Streams<T::Stream>,
     pub(crate) stream_faults: StreamFaults,
+    pub(crate) congestion: CongestionWatch,
     pub(crate) address_watch: AddressWatch,
     pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
@@ -506,6 +509,8 @@ impl<T: Transport> Driver<T> {
             self.join_attempts.expire(instant);
             self.join_attempts.begin_alone(instant);
             self.stream_faults.report(instant, &self.engine);
+            let withheld = self.engine.stats().congestion_withheld;
+            self.congestion.report(now, self.engine.config().period, withheld);
             self.sealing.choose_key(now, self.engine.table());
             let report = report(&self.engine, self.endpoint.current_stats(), &self.sealing, now);
             self.publisher.publish_report(&self.engine, now, report);

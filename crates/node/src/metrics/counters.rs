@@ -66,7 +66,7 @@ fn round_trips(encoder: &mut DescriptorEncoder<'_>, trips: &RoundTrips) -> fmt::
 }
 
 /// Counters without a label: name without the suffix `_total`, help text and value.
-fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 43] {
+fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 44] {
     let (p, s, k) = (&stats.protocol, &stats.sockets, &stats.seal);
     [
         ("datagrams_sent", "Datagrams sent", p.datagrams_sent),
@@ -105,6 +105,11 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 43] {
             "corrections_withheld",
             "Answers to outdated gossip not sent because of the rate limit for each peer",
             p.corrections_withheld,
+        ),
+        (
+            "congestion_withheld",
+            "Datagrams and streams withheld because the path to their recipient was congested",
+            p.congestion_withheld,
         ),
         ("probes", "Probes started", p.probes),
         ("probes_failed", "Probes without any ack", p.probes_failed),

@@ -105,6 +105,7 @@ impl Problem {
         "no_streams",
         "keys_differ",
         "overloaded",
+        "congested",
         "unreachable",
         "partially_reachable",
         "failed",

@@ -17,6 +17,7 @@ use super::thread::ProtocolThread;
 use crate::clock::WallSteps;
 use crate::discovery::address_watch::AddressWatch;
 use crate::discovery::seeds::Seeds;
+use crate::driver::congestion::CongestionWatch;
 use crate::driver::encryption::Sealing;
 use crate::driver::endpoint::Endpoint;
 use crate::driver::event_log::EventLog;
@@ -113,6 +114,7 @@ impl Prepared {
             answers: Arc::clone(&answers),
             sealing,
             streams: Streams::new(limits, &kept),
+            congestion: CongestionWatch::new(shared.problems.reporter()),
             stream_faults: StreamFaults::new(limits.total, shared.problems.reporter()),
             address_watch,
             wills: Wills::new(cluster, limits.dial),

@@ -186,6 +186,7 @@ impl Engine {
                 // This holds even if the ping's copy in a tunnel was answered first.
                 if direct && !source.is_tunnel() {
                     self.shared.routes.datagrams_pass(sender);
+                    self.shared.at(now).measure_path(sender, nonce);
                 }
                 let responder = responder.unwrap_or(heartbeat.sender);
                 let counted = direct

@@ -146,6 +146,7 @@ impl Engine {
             self.detector.count_verifying_ack(sender.id, Via::Stream);
             // A connection may take so long to open that its ping has been given up.
             if matches!(frame.frame, Frame::Ack { not_me: false, .. }) {
+                self.shared.at(now).measure_stream(sender.id);
                 self.detect(now, |detector, cx| detector.member_answered(cx, sender.id));
             }
         }

@@ -33,11 +33,15 @@ impl Engine {
             let Some(mut outgoing) = self.shared.outbox.pop() else {
                 return self.poll_table_round(now);
             };
+            if !self.shared.at(now).admit_datagram(&mut outgoing) {
+                continue;
+            }
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
             self.shared.stats.datagrams_sent += 1;
             self.shared.stats.bytes_sent += bytes.len() as u64;
             let cx = &mut self.shared.at(now);
+            cx.datagram_sent(&outgoing, bytes.len());
             let by_tunnel = |peer: &MemberId| match outgoing.tunnel {
                 Tunnel::IfNeeded => cx.needs_stream(*peer),
                 tunnel => tunnel == Tunnel::Always,

@@ -14,6 +14,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::settings::Settings;
 use crate::config::{Config, Detector, OBSERVERS};
+use crate::shared::congestion::Congestion;
 use crate::shared::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
 use crate::shared::pings::{PendingPings, Ping, Purpose};
 use crate::shared::routes::Routes;
@@ -38,6 +39,7 @@ pub(crate) struct Context<'a> {
     pub(crate) pings: &'a mut PendingPings,
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) routes: &'a mut Routes,
+    pub(super) congestion: &'a mut Congestion,
     pub(crate) streams: &'a mut Streams,
     pub(crate) table_budget: &'a mut TransferBudget,
     pub(crate) timers: &'a mut Timers,
@@ -99,7 +101,7 @@ impl Context<'_> {
         self.send(Outgoing::new(to, Some(peer), GOSSIP).with_news(news));
     }
 
-    /// Pings a member. False if the table does not have it, or too many pings are pending.
+    /// Pings a member. False if the table does not have it, too many pings are pending, or its path is congested.
     pub(crate) fn ping(
         &mut self,
         id: MemberId,
@@ -128,6 +130,10 @@ impl Context<'_> {
     /// Registers a ping and sends it, with the latest claims about the members in `news`. Returns its
     /// nonce.
     pub(crate) fn send_ping(&mut self, ping: Ping, news: Vec<MemberId>) -> Option<u32> {
+        // A withheld ping is not registered, because its timeout would count against the member.
+        if !self.admit_ping(&ping) {
+            return None;
+        }
         let nonce = self.register_ping(ping)?;
         let body = Body::Ping { nonce, target: Some(ping.target().process) };
         let outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);

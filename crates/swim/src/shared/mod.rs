@@ -1,5 +1,6 @@
 //! The state that all parts share. The engine owns it, and lends it to one part at a time as a [`Context`].
 
+mod congestion;
 pub(crate) mod context;
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -24,6 +25,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use crate::config::Config;
 use crate::config::settings::Settings;
 use crate::lifecycle::{LifeCycle, life_cycle_of};
+use crate::shared::congestion::Congestion;
 use crate::shared::context::Context;
 use crate::shared::hosts::SessionCount;
 use crate::shared::lost::LostMembers;
@@ -61,6 +63,7 @@ pub(crate) struct SharedState {
     pub(crate) pings: PendingPings,
     pub(crate) outbox: Outbox,
     pub(crate) routes: Routes,
+    congestion: Congestion,
     pub(crate) streams: Streams,
     /// Limits the whole tables that this node sends.
     pub(crate) table_budget: TransferBudget,
@@ -94,6 +97,7 @@ impl SharedState {
             pings: PendingPings::default(),
             outbox: Outbox::default(),
             routes: Routes::default(),
+            congestion: Congestion::default(),
             streams: Streams::default(),
             table_budget: TransferBudget::new(config.period, now),
             timers: Timers::default(),
@@ -123,6 +127,7 @@ impl SharedState {
             pings: &mut self.pings,
             outbox: &mut self.outbox,
             routes: &mut self.routes,
+            congestion: &mut self.congestion,
             streams: &mut self.streams,
             table_budget: &mut self.table_budget,
             timers: &mut self.timers,

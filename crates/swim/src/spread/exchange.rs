@@ -217,6 +217,7 @@ impl Spread {
         if !self.limiter.may_use_stream(cx.now, peer) {
             send_table_datagram(cx, peer, to, true);
         } else if !cx.streams.exchanges_with(peer)
+            && cx.pay_for_stream(peer)
             && cx.table_budget.take_table(cx.now, cx.table.len())
         {
             cx.open_exchange(peer, to);

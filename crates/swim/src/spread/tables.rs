@@ -76,7 +76,8 @@ impl TableRounds {
             return;
         }
         for bytes in self.pack_table(cx, heartbeat, proof_of) {
-            self.unsent.extend(peers.iter().map(|&to| Transmit { to, bytes: bytes.clone() }));
+            let admitted = peers.iter().filter(|(id, _)| cx.pay_for_table(*id, bytes.len()));
+            self.unsent.extend(admitted.map(|&(_, to)| Transmit { to, bytes: bytes.clone() }));
         }
         cx.stats.table_rounds += 1;
     }
@@ -117,10 +118,10 @@ impl TableRounds {
 
 /// Draws distinct peers uniformly from the members that are alive or suspect. A suspect must learn of the suspicion to
 /// refute it.
-fn choose_peers(cx: &mut Context<'_>) -> Vec<SocketAddr> {
+fn choose_peers(cx: &mut Context<'_>) -> Vec<(MemberId, SocketAddr)> {
     let mut peers = Vec::new();
     cx.peers.gossip_targets(cx.rng, cx.config.gossip_fanout, &mut peers);
-    peers.into_iter().filter_map(|id| cx.table.peer_address(id)).collect()
+    peers.into_iter().filter_map(|id| Some((id, cx.table.peer_address(id)?))).collect()
 }
 
 /// Takes records until one datagram is full. Returns the datagram, and the members in it.

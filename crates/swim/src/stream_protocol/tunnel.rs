@@ -86,6 +86,7 @@ impl Tunnels {
         let is_useful = !cx.isolated || cx.routes.verified_address(peer) == Some(address);
         let opened = is_useful
             && self.waiting.len() < cx.stream_limit(peer, TUNNELS_MAX)
+            && cx.pay_for_stream(peer)
             && cx.routes.admit_stream(cx.now, peer, address, cx.config.period)
             && cx.streams.connect(Role::Tunnel { peer }, address);
         if opened {

@@ -144,7 +144,7 @@ impl FailureDetector {
     }
 
     pub(crate) fn ping_by_stream(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
-        if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) {
+        if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) || !cx.pay_for_stream(id) {
             return;
         }
         let (timeout, patience) = (self.answer_time(cx, id), self.timing.detection_time);

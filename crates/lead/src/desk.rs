@@ -38,6 +38,7 @@ pub enum Decision {
 /// The Raft leader's table of lease renewals. A server needs a new desk for each term in which it leads.
 ///
 /// Before each call, the server must confirm that it is still the Raft leader and has applied all committed entries.
+/// It must never pass an older grant after a newer one.
 #[derive(Clone, Debug)]
 pub struct Desk {
     /// Leases from earlier Raft terms count as renewed at this time.

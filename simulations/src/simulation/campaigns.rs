@@ -75,6 +75,8 @@ struct Voter {
 #[derive(Debug)]
 struct Leads {
     desk: Desk,
+    /// The latest applied grant. Answers arrive in any order, but a state machine never goes back.
+    applied: Option<GrantedSeat>,
     next_heartbeat: Time,
     /// The messages that no other voter has answered yet.
     waiting: BTreeSet<u64>,
@@ -249,7 +251,9 @@ impl Seats {
                     return;
                 }
                 if let AppendReason::Confirm(ask) | AppendReason::Grant(ask, _) = reason {
-                    let decision = leads.desk.decide(now, &ask.claim, seat.as_ref());
+                    let known = leads.applied.take().into_iter().chain(seat);
+                    leads.applied = known.max_by_key(|seat| seat.token);
+                    let decision = leads.desk.decide(now, &ask.claim, leads.applied.as_ref());
                     self.carry_out(world, to, ask, decision);
                 }
             }
@@ -265,7 +269,7 @@ impl Seats {
                     let heard = voter.heard.max(now - silence);
                     let heard = if self.forgets_renewals { Time::ZERO } else { heard };
                     let (desk, waiting) = (Desk::new(heard), BTreeSet::new());
-                    voter.leads = Some(Leads { desk, next_heartbeat: now, waiting });
+                    voter.leads = Some(Leads { desk, applied: None, next_heartbeat: now, waiting });
                     self.term = term;
                 }
             }

@@ -7,6 +7,7 @@ mod thread;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 
 use headcount_state::Name;
 use headcount_wire::Will;
@@ -22,6 +23,10 @@ use crate::text;
 use crate::transport::{Sockets, Transport};
 use thread::ProtocolThread;
 
+/// A start that is compiled in this crate. The body of an `async fn` is compiled in each crate that awaits it, which
+/// would give every dependent crate its own copy of the driver.
+pub(crate) type Starting = Pin<Box<dyn Future<Output = Result<Node, NodeError>> + Send>>;
+
 impl Builder {
     /// Checks the settings, binds the port, starts the protocol and returns. Joining continues in
     /// the background; [`Node::ready`] waits for it. Call this within a tokio runtime with I/O and
@@ -31,6 +36,14 @@ impl Builder {
     /// [`NodeError`] if the node cannot start, for example because a setting is invalid. A failed start leaves no port
     /// bound.
     pub async fn start(self) -> Result<Node, NodeError> {
+        self.start_boxed().await
+    }
+
+    fn start_boxed(self) -> Starting {
+        Box::pin(self.bind_and_start())
+    }
+
+    async fn bind_and_start(self) -> Result<Node, NodeError> {
         let bind = Sockets::bind(self.bind_address().await?, self.tcp_only);
         let (sockets, thread) = if self.dedicated_thread {
             let thread = ProtocolThread::start().await.map_err(|error| {

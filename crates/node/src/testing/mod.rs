@@ -37,7 +37,7 @@ use crate::builder::Builder;
 use crate::clock::WallClock;
 use crate::node::Node;
 use crate::shared::command::Command;
-use crate::start::NewProcess;
+use crate::start::{NewProcess, Starting};
 use network::Link;
 pub use network::{Memory, Network};
 
@@ -141,7 +141,7 @@ impl Cluster {
             seed: self.rng.random(),
         };
         let builder = configure(Node::builder("testing").name(name).seeds(seeds));
-        let started = builder.start_as(self.network.bind(address), process).await;
+        let started = start_boxed(builder, self.network.bind(address), process).await;
         let node = started.unwrap_or_else(|error| panic!("{name} does not start: {error}"));
         let host = Host { address, node: node.clone(), frozen: None };
         self.hosts.insert(name.to_owned(), host);
@@ -288,6 +288,10 @@ impl Cluster {
     fn host_mut(&mut self, name: &str) -> &mut Host {
         self.hosts.get_mut(name).unwrap_or_else(|| panic!("there is no node {name}"))
     }
+}
+
+fn start_boxed(builder: Builder, transport: Memory, process: NewProcess) -> Starting {
+    Box::pin(builder.start_as(transport, process))
 }
 
 impl Host {

@@ -23,8 +23,8 @@ use crate::text;
 use crate::transport::{Sockets, Transport};
 use thread::ProtocolThread;
 
-/// A start that is compiled in this crate. The body of an `async fn` is compiled in each crate that awaits it, which
-/// would give every dependent crate its own copy of the driver.
+/// The boxed future of a node's start. Boxing it in a non-generic function compiles the driver in this crate. The body
+/// of an `async fn` would be compiled again in every crate that awaits it.
 pub(crate) type Starting = Pin<Box<dyn Future<Output = Result<Node, NodeError>> + Send>>;
 
 impl Builder {

@@ -254,8 +254,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_taken_for_udp_is_not_kept_for_tcp() {
-        let taken = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-        let address = taken.local_addr().expect("bound");
+        // A port that is chosen for UDP alone may be in use for TCP.
+        let taken = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
+        let address = taken.local();
+        drop(taken.tcp);
         let error = Udp::bind(address).await.expect_err("taken");
         assert!(matches!(error, NodeError::Bind { address: named, .. } if named == address));
         TcpListener::bind(address).await.expect("the stream port is free again");

@@ -119,9 +119,10 @@ impl Running {
         assert!(line.is_some(), "it ended without saying {text:?}");
     }
 
-    /// Kills the process alone.
+    /// Kills the process alone, and waits for its exit. Until then, it holds its locks and ports.
     pub(crate) fn kill(&mut self) {
         self.0.kill().expect("it runs");
+        self.wait();
     }
 
     /// Waits until the process exits and returns the exit code.
@@ -216,7 +217,7 @@ impl Agent {
 
     /// Kills the process, so that it cannot leave the cluster.
     pub(crate) fn kill(mut self) {
-        self.process.0.kill().expect("it runs");
+        self.process.kill();
     }
 
     /// Sends a signal by name, such as `TERM`.

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::os::fd::BorrowedFd;
-use std::sync::mpsc;
+use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -21,9 +21,16 @@ use super::process::Process;
 /// of the agent's options, because a command may start an agent.
 pub(crate) const MARK: &str = "_HEADCOUNT_RUN";
 
-/// The longest wait for the search. It usually takes milliseconds, but a process that hangs in the kernel can block
-/// the reading of its files in `/proc`.
+/// How long a search may delay the next command, such as a demotion. It then continues in the background. A search
+/// usually takes milliseconds, but a busy host slows it, and a process that hangs in the kernel can block the reading
+/// of its files in `/proc`.
 const SEARCH_TIME: Duration = Duration::from_millis(200);
+
+/// How long after its start a search may delay the exit of this program.
+const EXIT_TIME: Duration = Duration::from_secs(3);
+
+/// The searches that the exit may have to wait for.
+static RECENT_SEARCHES: Mutex<Vec<Search>> = Mutex::new(Vec::new());
 
 /// A process that cannot be killed may start others forever.
 const ROUNDS_MAX: usize = 8;
@@ -47,6 +54,33 @@ pub(crate) struct Descendants {
 #[derive(Default)]
 pub(crate) struct Survivors(Vec<Process>);
 
+/// A search that runs in its own thread.
+struct Search {
+    started: Instant,
+    /// Closes when the search ends.
+    survivors: mpsc::Receiver<Process>,
+}
+
+impl Search {
+    /// Waits until the search has ended, or has run for `limit`.
+    fn wait(&self, limit: Duration) -> Survivors {
+        let next = || self.survivors.recv_timeout(limit.checked_sub(self.started.elapsed())?).ok();
+        Survivors(std::iter::from_fn(next).collect())
+    }
+}
+
+fn recent_searches() -> MutexGuard<'static, Vec<Search>> {
+    RECENT_SEARCHES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits for the searches in the background. An exit would abort them, and leave descendants running.
+pub(crate) fn finish_searches() {
+    let searches = std::mem::take(&mut *recent_searches());
+    for search in searches {
+        search.wait(EXIT_TIME);
+    }
+}
+
 impl Descendants {
     /// `leader` is the first process of the command, and has not been waited for. `None` without `/proc`.
     pub(crate) fn of(leader: u32, mark: String, output: &[BorrowedFd<'_>]) -> Option<Descendants> {
@@ -67,11 +101,14 @@ impl Descendants {
     /// Kills them all, except for this process. Does not wait for their exits: a killed process runs no more code.
     pub(crate) fn kill(self) -> Survivors {
         let (refused, survivors) = mpsc::channel();
-        let deadline = Instant::now() + SEARCH_TIME;
+        let search = Search { started: Instant::now(), survivors };
         // If no thread can start, the caller still kills the process group.
         let _ = std::thread::Builder::new().spawn(move || self.search_and_kill(&refused));
-        let next = || survivors.recv_timeout(deadline.checked_duration_since(Instant::now())?).ok();
-        Survivors(std::iter::from_fn(next).collect())
+        let survivors = search.wait(SEARCH_TIME);
+        let mut recent = recent_searches();
+        recent.retain(|it| it.started.elapsed() < EXIT_TIME);
+        recent.push(search);
+        survivors
     }
 
     fn search_and_kill(&self, refused: &mpsc::Sender<Process>) {

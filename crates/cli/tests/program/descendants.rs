@@ -52,12 +52,24 @@ fn process(voter: &Voter, file: &str) -> u32 {
     voter.written(file).trim().parse().expect("a process id")
 }
 
+/// Starts a candidate with a high priority. `lead` waits only 200 ms for its search for descendants, and the other
+/// tests can keep the search from running for that long.
+fn with_priority(start: impl FnOnce() -> Running + Send) -> Running {
+    let raised = || {
+        // On Linux, this affects only the calling thread and its children. Some containers forbid it.
+        let _ = rustix::process::setpriority_process(None, -20);
+        start()
+    };
+    std::thread::scope(|scope| scope.spawn(raised).join().expect("the candidate starts"))
+}
+
 /// Starts a candidate, and waits until all processes of its promotion run.
 fn promoting(voter: &Voter) -> Running {
     let promote = "test ! -e runner || exit 1; echo $PPID > runner; \
                    cut -d ' ' -f 4 /proc/$PPID/stat > guard; . ./hook";
     let hooks = ["--on-promote", promote, "--on-demote", "sh demote"];
-    let candidate = voter.candidate_with(&[&hooks[..], &["--command-timeout", "1h"]].concat());
+    let options = [&hooks[..], &["--command-timeout", "1h"]].concat();
+    let candidate = with_priority(|| voter.candidate_with(&options));
     await_hook(voter);
     candidate
 }
@@ -108,7 +120,8 @@ fn the_cleanup_and_the_next_start_end_the_promotion_of_a_killed_program() {
         assert!(signal("KILL", runner) && signal("KILL", guard));
         candidate.kill();
         let options = ["--on-demote", "sh demote; echo > demoted", "--cleanup"];
-        let _next = voter.candidate_with(&options[..if is_cleanup { 3 } else { 2 }]);
+        let options = &options[..if is_cleanup { 3 } else { 2 }];
+        let _next = with_priority(|| voter.candidate_with(options));
         eventually("it is demoted", || !voter.written("demoted").is_empty());
         assert_only_services_survive(&voter);
     }
@@ -143,7 +156,8 @@ fn a_descendant_that_cannot_be_killed_is_reported_and_delays_no_demotion() {
     let hooks = ["--on-promote", promote, "--on-demote", "test ! -e other || echo > demoted"];
     let arguments = [&["lead", "--group=g", "--command-timeout=1h"], &hooks[..]].concat();
     // Without this capability, root may signal only its own processes.
-    let mut candidate = wrapped(&voter, &["setpriv", "--bounding-set", "-kill"], &arguments);
+    let wrapper = ["setpriv", "--bounding-set", "-kill"];
+    let mut candidate = with_priority(|| wrapped(&voter, &wrapper, &arguments));
     let other = process(&voter, "other");
     let name = || std::fs::read_to_string(format!("/proc/{other}/comm")).unwrap_or_default();
     eventually("it has changed its user", || name() == "sleep\n");
@@ -163,6 +177,31 @@ fn a_command_of_watch_ends_with_its_descendants() {
     await_hook(&voter);
     assert!(signal("TERM", watcher.id()) && watcher.wait() == Some(0));
     assert_only_services_survive(&voter);
+}
+
+#[test]
+fn the_exit_waits_for_a_slow_search_but_not_for_a_blocked_one() {
+    for is_blocked in [false, true] {
+        let Some(voter) = voter() else { return };
+        // The program reads the boot id when it starts the command, and again when it searches. A FIFO delays the search.
+        let script = r#"mkfifo boot && mount --bind boot /proc/sys/kernel/random/boot_id &&
+                        { echo 1 > boot & exec "$@"; }"#;
+        let wrapper = ["unshare", "--mount", "sh", "-c", script, "-"];
+        let command = "setsid sh work outside & exec sh work inside";
+        let mut watcher = wrapped(&voter, &wrapper, &["watch", "--", "sh", "-c", command]);
+        let [inside, outside] = ["inside", "outside"].map(|name| process(&voter, name));
+        assert!(signal("TERM", watcher.id()));
+        eventually("the process group is killed without the search", || !runs(inside));
+        let mut unblock = Command::new("sh");
+        unblock.args(["-c", "sleep 0.2; echo 1 > boot"]).current_dir(voter.path());
+        let _writer = (!is_blocked).then(|| Running(unblock.spawn().expect("a shell")));
+        assert_eq!(watcher.wait(), Some(0));
+        if is_blocked {
+            assert!(runs(outside) && signal("KILL", outside));
+        } else {
+            eventually("the search has killed the other process", || !runs(outside));
+        }
+    }
 }
 
 #[test]

@@ -259,6 +259,6 @@ fn block_on_boxed(
     let result = runtime.block_on(work);
     // A pending DNS lookup must not delay the exit.
     runtime.shutdown_background();
-    child::finish_searches();
+    child::finish_searches(child::EXIT_TIME);
     result
 }

@@ -21,13 +21,13 @@ use super::process::Process;
 /// of the agent's options, because a command may start an agent.
 pub(crate) const MARK: &str = "_HEADCOUNT_RUN";
 
-/// How long a search may delay the next command, such as a demotion. It then continues in the background. A search
+/// How long a search may delay the next command, such as a demotion. The search then continues in the background. It
 /// usually takes milliseconds, but a busy host slows it, and a process that hangs in the kernel can block the reading
 /// of its files in `/proc`.
 const SEARCH_TIME: Duration = Duration::from_millis(200);
 
 /// How long after its start a search may delay the exit of this program.
-const EXIT_TIME: Duration = Duration::from_secs(3);
+pub(crate) const EXIT_TIME: Duration = Duration::from_secs(3);
 
 /// The searches that the exit may have to wait for.
 static RECENT_SEARCHES: Mutex<Vec<Search>> = Mutex::new(Vec::new());
@@ -73,11 +73,12 @@ fn recent_searches() -> MutexGuard<'static, Vec<Search>> {
     RECENT_SEARCHES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits for the searches in the background. An exit would abort them, and leave descendants running.
-pub(crate) fn finish_searches() {
+/// Waits until each search in the background has ended or has run for `limit`, and forgets it. An exit would abort the
+/// searches, and leave descendants running.
+pub(crate) fn finish_searches(limit: Duration) {
     let searches = std::mem::take(&mut *recent_searches());
     for search in searches {
-        search.wait(EXIT_TIME);
+        search.wait(limit);
     }
 }
 

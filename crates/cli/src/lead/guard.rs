@@ -24,7 +24,7 @@ use super::saver::Saver;
 use super::seats::Seats;
 use super::{Args, RESUME, say, unfinished};
 use crate::api::groups::{Findings, ReportRequest, printable};
-use crate::child::Survivors;
+use crate::child::{EXIT_TIME, Survivors, finish_searches};
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
@@ -126,7 +126,10 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         member: None,
     };
     guard.report_survivors(survivors);
-    serve(guard, service, orders, follows, !resumes && !cleanup).await
+    let result = serve(guard, service, orders, follows, !resumes && !cleanup).await;
+    // `headcount lead` reports a failed demotion if its guard still runs one lease after the command timeout.
+    finish_searches(EXIT_TIME.min(lease / 2));
+    result
 }
 
 /// Reads the `--state` file, and starts the thread that writes it.

@@ -205,6 +205,21 @@ fn the_exit_waits_for_a_slow_search_but_not_for_a_blocked_one() {
 }
 
 #[test]
+fn a_blocked_search_does_not_make_the_shutdown_of_lead_time_out() {
+    let Some(voter) = voter() else { return };
+    // The search blocks when it reads this FIFO. The program's mount namespace hides it from other processes.
+    let promote = "mkfifo stat; mount --bind stat /proc/1/stat && exec sh work inside";
+    let hooks = ["--on-promote", promote, "--on-demote", "true"];
+    // The shutdown may take the sum of these times, which is less than other programs wait for a search.
+    let options = ["lead", "--group=g", "--lease=1800ms", "--command-timeout=1s"];
+    let arguments = [options, hooks].concat();
+    let mut candidate = with_priority(|| wrapped(&voter, &["unshare", "--mount"], &arguments));
+    eventually("the promotion runs", || !voter.written("inside").is_empty());
+    assert!(signal("TERM", candidate.id()));
+    assert_eq!(candidate.wait(), Some(0));
+}
+
+#[test]
 fn a_seed_command_ends_with_its_descendants() {
     let Some(voter) = voter() else { return };
     let mut agent =

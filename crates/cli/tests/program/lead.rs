@@ -8,7 +8,9 @@ use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::support::{Agent, Running, assert_refused, eventually, headcount, program, spawn};
+use crate::support::{
+    Agent, Running, assert_refused, eventually, headcount, lead_files, program, spawn,
+};
 
 pub(crate) struct Voter {
     pub(crate) agent: Agent,
@@ -111,6 +113,8 @@ fn a_service_leads_until_it_is_asked_to_resign() {
     eventually("it leads", || voter.written("log").contains("promoted"));
     let first = voter.leader();
     assert_eq!(voter.written("log"), format!("demoted\npromoted g {first}\n"));
+    let is_stored = lead_files(&voter.agent.http).iter().any(|file| Path::new(file).exists());
+    assert!(is_stored, "the lease is not where the tests clean up");
 
     let metrics = voter.agent.request("GET", "/metrics", "").1;
     let metric = format!(r#"headcount_leader_token{{group="g",member="a"}} {first}"#);

@@ -8,7 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Deadline for everything. Far longer than any test needs, so that only a hang exceeds it.
 pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(300);
@@ -114,9 +116,22 @@ impl Running {
 
     /// Waits until the process writes a line with this text to its standard error.
     pub(crate) fn says(&mut self, text: &str) {
-        let mut lines = BufReader::new(self.0.stderr.as_mut().expect("piped")).lines();
-        let line = lines.find(|line| line.as_ref().is_ok_and(|line| line.contains(text)));
-        assert!(line.is_some(), "it ended without saying {text:?}");
+        let stderr = self.0.stderr.as_mut().expect("piped");
+        let (begun, mut said) = (Instant::now(), Vec::new());
+        while !(said.ends_with(b"\n") && String::from_utf8_lossy(&said).contains(text)) {
+            let left = HANG_TIMEOUT.saturating_sub(begun.elapsed());
+            let timeout = Timespec::try_from(left).expect("a short time");
+            let wait = || poll(&mut [PollFd::new(stderr, PollFlags::IN)], Some(&timeout));
+            let is_ready = !left.is_zero() && rustix::io::retry_on_intr(wait) == Ok(1);
+            // Byte by byte, because a buffer would take lines away from the next call.
+            let mut byte = [0];
+            assert!(
+                is_ready && stderr.read_exact(&mut byte).is_ok(),
+                "the process did not say {text:?}, but:\n{}",
+                String::from_utf8_lossy(&said)
+            );
+            said.extend(byte);
+        }
     }
 
     /// Kills the process alone, and waits for its exit. Until then, it holds its locks and ports.
@@ -144,6 +159,13 @@ impl Drop for Running {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Where `lead` may store the lease and the pause of group `g` for the agent at this address.
+pub(crate) fn lead_files(http: &str) -> [String; 3] {
+    let key = xxh3_128(format!("{http}\ng").as_bytes());
+    let user = rustix::process::geteuid().as_raw();
+    ["/dev/shm", "/tmp", "/var/tmp"].map(|it| format!("{it}/headcount-lead-{key:032x}-{user}"))
 }
 
 /// A running `headcount agent`.
@@ -207,6 +229,12 @@ impl Agent {
         let (gossip, http) = (address("gossip="), address("http="));
         let observe = value("observe=").map(str::to_owned);
         let socket = value("socket=").map(str::to_owned);
+        if !more.contains(&"--http") {
+            // An earlier test with the same port may have left a lease or a pause behind.
+            for file in lead_files(&http) {
+                let _ = std::fs::remove_file(file);
+            }
+        }
         Agent { process, log, gossip, http, observe, socket }
     }
 

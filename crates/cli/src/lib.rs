@@ -165,7 +165,15 @@ enum Command {
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     match help::parse(Cli::command()).and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => finish(run(cli.command)),
+        Ok(cli) => {
+            // `lead` would report a late exit of its watchdog as a failed demotion.
+            let may_wait = !matches!(cli.command, Command::LeadGuard(_));
+            let result = run(cli.command);
+            if may_wait {
+                child::finish_searches();
+            }
+            finish(result)
+        }
         Err(error) => help::print(&error),
     }
 }
@@ -259,6 +267,5 @@ fn block_on_boxed(
     let result = runtime.block_on(work);
     // A pending DNS lookup must not delay the exit.
     runtime.shutdown_background();
-    child::finish_searches(child::EXIT_TIME);
     result
 }

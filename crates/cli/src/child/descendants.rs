@@ -27,7 +27,7 @@ pub(crate) const MARK: &str = "_HEADCOUNT_RUN";
 const SEARCH_TIME: Duration = Duration::from_millis(200);
 
 /// How long after its start a search may delay the exit of this program.
-pub(crate) const EXIT_TIME: Duration = Duration::from_secs(3);
+const EXIT_TIME: Duration = Duration::from_secs(3);
 
 /// The searches that the exit may have to wait for.
 static RECENT_SEARCHES: Mutex<Vec<Search>> = Mutex::new(Vec::new());
@@ -73,12 +73,11 @@ fn recent_searches() -> MutexGuard<'static, Vec<Search>> {
     RECENT_SEARCHES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until each search in the background has ended or has run for `limit`, and forgets it. An exit would abort the
-/// searches, and leave descendants running.
-pub(crate) fn finish_searches(limit: Duration) {
+/// Waits for the searches in the background. An exit would abort them, and leave descendants running.
+pub(crate) fn finish_searches() {
     let searches = std::mem::take(&mut *recent_searches());
     for search in searches {
-        search.wait(limit);
+        search.wait(EXIT_TIME);
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::process::{ChildStdin, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-pub(crate) use descendants::{Descendants, EXIT_TIME, MARK, Survivors, finish_searches};
+pub(crate) use descendants::{Descendants, MARK, Survivors, finish_searches};
 pub(crate) use killer::Killer;
 
 /// At most this many bytes of the output are kept, from its end.

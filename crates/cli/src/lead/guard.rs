@@ -24,7 +24,7 @@ use super::saver::Saver;
 use super::seats::Seats;
 use super::{Args, RESUME, say, unfinished};
 use crate::api::groups::{Findings, ReportRequest, printable};
-use crate::child::{EXIT_TIME, Survivors, finish_searches};
+use crate::child::Survivors;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
@@ -126,10 +126,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         member: None,
     };
     guard.report_survivors(survivors);
-    let result = serve(guard, service, orders, follows, !resumes && !cleanup).await;
-    // `headcount lead` reports a failed demotion if its guard still runs one lease after the command timeout.
-    finish_searches(EXIT_TIME.min(lease / 2));
-    result
+    serve(guard, service, orders, follows, !resumes && !cleanup).await
 }
 
 /// Reads the `--state` file, and starts the thread that writes it.

@@ -210,7 +210,7 @@ fn a_blocked_search_does_not_make_the_shutdown_of_lead_time_out() {
     // The search blocks when it reads this FIFO. The program's mount namespace hides it from other processes.
     let promote = "mkfifo stat; mount --bind stat /proc/1/stat && exec sh work inside";
     let hooks = ["--on-promote", promote, "--on-demote", "true"];
-    // The shutdown may take the sum of these times, which is less than other programs wait for a search.
+    // The shutdown times out after 2.8 s, the sum of these times. Other commands wait 3 s for a search.
     let options = ["lead", "--group=g", "--lease=1800ms", "--command-timeout=1s"];
     let arguments = [options, hooks].concat();
     let mut candidate = with_priority(|| wrapped(&voter, &["unshare", "--mount"], &arguments));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use headcount::Node;
 use headcount::keys::Key;
 use headcount_arbiter::{Elections, Voters};
-use headcount_lead::{Arbiter, ArbiterError};
+use headcount_lead::{Arbiter, ArbiterError, Claim};
 
 use crate::suite::{Referee, claim, wait};
 
@@ -39,6 +39,9 @@ async fn members_vote_over_the_streams_of_their_cluster() {
             assert_eq!(wait(&client, &referee, &claim).await, token, "b and c go on");
         }
     }
+    // The client waits for a fifth of the lease. If c is the Raft leader, it answers only after five heartbeats, which
+    // are longer on a busy host.
+    let claim = Claim { lease: Duration::from_secs(15), ..claim };
     let refused = client.claim(&claim).await.unwrap_err();
     assert!(matches!(refused, ArbiterError::NoMajority(_)), "{refused}");
 }

@@ -12,6 +12,7 @@ use tempfile::NamedTempFile;
 use crate::eventually;
 use crate::http::request;
 use crate::program::program;
+use crate::stop::await_stop;
 use crate::usage::Usage;
 
 /// An agent prints its addresses within this time, even on a busy machine.
@@ -103,6 +104,9 @@ impl Agent {
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-s", signal, &id]).status();
         assert!(sent.expect("kill runs").success(), "no signal to {}", self.name);
+        if signal == "STOP" {
+            await_stop(self.child.id());
+        }
     }
 
     /// What the process holds now.

@@ -10,6 +10,7 @@ mod namespace;
 #[cfg(target_os = "linux")]
 pub mod networks;
 mod program;
+mod stop;
 mod usage;
 
 pub use agent::Agent;
@@ -21,6 +22,7 @@ pub use host::Host;
 pub use http::{get_as, request};
 pub use namespace::{Namespace, in_namespace};
 pub use program::{example, program};
+pub use stop::await_stop;
 pub use usage::Usage;
 
 use std::time::{Duration, Instant};

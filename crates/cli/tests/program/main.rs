@@ -45,6 +45,9 @@ mod sim_spellings;
 mod sim_views;
 mod socket;
 mod state;
+#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
+#[path = "../../../../tests/src/stop.rs"]
+mod stop;
 mod support;
 mod tickets;
 mod ui;

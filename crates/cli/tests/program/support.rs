@@ -12,6 +12,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::stop::await_stop;
+
 /// Deadline for everything. Far longer than any test needs, so that only a hang exceeds it.
 pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -96,7 +98,11 @@ fn read_all(mut from: impl Read + Send + 'static) -> JoinHandle<String> {
 pub(crate) fn signal(name: &str, process: u32) -> bool {
     let mut kill = Command::new("kill");
     let sent = kill.args(["-s", name, &process.to_string()]).stderr(Stdio::null()).status();
-    sent.expect("kill exists").success()
+    let exists = sent.expect("kill exists").success();
+    if exists && name == "STOP" {
+        await_stop(process);
+    }
+    exists
 }
 
 /// Whether a process exists and has not exited.

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use headcount_tests::{Agent, eventually, program, skip};
+use headcount_tests::{Agent, await_stop, eventually, program, skip};
 use tempfile::TempDir;
 
 use crate::deploy::{check, deploy};
@@ -147,6 +147,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
         eventually("the service leads", || host.role() == "primary\n");
         // `systemctl kill` ends all processes at once.
         signal("STOP", &[lead.0.id()]);
+        await_stop(lead.0.id());
         let rest = children(lead.0.id());
         assert!(!rest.is_empty(), "it has a guard");
         // These first, so that the guard has no time. A command among them may just have ended.

@@ -99,7 +99,7 @@ impl Agent {
         self.stop();
     }
 
-    /// Sends a signal by name, such as `STOP` or `CONT`.
+    /// Sends a signal by name, such as `STOP` or `CONT`. Waits until a `STOP` has taken effect.
     pub fn signal(&self, signal: &str) {
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-s", signal, &id]).status();

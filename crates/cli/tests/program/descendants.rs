@@ -180,7 +180,7 @@ fn a_command_of_watch_ends_with_its_descendants() {
 }
 
 #[test]
-fn the_exit_waits_for_a_slow_search_but_not_for_a_blocked_one() {
+fn the_exit_waits_for_a_slow_search_and_gives_up_on_a_blocked_search() {
     for is_blocked in [false, true] {
         let Some(voter) = voter() else { return };
         // The program reads the boot id when it starts the command, and again when it searches. A FIFO delays the search.

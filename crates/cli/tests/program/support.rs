@@ -94,7 +94,7 @@ fn read_all(mut from: impl Read + Send + 'static) -> JoinHandle<String> {
     })
 }
 
-/// Sends a signal by name to a process. Returns whether the process exists.
+/// Sends a signal by name to a process, and waits until a `STOP` has taken effect. Returns whether the process exists.
 pub(crate) fn signal(name: &str, process: u32) -> bool {
     let mut kill = Command::new("kill");
     let sent = kill.args(["-s", name, &process.to_string()]).stderr(Stdio::null()).status();

@@ -186,6 +186,19 @@ fn the_files_stored_by_0_1_5_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_6_are_read() {
+    let stored = Stored {
+        release: "0.1.6",
+        key_id: "24",
+        last_token: 1_798_693_024_883,
+        ban_until_ms: 3_376_573_035_942,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

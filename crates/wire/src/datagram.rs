@@ -188,6 +188,18 @@ impl DatagramBuilder {
         self.writer.append(&proto::Datagram { facts_hash: hash, ..Default::default() });
     }
 
+    /// Adds as much padding as fits within `bytes` and the budget.
+    #[doc(hidden)]
+    pub fn pad_to(&mut self, bytes: usize) {
+        let room = bytes.min(self.budget).saturating_sub(self.len());
+        let mut part = proto::Datagram { padding: vec![0; room], ..Default::default() };
+        // The field's key and length take a few bytes.
+        while part.encoded_len() > room {
+            part.padding.pop();
+        }
+        self.writer.append(&part);
+    }
+
     /// Adds `update` if it fits, and returns whether it did. No more than [`MAX_UPDATES`] fit.
     pub fn push(&mut self, update: &Update) -> bool {
         self.push_with_proof(update, None)

@@ -38,3 +38,23 @@ fn random_scenarios_pass_with_tables() {
         assert_eq!(swarm::failed_checks(&report).count(), 0, "{report}");
     }
 }
+
+#[test]
+fn a_small_cluster_reports_the_mtu_exactly_if_its_tables_exceed_it() {
+    let run = |mtu: f64, reports: u32| {
+        let text = format!(
+            "name = 'x'\nnodes = 5\nduration = '90s'\nengine.gossip = 'tables'\n\
+             faults = [{{ kind = 'mtu', at = '0s', bytes = {mtu} }}, \
+             {{ kind = 'tag', at = '10s', nodes = ['n0-n4'], tags = {{ a = '{half}' }} }}, \
+             {{ kind = 'tag', at = '30s', nodes = ['n0-n4'], tags = {{ a = '{half}{half}' }} }}]\n\
+             expect.events = [{{ kind = 'large_datagrams_lost', at_least = {reports}, at_most = {reports} }}]",
+            half = "x".repeat(70)
+        );
+        let report = Simulation::new(&Scenario::from_toml(&text).unwrap(), 1).unwrap().run();
+        assert!(report.passed(), "{report}");
+        report.metrics["largest_datagram_bytes"]
+    };
+    // The headers of IP and UDP make the largest packet exceed the second MTU.
+    let largest = run(1_280.0, 0);
+    run(largest, 1);
+}

@@ -13,6 +13,10 @@ use electorate::Electorate;
 /// By default, a lost member no longer counts as missing after this time.
 pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// Ages on the wire stop at 2^32 ms, or 49.7 days. With a longer `missing_ttl`, a restarted node would learn too small an
+/// age, and hand an expired failure back to its peers.
+pub(crate) const MISSING_TTL_MAX: Duration = Duration::from_secs(49 * 24 * 60 * 60);
+
 /// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
 pub(crate) const OUTAGES_ALLOWED: usize = 3;
 
@@ -149,7 +153,7 @@ pub struct Config {
     /// The fanout: each gossip round goes to this many random peers. 1 to 64, default 3.
     pub gossip_fanout: usize,
     /// How long a failed member counts as missing. Missing members lower the cluster's health level. Range: from
-    /// [`Config::detection_time`] to one year. Default: 24 h.
+    /// [`Config::detection_time`] to one year, but the engine uses at most 49 days. Default: 24 h.
     pub missing_ttl: Duration,
     /// The number of peers to which a node gossips each membership update, whatever the cluster size. A failure report
     /// goes to two extra peers. Range: 1 to 64. Default: 4.

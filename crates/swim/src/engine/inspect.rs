@@ -172,7 +172,7 @@ impl Engine {
 
     /// Whether large datagrams of this node get lost, and small ones arrive.
     pub fn loses_large_datagrams(&self) -> bool {
-        self.spread.loses_large_datagrams()
+        self.spread.size_check.loses_large_datagrams()
     }
 
     /// The failed members that have not returned, and when each failed, the latest first. Their records may be

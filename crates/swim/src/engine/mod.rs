@@ -47,7 +47,7 @@ use headcount_wire::{AttributesPool, PROTOCOL};
 use rand::RngExt;
 
 use crate::config::settings::{GossipMode, Settings};
-use crate::config::{self, Config};
+use crate::config::{self, Config, MISSING_TTL_MAX};
 use crate::detector::FailureDetector;
 use crate::engine::isolation::Isolation;
 use crate::engine::own::{Error, Identity, check_size};
@@ -137,8 +137,11 @@ impl Engine {
         seed: u64,
         now: Time,
     ) -> Result<Engine, Error> {
-        let config: Arc<Config> = config.into();
+        let mut config: Arc<Config> = config.into();
         config.check()?;
+        if config.missing_ttl > MISSING_TTL_MAX {
+            Arc::make_mut(&mut config).missing_ttl = MISSING_TTL_MAX;
+        }
         let attributes = Attributes {
             version: AttributesVersion::new(own.life, 0),
             name: own.name,
@@ -270,13 +273,13 @@ impl Engine {
     fn pings_due(&mut self, now: Time) {
         while let Some((nonce, ping)) = self.shared.pings.pop_late(now) {
             // A member that ignores the pings of other parts is silent too.
-            if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease | Purpose::Size) {
+            if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease | Purpose::Size(_)) {
                 self.detector.expect_answer(&self.shared.at(now), ping.id);
             }
             match ping.purpose {
                 Purpose::Relay(sender, true) => self.shared.at(now).send_nack(sender),
-                Purpose::Size => {
-                    if self.detector.pings_pass(ping.id) && self.spread.large_ping_lost() {
+                Purpose::Size(_) => {
+                    if self.detector.pings_pass(ping.id) && self.spread.size_check.ping_lost() {
                         let bytes = self.shared.config.datagram_budget;
                         self.events.push_back(Event::LargeDatagramsLost { bytes });
                     }

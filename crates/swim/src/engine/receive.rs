@@ -341,7 +341,7 @@ impl Engine {
                 self.leaving.ack(&mut self.shared.at(now), ping.id, ping.sent);
                 self.report_departure();
             }
-            Purpose::Size => self.spread.large_ping_acked(now),
+            Purpose::Size(bytes) => self.spread.size_check.ping_acked(now, bytes),
             Purpose::Leave | Purpose::Lease => {}
             _ => self.detect(now, |detector, cx| detector.ping_acked(cx, &ping, ack)),
         }

@@ -38,8 +38,7 @@ impl Engine {
             }
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
-            self.shared.stats.datagrams_sent += 1;
-            self.shared.stats.bytes_sent += bytes.len() as u64;
+            self.count_sent(bytes.len());
             let cx = &mut self.shared.at(now);
             cx.datagram_sent(&outgoing, bytes.len());
             let by_tunnel = |peer: &MemberId| match outgoing.tunnel {
@@ -62,10 +61,17 @@ impl Engine {
             let proof_of = |claim: &Claim| self.wills.proofs.of(claim).copied();
             self.spread.table_rounds.run(&mut self.shared.at(now), &heartbeat, &proof_of);
         }
-        let transmit = self.spread.table_rounds.pop()?;
-        self.shared.stats.datagrams_sent += 1;
-        self.shared.stats.bytes_sent += transmit.bytes.len() as u64;
+        let seq = self.seq.wrapping_add(1);
+        let transmit = self.spread.table_rounds.pop(&self.shared.at(now), seq)?;
+        self.seq = seq;
+        self.count_sent(transmit.bytes.len());
         Some(transmit)
+    }
+
+    fn count_sent(&mut self, bytes: usize) {
+        self.shared.stats.datagrams_sent += 1;
+        self.shared.stats.bytes_sent += bytes as u64;
+        self.spread.size_check.datagram_sent(bytes);
     }
 
     /// Packs a datagram. `None` if the tables go over a stream instead.
@@ -89,7 +95,9 @@ impl Engine {
         // The number of copies is limited. None is spent on a recipient that gets what it is
         // missing anyway, has the same table, or is no live member.
         let exchanges = matches!(outgoing.body, Body::Wants { .. } | Body::More { .. });
-        if !outgoing.news.is_empty() {
+        if let Some(bytes) = outgoing.padded_bytes {
+            datagram.pad_to(bytes);
+        } else if !outgoing.news.is_empty() {
             self.send_remaining_news(now, outgoing, news_packed);
         } else if outgoing.may_gossip
             && !exchanges

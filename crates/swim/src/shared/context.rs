@@ -136,11 +136,13 @@ impl Context<'_> {
         }
         let nonce = self.register_ping(ping)?;
         let body = Body::Ping { nonce, target: Some(ping.target().process) };
-        let outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);
-        let tunnel = if ping.purpose == Purpose::Size { Tunnel::Never } else { Tunnel::IfNeeded };
+        let mut outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);
+        if let Purpose::Size(bytes) = ping.purpose {
+            (outgoing.padded_bytes, outgoing.tunnel) = (Some(bytes), Tunnel::Never);
+        }
         let verifies = ping.purpose == Purpose::Verify && self.has_observers();
         let is_probably_dead = verifies || self.is_probably_dead(ping.id);
-        self.send(outgoing.with_tunnel(tunnel).urgent_only_if(is_probably_dead));
+        self.send(outgoing.urgent_only_if(is_probably_dead));
         Some(nonce)
     }
 

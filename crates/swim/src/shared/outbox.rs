@@ -38,6 +38,8 @@ pub(crate) struct Outgoing {
     pub(crate) news: Vec<MemberId>,
     /// Number of symbols, if this is a sketch.
     pub(crate) symbols: usize,
+    /// The size to which the datagram is padded, if it tests the MTU.
+    pub(crate) padded_bytes: Option<usize>,
     /// Whether gossip may fill the rest of the datagram.
     pub(crate) may_gossip: bool,
     /// The recipient is probably dead, so no copies of other claims than urgent ones are spent on it.
@@ -55,6 +57,7 @@ impl Outgoing {
             body,
             news: Vec::new(),
             symbols: 0,
+            padded_bytes: None,
             may_gossip,
             is_urgent_only,
             tunnel,

@@ -52,8 +52,8 @@ pub(crate) enum Purpose {
     NameConflict,
     /// Another member asked this node to ping the target; with a nack if it stays silent.
     Relay(RelayFor, bool),
-    /// A large datagram, to learn whether the network lets it through.
-    Size,
+    /// A datagram of this many bytes, to learn whether the network lets it through.
+    Size(usize),
     /// The lease of a voter is about to run out.
     Lease,
     /// This node leaves and wants the member to acknowledge it.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use headcount_state::Time;
 
 /// Approximate size of a record in a datagram or stream.
-const RECORD_BYTES: i64 = 64;
+pub(crate) const RECORD_BYTES: i64 = 64;
 
 /// Capacity of the bucket.
 const BURST_BYTES: i64 = 256 * 1_024;

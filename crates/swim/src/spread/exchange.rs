@@ -43,7 +43,7 @@ impl Spread {
             return;
         };
         if cx.table.is_member() && cx.has_observers() {
-            self.check_size(cx, id);
+            self.size_check.ping_if_due(cx, id);
         }
         match cx.table.standing() {
             Standing::Member if self.is_catching_up(cx) => self.exchange_tables(cx, id, address),

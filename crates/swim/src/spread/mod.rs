@@ -53,7 +53,7 @@ pub(crate) struct Spread {
     check_rounds: u8,
     bursts: Bursts,
     pub(crate) table_rounds: TableRounds,
-    size_check: SizeCheck,
+    pub(crate) size_check: SizeCheck,
     /// See [`Spread::set_muted`].
     muted: bool,
     /// When memberlist's regular gossip clock began.

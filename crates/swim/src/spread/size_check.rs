@@ -1,26 +1,24 @@
-//! Checks whether the network lets the largest datagrams through.
+//! Checks whether the network lets this node's largest datagrams through.
 //!
 //! ```text
-//!   every half hour   a ping that is filled up with claims ── an ack ──> all is well
-//!   no ack            again at the next exchanges ── 5 lost, while other pings pass ──> reported
+//!   every half hour, and after a larger datagram   a ping that is padded to that size ── an ack ──> all is well
+//!   no ack                                         again at the next exchanges ── 5 lost, while others pass ──> reported
 //! ```
-//! A network with a smaller MTU may drop them without a word. Streams then carry the tables, slower.
+//! A network with a smaller MTU may drop large datagrams silently. Streams then carry the tables, more slowly.
 
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
+use headcount_wire::MIN_BUDGET;
 
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
-use crate::spread::Spread;
+use crate::shared::transfer_budget::RECORD_BYTES;
 
 const INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// A smaller table does not fill a datagram, so no large ones are sent.
-const MEMBERS_MIN: usize = 16;
-
-/// The number of claims in a large ping. The datagram is full before they run out.
-const CLAIMS: usize = 64;
+/// A table of this size is tested before it is sent, so that a small MTU is known before it delays a repair.
+const LARGE_TABLE_BYTES: usize = 1_024;
 
 /// The network drops large datagrams if this many large pings in a row get lost.
 const LOST_MAX: u32 = 5;
@@ -28,38 +26,45 @@ const LOST_MAX: u32 = 5;
 /// The state of the check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SizeCheck {
-    /// When the next large ping is due.
+    /// The largest datagram that this node has sent.
+    sent_bytes: usize,
+    /// The size of the last large ping that was answered.
+    acked_bytes: usize,
+    /// When that size is tested again.
     due: Time,
     /// Large pings lost in a row.
     lost: u32,
 }
 
-impl Spread {
-    /// Pings a member with a large datagram, if that is due.
-    pub(super) fn check_size(&mut self, cx: &mut Context<'_>, peer: MemberId) {
-        if cx.now < self.size_check.due || cx.table.live_len() < MEMBERS_MIN {
-            return;
-        }
-        let claims: Vec<MemberId> =
-            cx.table.live().take(CLAIMS).map(|record| record.id()).collect();
-        let period = cx.config.period;
+impl SizeCheck {
+    pub(crate) fn datagram_sent(&mut self, bytes: usize) {
+        self.sent_bytes = self.sent_bytes.max(bytes);
+    }
 
-        if let Some(ping) = cx.prepare_ping(peer, Purpose::Size, period, period) {
-            cx.send_ping(ping, claims);
+    /// Pings a member with a large datagram, if that is due.
+    pub(super) fn ping_if_due(&self, cx: &mut Context<'_>, peer: MemberId) {
+        let table_bytes = cx.table.live_len() * RECORD_BYTES as usize;
+        let expected_bytes = if table_bytes >= LARGE_TABLE_BYTES { table_bytes } else { 0 };
+        let bytes = self.sent_bytes.max(expected_bytes).min(cx.config.datagram_budget);
+        let is_tested = bytes <= self.acked_bytes && cx.now < self.due;
+        let small_datagrams_pass = !cx.isolated && !cx.needs_stream(peer);
+        // Every IP network must carry the smallest budget.
+        if bytes > MIN_BUDGET && !is_tested && small_datagrams_pass {
+            cx.ping(peer, Purpose::Size(bytes), cx.config.period, cx.config.period);
         }
     }
 
-    pub(crate) fn large_ping_acked(&mut self, now: Time) {
-        self.size_check = SizeCheck { due: now + INTERVAL, lost: 0 };
+    pub(crate) fn ping_acked(&mut self, now: Time, bytes: usize) {
+        *self = SizeCheck { acked_bytes: bytes, due: now + INTERVAL, lost: 0, ..*self };
     }
 
     /// A large ping was lost, while small ones pass. True once, when that has happened often enough.
-    pub(crate) fn large_ping_lost(&mut self) -> bool {
-        self.size_check.lost = self.size_check.lost.saturating_add(1);
-        self.size_check.lost == LOST_MAX
+    pub(crate) fn ping_lost(&mut self) -> bool {
+        self.lost = self.lost.saturating_add(1);
+        self.lost == LOST_MAX
     }
 
     pub(crate) fn loses_large_datagrams(&self) -> bool {
-        self.size_check.lost >= LOST_MAX
+        self.lost >= LOST_MAX
     }
 }

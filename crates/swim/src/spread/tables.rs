@@ -12,6 +12,9 @@
 //! Step 3 is [`Table::merge`](headcount_state::Table::merge), which handles every received record in either mode. It
 //! takes the maximum of two versions, so datagrams may arrive twice or in any order. The next round makes up for a
 //! lost datagram, so nothing is acknowledged, and a node keeps no state about its peers.
+//!
+//! A tombstone takes part only while it is news, so the cost of a round follows the number of live members. A peer that
+//! has missed a tombstone still sends the live record, and gets the tombstone as the answer.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::iter::Peekable;
@@ -19,7 +22,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use headcount_state::{Claim, MemberId, Record};
-use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Will};
+use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Will, from_compact, to_compact};
 
 use crate::shared::context::Context;
 use crate::timers::Timer;
@@ -41,6 +44,10 @@ pub(crate) struct TableRounds {
     is_requested: bool,
     /// The last record that was sent in id order. The next round continues after it.
     cursor: Option<MemberId>,
+    /// The number of the table's latest change at the start of each recent period, oldest first.
+    period_starts: VecDeque<u64>,
+    /// Changes up to this number have had time to reach all members.
+    last_spread_change: u64,
     /// The rest of the current round. These datagrams bypass the outbox, so they never enter a tunnel.
     unsent: VecDeque<Transmit>,
 }
@@ -50,6 +57,12 @@ impl TableRounds {
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) {
         self.is_requested |= cx.table.is_member();
         cx.timers.set(Timer::TableRound, Some(cx.now + cx.config.period));
+        self.period_starts
+            .extend(cx.table.newest_before(u64::MAX).next().map(|(change, _)| change));
+        let expired = self.period_starts.len().saturating_sub(spread_periods(cx.table.live_len()));
+        if let Some(change) = self.period_starts.drain(..expired).next_back() {
+            self.last_spread_change = change;
+        }
     }
 
     /// Requests a round for a change. The round runs when the driver polls for datagrams, so all changes from one
@@ -75,36 +88,52 @@ impl TableRounds {
         if peers.is_empty() {
             return;
         }
-        for bytes in self.pack_table(cx, heartbeat, proof_of) {
+        // The longest sequence number reserves room for the number that each copy gets in `pop`.
+        let heartbeat = Heartbeat { seq: u32::MAX, ..*heartbeat };
+        for bytes in self.pack_table(cx, &heartbeat, proof_of) {
             let admitted = peers.iter().filter(|(id, _)| cx.pay_for_table(*id, bytes.len()));
             self.unsent.extend(admitted.map(|&(_, to)| Transmit { to, bytes: bytes.clone() }));
         }
         cx.stats.table_rounds += 1;
     }
 
-    /// The next datagram of the current round.
-    pub(crate) fn pop(&mut self) -> Option<Transmit> {
-        self.unsent.pop_front()
+    /// The next datagram of the current round, with the sequence number `seq`. Encryption derives its nonce from that
+    /// number, so the numbers must rise in the order in which the datagrams are sent.
+    pub(crate) fn pop(&mut self, cx: &Context<'_>, seq: u32) -> Option<Transmit> {
+        let Transmit { to, bytes } = self.unsent.pop_front()?;
+        let (mut compact, mut numbered) = (Vec::new(), Vec::new());
+        // Both steps fail only for bytes that no `DatagramBuilder` has encoded.
+        to_compact(&bytes, &mut compact).ok()?;
+        from_compact(cx.config.cluster, cx.own, seq, &compact, &mut numbered).ok()?;
+        Some(Transmit { to, bytes: numbered.into() })
     }
 
     /// Packs the table into datagrams. The first has the newest records, so that news never waits for its turn. The
     /// other records follow in id order, which no change disturbs. So a table that exceeds the limit rotates through
-    /// successive rounds, and no record is starved. Old tombstones are left out.
+    /// successive rounds, and no record is starved.
     fn pack_table(
         &mut self,
         cx: &Context<'_>,
         heartbeat: &Heartbeat,
         proof_of: ProofOf<'_>,
     ) -> Vec<Bytes> {
-        let newest = cx.table.newest_before(u64::MAX).map(|(_, record)| record);
-        let mut newest = newest.filter(|record| cx.is_gossiped(record)).peekable();
+        let newest = || cx.table.newest_before(u64::MAX);
+        let new_tombstones: BTreeSet<MemberId> = newest()
+            .take_while(|(change, _)| *change > self.last_spread_change)
+            .filter(|(_, record)| !record.is_live() && cx.is_gossiped(record))
+            .map(|(_, record)| record.id())
+            .collect();
+        let is_sent =
+            |record: &Record<'_>| record.is_live() || new_tombstones.contains(&record.id());
+
+        let mut newest = newest().map(|(_, record)| record).filter(is_sent).peekable();
         let (first, packed) = fill_datagram(cx, heartbeat, proof_of, &mut newest);
         let in_first = BTreeSet::from_iter(packed);
 
         let rotation = cx.table.records_after(self.cursor).chain(cx.table.records());
         let mut rest = rotation
             .take(cx.table.len())
-            .filter(|record| cx.is_gossiped(record) && !in_first.contains(&record.id()))
+            .filter(|record| is_sent(record) && !in_first.contains(&record.id()))
             .peekable();
         let mut datagrams = vec![first];
         while datagrams.len() < DATAGRAMS_MAX && rest.peek().is_some() {
@@ -114,6 +143,12 @@ impl TableRounds {
         }
         datagrams
     }
+}
+
+/// The periods in which rounds bring a change to all of `live` members. With a fanout of 1, that takes about
+/// log2 N + ln N rounds (Demers and others, 1987). The rest is a margin for loss.
+fn spread_periods(live: usize) -> usize {
+    2 * live.max(1).ilog2() as usize + 6
 }
 
 /// Draws distinct peers uniformly from the members that are alive or suspect. A suspect must learn of the suspicion to

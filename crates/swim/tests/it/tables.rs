@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{MemberId, OwnAttributes, Status, Tags, Time, Update};
-use headcount_swim::{Config, Engine, GossipMode, Identity, Settings, Transmit, Will};
+use headcount_swim::{Config, Engine, Event, GossipMode, Identity, Settings, Transmit, Will};
 use headcount_wire::{Body, DatagramMessage, TablePart};
 
 use crate::net::{self, Net, config, id, name};
@@ -187,12 +187,78 @@ fn a_round_begins_with_a_crash_and_its_proof() {
 }
 
 #[test]
-fn tombstones_are_sent_for_half_their_lifetime_and_then_expire() {
+fn sequence_numbers_rise_even_if_other_datagrams_interrupt_a_round() {
+    let (mut engine, now) = (engine(0, 1..1_000), Time::ZERO + PERIOD);
+    let ping = Body::Ping { nonce: 1, target: None };
+    let ping = net::datagram(&self::engine(1, [0]), config().cluster, &ping, &[]);
+    engine.tick(now);
+    let mut numbers = Vec::new();
+    while let Some(transmit) = engine.poll_transmit(now) {
+        assert!(transmit.bytes.len() <= config().datagram_budget);
+        numbers.push(decode(&transmit).heartbeat.seq);
+        if is_of_round(&decode(&transmit)) {
+            engine.receive(now, identity(1).address, &ping);
+        }
+    }
+    assert!(numbers.len() >= 2 * 3 * 16 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+}
+
+#[test]
+fn a_tombstone_is_sent_for_ten_periods_after_its_arrival_whatever_its_age() {
+    let mut net = cluster(6, 6, &config());
+    net.run(PERIOD * 100);
+    let leave = Update { age: PERIOD * 60, ..Update::claim(record(5, Status::Left).claim) };
+    let leave =
+        net::datagram(&net.kill(5), config().cluster, &Body::Gossip { table: None }, &[leave]);
+    let arrival = net.now;
+    net.engine(0).receive(arrival, net::address(5), &leave);
+    net.run(PERIOD * 30);
+    let (last, ..) = net
+        .log
+        .iter()
+        .rfind(|(_, from, it)| {
+            *from == 0 && is_of_round(it) && it.updates.iter().any(|update| !update.claim.is_live())
+        })
+        .expect("a round with the tombstone");
+    assert!((PERIOD * 9..=PERIOD * 10).contains(&last.since(arrival)), "{last}");
+}
+
+#[test]
+fn a_node_that_was_cut_off_during_100_departures_learns_them_and_revives_nobody() {
+    let mut net = cluster(104, 4, &config());
+    (net.passes, net.streams_hang) = (Box::new(|from, to| from != 3 && to != 3), true);
+    for node in 4..104 {
+        let now = net.now;
+        net.engine(node).leave(now);
+        net.run(PERIOD / 10);
+        net.kill(node);
+    }
+    net.run(PERIOD * 30);
+    assert_eq!([0, 3].map(|node| net.count(node, Status::Left)), [100, 0]);
+    net.passes = Box::new(|_, _| true);
+    net.events.clear();
+    net.run(PERIOD * 30);
+    for node in 0..4 {
+        assert_eq!([Status::Alive, Status::Left].map(|it| net.count(node, it)), [4, 100]);
+    }
+    for (_, _, event) in &net.events {
+        let is_revival =
+            matches!(event, Event::Joined(it) | Event::Recovered(it) if it.id() != id(3));
+        assert!(!is_revival, "{event}");
+    }
+    net.log.clear();
+    net.run(PERIOD);
+    let rounds = net.log.iter().filter(|(_, _, it)| is_of_round(it));
+    assert_eq!(Vec::from_iter(rounds.map(|(_, _, it)| it.updates.len())), [4; 12]);
+}
+
+#[test]
+fn tombstones_are_sent_for_at_most_half_their_lifetime_and_then_expire() {
     let mut config = config();
-    config.limits.tombstone_ttl = PERIOD * 20;
+    config.limits.tombstone_ttl = PERIOD * 12;
     let mut net = cluster(6, 6, &config);
     net.kill(5);
-    net.run(PERIOD * 28);
+    net.run(PERIOD * 20);
     for _ in 0..2 {
         assert!((0..5).all(|node| net.engine(node).table().len() == 5));
         net.run(PERIOD * 20);
@@ -201,7 +267,7 @@ fn tombstones_are_sent_for_half_their_lifetime_and_then_expire() {
         net.log.iter().filter(|(_, _, it)| is_of_round(it)).flat_map(|(_, _, it)| &it.updates);
     let oldest =
         updates.filter(|it| !it.claim.is_live()).map(|it| it.age).max().expect("a tombstone");
-    assert!((PERIOD * 9..=PERIOD * 10).contains(&oldest), "{oldest:?}");
+    assert!((PERIOD * 5..=PERIOD * 6).contains(&oldest), "{oldest:?}");
 }
 
 #[test]

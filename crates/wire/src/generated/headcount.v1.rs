@@ -465,6 +465,9 @@ pub struct Datagram {
     /// In some acks: the exclusive or of the two hashes in Facts. Absent: not sent, or the sender has no facts.
     #[prost(fixed32, tag = "16")]
     pub facts_hash: u32,
+    /// Enlarges a ping that tests the path's MTU. Receivers ignore it.
+    #[prost(bytes = "vec", tag = "17")]
+    pub padding: ::prost::alloc::vec::Vec<u8>,
     /// The message. Required.
     #[prost(oneof = "datagram::Body", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub body: ::core::option::Option<datagram::Body>,

@@ -180,8 +180,9 @@ impl Builder {
     }
 
     /// Sets how long a failed member counts as *missing* if it does not rejoin. Missing members lower the cluster's
-    /// health level. The value must be between the detection time and one year. Default: 24 h. Choose a shorter time if
-    /// failed machines are replaced under new names.
+    /// health level. The value must be between the detection time and one year, but a node uses at most 49 days and
+    /// reports a longer time as a problem. Default: 24 h. Choose a shorter time if failed machines are replaced under
+    /// new names.
     pub fn missing_ttl(mut self, ttl: Duration) -> Builder {
         self.config.missing_ttl = ttl;
         self

@@ -120,7 +120,7 @@ pub use compat::*;
 pub use error::{CallError, NodeError};
 pub use headcount_analytics as analytics;
 pub use headcount_state::{Name, Serving, Status};
-pub use headcount_swim::{Event, Member, Members};
+pub use headcount_swim::{Event, GossipMode, Member, Members};
 pub use headcount_wire::CallFailure;
 pub use node::group_calls::CallResults;
 pub use node::{Leave, Node, WeakNode};

@@ -65,7 +65,7 @@ pub struct SealStats {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SocketStats {
-    /// Datagrams that the operating system refused to send.
+    /// Datagrams that the operating system refused to send, or that could not be encrypted.
     pub send_errors: u64,
     /// Datagrams dropped because the socket's send buffer was full.
     pub send_blocked: u64,

@@ -38,9 +38,11 @@ pub enum Error {
     /// This node has reached its rate limit for publishing: 64 messages in five seconds.
     #[error("64 messages were published in the last 5 s; wait, or put several into one")]
     TooFast,
-    /// The timestamp of a write to a shared map is more than an hour ahead of this node's clock.
+    /// The timestamp of a write to a shared map is more than an hour ahead of this node's clock. Each write
+    /// advances an entry's timestamp by at least 1 ms, so a lasting rate above 1,000 writes a second causes this too.
     #[error(
-        "the time of the write is more than an hour ahead; correct it, or the clock of this host"
+        "the time of the write is more than an hour ahead, because a clock is wrong or the entry gets more than \
+         1,000 writes a second; correct the time, or write less often"
     )]
     Ahead,
     /// The write would exceed the limit on the total size of this member's keys and values.

@@ -1,4 +1,4 @@
-//! Checks the size of messages and the rate of each node.
+//! Checks the size of messages, their encryption, and the rate of each node.
 
 use std::time::Duration;
 
@@ -86,6 +86,7 @@ pub(crate) struct TrafficBounds {
     calm_bytes: u64,
     largest_datagram: usize,
     oversized: Violations,
+    unsealed: Violations,
 }
 
 impl TrafficBounds {
@@ -104,6 +105,7 @@ impl TrafficBounds {
             calm_bytes: 0,
             largest_datagram: 0,
             oversized: Violations::default(),
+            unsealed: Violations::default(),
         }
     }
 
@@ -139,6 +141,10 @@ impl TrafficBounds {
         }
         sender.in_window += bytes as u64;
         sender.peak = sender.peak.max(sender.in_window);
+    }
+
+    pub(crate) fn seal_failed(&mut self, at: Time, node: usize) {
+        self.unsealed.add(|| format!("{at}: node {node} could not encrypt a datagram"));
     }
 
     #[cfg(feature = "lab")]
@@ -181,6 +187,9 @@ impl TrafficBounds {
         }
         let fine = format!("largest datagram {} B", self.largest_datagram);
         let mut checks = vec![self.oversized.check("message_size", &fine)];
+        checks.extend(
+            (self.unsealed.count() > 0).then(|| self.unsealed.check("datagrams_sealed", "")),
+        );
         checks.extend(self.max_rate.map(|bound| {
             let detail =
                 format!("node {busiest} sent {peak_rate:.0} B/s in its busiest {window} s, bound {bound} B/s");

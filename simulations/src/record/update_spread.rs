@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{AttributesVersion, MemberId, Status, Time, Update};
-use headcount_wire::{Body, ClusterId, DatagramMessage, Frame, FrameMessage};
+use headcount_wire::{Body, ClusterId, DatagramMessage, Frame, FrameMessage, TablePart};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -317,7 +317,9 @@ fn is_in_audience(process: &Process, subject: &Process, at: Time) -> bool {
 
 fn route_of(body: &Body) -> Route {
     match body {
-        Body::Gossip { table: None } | Body::Store(_) => Route::Gossip,
+        // A table round sends parts that ask for no reply.
+        Body::Gossip { table: None | Some(TablePart { complete: false, reply: false }) }
+        | Body::Store(_) => Route::Gossip,
         Body::Gossip { table: Some(_) }
         | Body::Compare
         | Body::Sketch(_)

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use clap::builder::ArgPredicate;
-use headcount::text;
+use headcount::{GossipMode, text};
 use headcount_sim::{Class, Scenario, ScenarioError, swarm};
 
 use crate::failure::Failure;
@@ -47,6 +47,10 @@ pub struct Changes {
     #[arg(long, value_name = "N", value_parser = input::count)]
     nodes: Option<usize>,
 
+    /// What the nodes gossip: changes or tables; short for --set engine.gossip=MODE
+    #[arg(long, value_name = "MODE", value_parser = input::gossip)]
+    gossip: Option<GossipMode>,
+
     /// Runs a scenario even if its estimated memory is more than this process can get
     #[arg(long)]
     no_memory_check: bool,
@@ -67,8 +71,14 @@ impl Changes {
     pub fn load(&self, file: &Path) -> Result<Scenario, Failure> {
         let changed = with_settings("--set", &read(file)?, &self.all());
         changed.map_err(|failure| match failure {
-            Failure::Input(text) if self.nodes.is_some() => {
-                Failure::Input(text.replacen("--set nodes=", "--nodes ", 1))
+            Failure::Input(mut text) => {
+                if self.nodes.is_some() {
+                    text = text.replacen("--set nodes=", "--nodes ", 1);
+                }
+                if self.gossip.is_some() {
+                    text = text.replacen("--set engine.gossip=", "--gossip ", 1);
+                }
+                Failure::Input(text)
             }
             other => other,
         })
@@ -100,10 +110,11 @@ impl Changes {
         })
     }
 
-    /// The settings, including that of `--nodes`.
+    /// The settings, including those of `--nodes` and `--gossip`.
     fn all(&self) -> Vec<String> {
         let nodes = self.nodes.map(|nodes| format!("nodes={nodes}"));
-        nodes.into_iter().chain(self.settings.iter().cloned()).collect()
+        let gossip = self.gossip.map(|mode| format!("engine.gossip={}", mode.as_str()));
+        nodes.into_iter().chain(gossip).chain(self.settings.iter().cloned()).collect()
     }
 }
 

@@ -147,3 +147,19 @@ fn each_tag_change_reaches_every_node_from_a_node_that_knew_it() {
         assert_eq!(informed.len(), 12);
     }
 }
+
+#[test]
+fn table_rounds_count_as_gossip() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let page = folder.path().join("tables.html").display().to_string();
+    let faults = r#"--set=faults=[{kind="tag",at="9s",nodes=["n1"],tags={v="1"}}]"#;
+    let sim = |args: &[&str]| {
+        headcount(&[&["sim"], args, &["--nodes=4", "--gossip=tables", "--seed=1", faults]].concat())
+    };
+    assert!(sim(&["run", "--json"]).json()["metrics"]["table_rounds"].as_f64() > Some(0.0));
+    assert_eq!(sim(&["plot", "--out", &page]).code, Some(0));
+    let data = data_of(&page);
+    let change = items(&data["history"]["updates"]).iter().find(|it| it["kind"] == "tags");
+    let routes = items(&change.expect("a tag change")["arrivals"]).iter().map(|it| &it["route"]);
+    assert_eq!(Vec::from_iter(routes), ["gossip"; 3]);
+}

@@ -7,8 +7,10 @@ use headcount_seal::{KeyList, Keyring, Refused, Sealer};
 use headcount_state::{Instance, MemberId, Table, Time};
 use headcount_wire::{ClusterId, MAGIC};
 
+use crate::driver::endpoint::Endpoint;
 use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
 use crate::stats::SealStats;
+use crate::transport::Transport;
 use crate::transport::connection::KeyMismatch;
 use crate::transport::udp::canonical;
 
@@ -21,6 +23,7 @@ pub(crate) struct Sealing {
     pub(crate) key_fingerprints: Vec<String>,
     stats: SealStats,
     refusals: RecurringFault,
+    failed_seals: RecurringFault,
 }
 
 impl Sealing {
@@ -35,6 +38,7 @@ impl Sealing {
             key_fingerprints: keys.fingerprints(),
             stats: SealStats::default(),
             refusals: RecurringFault::new(problems),
+            failed_seals: RecurringFault::new(problems),
         }
     }
 
@@ -47,15 +51,23 @@ impl Sealing {
         &self.sealer
     }
 
-    /// Seals a datagram. `None`: do not send it.
-    pub(crate) fn seal<'a>(
-        &'a mut self,
+    /// Seals and sends a datagram. A datagram that cannot be sealed is dropped, and counts as a send error.
+    pub(crate) fn send(
+        &mut self,
+        endpoint: &mut Endpoint<impl Transport>,
         instance: Instance,
-        datagram: &'a [u8],
-    ) -> Option<&'a [u8]> {
-        let sealed = self.sealer.seal(instance, datagram)?;
+        to: SocketAddr,
+        datagram: &[u8],
+    ) {
+        let Some(sealed) = self.sealer.seal(instance, datagram) else {
+            endpoint.stats.send_errors += 1;
+            return self.failed_seals.report(|| {
+                let message = "this node drops datagrams because it cannot encrypt them";
+                Problem::public("cannot_encrypt", message, "restart the node, and report this bug")
+            });
+        };
         self.stats.overhead_sent += (sealed.len() - datagram.len()) as u64;
-        Some(sealed)
+        endpoint.send(to, sealed);
     }
 
     /// Opens a datagram. `None`: ignore it.
@@ -128,4 +140,23 @@ fn report(
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
         Problem::public("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use headcount_seal::Key;
+
+    use super::*;
+    use crate::testing::Network;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_datagram_that_cannot_be_sealed_is_a_send_error_and_a_problem() {
+        let (problems, address) = (ReportedProblems::default(), ([127, 0, 0, 1], 1).into());
+        let keys = KeyList { keys: vec![Key::from_bytes([1; Key::BYTES])], ..KeyList::default() };
+        let mut sealing = Sealing::new(ClusterId::of("c"), &keys, MemberId::of("a"), &problems);
+        let mut endpoint = Endpoint::new(Network::new(0).bind(address), &problems);
+        sealing.send(&mut endpoint, Instance::from_u64(1).unwrap(), address, b"no heartbeat");
+        assert_eq!(endpoint.stats.send_errors, 1);
+        assert_eq!(problems.list()[0].kind, "cannot_encrypt");
+    }
 }

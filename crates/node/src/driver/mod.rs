@@ -573,9 +573,7 @@ impl<T: Transport> Driver<T> {
     fn transmit(&mut self, now: Time) {
         while let Some(Transmit { to, bytes }) = self.engine.poll_transmit(now) {
             let instance = self.engine.table().own_life().instance;
-            if let Some(datagram) = self.sealing.seal(instance, &bytes) {
-                self.endpoint.send(to, datagram);
-            }
+            self.sealing.send(&mut self.endpoint, instance, to, &bytes);
         }
     }
 

@@ -180,7 +180,7 @@ fn totals(stats: &NodeStats) -> [(&'static str, &'static str, u64); 44] {
             "Calls that this node refused because their caller is banned",
             stats.calls.banned,
         ),
-        ("send_errors", "Datagrams that the operating system failed to send", s.send_errors),
+        ("send_errors", "Datagrams that could not be encrypted or sent", s.send_errors),
         ("send_blocked", "Datagrams dropped because the send buffer was full", s.send_blocked),
         ("receive_errors", "Errors while receiving datagrams", s.receive_errors),
         ("accept_errors", "Errors while accepting streams", s.accept_errors),

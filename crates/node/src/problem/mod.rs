@@ -118,6 +118,7 @@ impl Problem {
         "will_used",
         "refused_peer",
         "socket",
+        "cannot_encrypt",
         "key_file",
         "state_file",
         "history_file",

@@ -29,8 +29,8 @@ use crate::history::Recorder;
 use crate::keys;
 use crate::listing::Missing;
 use crate::node::{Inner, Node};
-use crate::problem::ReportedProblems;
 use crate::problem::diagnosis;
+use crate::problem::{Problem, ReportedProblems};
 use crate::quorum::QuorumSnapshot;
 use crate::rpc::CallState;
 use crate::rpc::client::Requester;
@@ -166,6 +166,15 @@ impl Prepared {
         let problems = ReportedProblems::default();
         for problem in diagnosis::of_names(&self.settings.cluster, self.name.as_str()) {
             problems.report_until_restart(problem);
+        }
+        let missing_ttl = self.engine.config().missing_ttl;
+        if missing_ttl < self.settings.config.missing_ttl {
+            let days = missing_ttl.as_secs() / 86_400;
+            let message = format!(
+                "this node counts a failed member as missing for only {days} days, the protocol's limit"
+            );
+            let remedy = format!("set --missing-ttl to {days}d or less");
+            problems.report_until_restart(Problem::public("setting_ignored", message, remedy));
         }
         problems
     }

@@ -120,3 +120,12 @@ async fn a_node_that_only_some_members_reach_says_so_itself() {
     cluster.heal();
     assert_eq!(kinds(cluster.node("n0")).await, NONE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_ttl_beyond_49_days_is_reported() {
+    for (days, expected) in [(49, &NONE[..]), (50, &["setting_ignored"])] {
+        let mut cluster = Cluster::new(0);
+        let node = cluster.add("a", |it| it.missing_ttl(Duration::from_secs(days * 86_400))).await;
+        assert_eq!(kinds(&node).await, expected);
+    }
+}

@@ -137,7 +137,9 @@ impl Simulation {
         #[cfg(feature = "lab")]
         let Some(transmit) = self.hooks.divert(&mut self.world, node, transmit) else { return };
         let Transmit { to, bytes } = transmit;
-        let Some(sealed) = self.world.nodes[node].seal(&bytes) else { return };
+        let Some(sealed) = self.world.nodes[node].seal(&bytes) else {
+            return self.world.checkers.traffic.seal_failed(self.world.now, node);
+        };
         self.world.checkers.sent(self.world.now, node, PacketKind::Datagram, sealed.len());
         self.world.checkers.fault_traffic.sent(self.world.now, node, &bytes);
         if let Some(checker) = &mut self.world.checkers.completeness
@@ -201,5 +203,23 @@ impl Simulation {
         }
         firewalls.passed(now, to, from);
         fate
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::scenario::Scenario;
+
+    #[test]
+    fn a_datagram_that_cannot_be_sealed_fails_the_run() {
+        let scenario = "name = 'x'\nnodes = 2\nduration = '9s'\nsealed = true";
+        let mut simulation = Simulation::new(&Scenario::from_toml(scenario).unwrap(), 1).unwrap();
+        simulation.run_for(Duration::from_secs(5));
+        assert!(simulation.report().passed());
+        simulation.send_datagram(0, Transmit { to: address(1), bytes: "no heartbeat".into() });
+        assert!(!simulation.report().check("datagrams_sealed").unwrap().pass);
     }
 }

@@ -20,6 +20,8 @@ impl Options {
         let advertise = self.advertise.clone().filter(is_network);
         let (seed, seed_file, bootstrap_expect) = (Vec::new(), None, None);
         let own = Options { seed, seed_file, bootstrap_expect, tag: Vec::new(), ..own };
+        // Table rounds would multiply the traffic of this host by the number of its sessions.
+        let own = Options { gossip: None, ..own };
         Options { name, advertise, zone, state, history, ..own }.builder().quiet()
     }
 
@@ -123,5 +125,26 @@ impl Options {
             builder = builder.tombstone_ttl(ttl);
         }
         builder
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use headcount::GossipMode;
+    use headcount::testing::Cluster;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn sessions_do_not_inherit_table_rounds() {
+        let options = Options { gossip: Some(GossipMode::Tables), ..Options::default() };
+        let mut cluster = Cluster::new(0);
+        let agent = cluster.add("a", |_| options.clone().builder().name("a")).await;
+        let session = options.session_template().name("s").seeds([agent.address()]);
+        let session = cluster.add("s", |_| session).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!([agent, session].map(|it| it.stats().protocol.table_rounds > 0), [true, false]);
     }
 }

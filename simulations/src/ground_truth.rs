@@ -56,6 +56,8 @@ pub(crate) struct GroundTruth {
     shared: BTreeSet<Instance>,
     troubles: BTreeMap<u64, Vec<Trouble>>,
     separations: Vec<Separation>,
+    /// When links with a limited rate were overloaded. The current time lasts to [`Time::MAX`].
+    overloads: Vec<(Time, Time)>,
     last_change: Time,
     changes: u64,
 }
@@ -228,11 +230,28 @@ impl GroundTruth {
         })
     }
 
-    /// Whether any node was impaired or apart from others during all of `from..=to`.
-    pub(crate) fn had_long_trouble(&self, from: Time, to: Time) -> bool {
-        let mut troubles = self.troubles.values().flatten();
-        troubles.any(|t| t.from <= from && t.to >= to)
-            || self.separations.iter().any(|s| s.from <= from && s.to >= to)
+    /// The nodes that one fault affected during all of `from..=to`.
+    pub(crate) fn troubled_throughout(&self, from: Time, to: Time) -> impl Iterator<Item = usize> {
+        let troubles = self.troubles.values().flatten();
+        troubles.filter(move |t| t.from <= from && t.to >= to).map(|trouble| trouble.node)
+    }
+
+    /// Whether one partition lasted during all of `from..=to`.
+    pub(crate) fn partitioned_throughout(&self, from: Time, to: Time) -> bool {
+        self.separations.iter().any(|s| s.from <= from && s.to >= to)
+    }
+
+    /// Records whether any link with a limited rate is overloaded now.
+    pub(crate) fn set_overloaded(&mut self, at: Time, is_overloaded: bool) {
+        match self.overloads.last_mut().filter(|(_, ends)| *ends == Time::MAX) {
+            Some((_, ends)) if !is_overloaded => *ends = at,
+            None if is_overloaded => self.overloads.push((at, Time::MAX)),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn had_overloaded_link(&self, from: Time, to: Time) -> bool {
+        self.overloads.iter().any(|(begins, ends)| *begins <= to && *ends >= from)
     }
 
     /// Whether there was a partition at any time in `from..=to`.

@@ -6,10 +6,12 @@
 //! generation may refute a failure. A process that was frozen reads old claims late and in order,
 //! so refuted suspicions of dead members do not count.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount_state::Life;
+use headcount_state::{Life, Time};
 
+use crate::checkers::harm::Harms;
 use crate::checkers::{Metrics, Violations};
 use crate::ground_truth::GroundTruth;
 use crate::record::{EventKind, ObservedEvent};
@@ -30,7 +32,10 @@ struct Ended {
 pub(crate) struct Announcements {
     patience: Duration,
     ended_lives: PairMap<Ended>,
+    /// When each node last reported that it was isolated.
+    isolated: BTreeMap<usize, Time>,
     violations: Violations,
+    excused: u64,
     /// How often a member came back in the generation in which it was declared failed.
     within_generation: u64,
 }
@@ -40,13 +45,18 @@ impl Announcements {
         Announcements {
             patience,
             ended_lives: PairMap::default(),
+            isolated: BTreeMap::new(),
             violations: Violations::default(),
+            excused: 0,
             within_generation: 0,
         }
     }
 
-    pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
+    pub(crate) fn observe(&mut self, truth: &GroundTruth, harms: &Harms, event: &ObservedEvent) {
         let ObservedEvent { at, observer, process, kind, .. } = *event;
+        if kind == EventKind::Isolated {
+            self.isolated.insert(observer, at);
+        }
         let Some(subject) = event.subject else { return };
         if kind == EventKind::Forgotten {
             let mut entry = self.ended_lives.of(process, subject);
@@ -83,14 +93,14 @@ impl Announcements {
                 }
                 let process = truth.only_process(life.instance);
                 let ended = process.and_then(|process| truth.process(process)?.ended);
-                // Claims from before the end may have waited until now in a node that was frozen or cut
-                // off.
-                let waited = |ended| truth.had_long_trouble(ended, at - self.patience);
                 if let Some((ended, _)) = ended
                     && at.since(ended) > self.patience
                     && kind != EventKind::Refuted
-                    && !waited(ended)
                 {
+                    if self.may_have_waited(truth, harms, (ended, at - self.patience)) {
+                        self.excused += 1;
+                        return;
+                    }
                     self.violations.add(|| {
                         format!("{at}: node {observer} reports {subject}, which died at {ended}")
                     });
@@ -100,23 +110,42 @@ impl Announcements {
         }
     }
 
+    /// Whether an outdated claim may have waited during all of `from..=to` in a node that was harmed or cut off.
+    fn may_have_waited(
+        &self,
+        truth: &GroundTruth,
+        harms: &Harms,
+        (from, to): (Time, Time),
+    ) -> bool {
+        // An isolated node declares nobody failed, and even a mild fault can keep it isolated.
+        let is_behind = |node| {
+            self.isolated.get(&node) >= Some(&from) || harms.may_miss_news(truth, node, (from, to))
+        };
+        truth.partitioned_throughout(from, to) || truth.troubled_throughout(from, to).any(is_behind)
+    }
+
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Check {
         let returns = self.within_generation as f64;
         metrics.insert("recovered_within_generation".to_owned(), returns);
-        self.violations.check("no_dead_announced", "no dead member was announced")
+        let fine = match self.excused {
+            0 => "no dead member was announced".to_owned(),
+            excused => format!("{excused} announcements of dead members, all excused by faults"),
+        };
+        self.violations.check("no_dead_announced", &fine)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checkers::harm::fixture as harms;
     use crate::ground_truth::Ending;
     use crate::ground_truth::fixture::{at, cluster};
     use crate::record::observed_event::fixture::event;
 
     fn passes(truth: &GroundTruth, events: &[ObservedEvent]) -> bool {
         let mut checker = Announcements::new(Duration::from_secs(30));
-        events.iter().for_each(|s| checker.observe(truth, s));
+        events.iter().for_each(|s| checker.observe(truth, &harms(), s));
         checker.finish(&mut Metrics::new()).pass
     }
 
@@ -154,7 +183,7 @@ mod tests {
         let next = larger.life.map(|life| Life { generation: 101, ..life });
         for (back, expected) in [(larger, 1.0), (ObservedEvent { life: next, ..larger }, 0.0)] {
             let mut checker = Announcements::new(Duration::from_secs(30));
-            [failed, back].iter().for_each(|s| checker.observe(&cluster(2), s));
+            [failed, back].iter().for_each(|s| checker.observe(&cluster(2), &harms(), s));
             let mut metrics = Metrics::new();
             checker.finish(&mut metrics);
             assert_eq!(metrics["recovered_within_generation"], expected);
@@ -175,6 +204,10 @@ mod tests {
         truth.ended(at(5), 1, Ending::Crashed);
         assert!(passes(&truth, &[event(34, 0, EventKind::Joined, 1)]));
         assert!(!passes(&truth, &[event(36, 0, EventKind::Joined, 1)]));
+        for (fault, is_harmful) in [(0, false), (1, true)] {
+            truth.trouble_begins(at(1), fault, &[2]);
+            assert_eq!(passes(&truth, &[event(36, 0, EventKind::Joined, 1)]), is_harmful);
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::checkers::{Metrics, ended_early};
+use crate::checkers::{ALL_EXCUSED, Metrics, ended_early};
 use crate::ground_truth::GroundTruth;
 use crate::report::Check;
 use crate::util::duration::show;
@@ -73,6 +73,13 @@ pub(crate) fn difference(views: &[View], hash: impl Fn(&View) -> u64) -> Option<
     ))
 }
 
+/// How many views of running members are compared. The other members are excused.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct JudgedViews {
+    pub(crate) judged: usize,
+    pub(crate) all: usize,
+}
+
 /// When the views became equal, and whether they stayed equal.
 #[derive(Clone, Debug)]
 pub(crate) struct Convergence {
@@ -80,11 +87,20 @@ pub(crate) struct Convergence {
     /// Since when every sample found equal views.
     since: Option<Time>,
     problem: Option<String>,
+    views: JudgedViews,
+    /// The result at the start of the scenario's calm phase.
+    before_calm: Option<Check>,
 }
 
 impl Convergence {
     pub(crate) fn new(limit: Option<Duration>) -> Convergence {
-        Convergence { limit, since: None, problem: Some("never compared".to_owned()) }
+        Convergence {
+            limit,
+            since: None,
+            problem: Some("never compared".to_owned()),
+            views: JudgedViews::default(),
+            before_calm: None,
+        }
     }
 
     /// Adds a sample: whether the views were equal.
@@ -93,9 +109,21 @@ impl Convergence {
     }
 
     /// Adds the final comparison and the difference that it found.
-    pub(crate) fn ends(&mut self, at: Time, problem: Option<String>) {
+    pub(crate) fn ends(&mut self, at: Time, problem: Option<String>, views: JudgedViews) {
         self.sampled(at, problem.is_none());
-        self.problem = problem;
+        (self.problem, self.views) = (problem, views);
+    }
+
+    /// Judges the samples so far. The faults of the calm phase would otherwise restart the time.
+    pub(crate) fn calm_begins(
+        &mut self,
+        truth: &GroundTruth,
+        at: Time,
+        problem: Option<String>,
+        views: JudgedViews,
+    ) {
+        (self.problem, self.views) = (problem, views);
+        self.before_calm = self.finish(truth, at, &mut Metrics::new());
     }
 
     pub(crate) fn finish(
@@ -106,15 +134,32 @@ impl Convergence {
     ) -> Option<Check> {
         let calm = truth.last_change();
         let took = self.since.map(|since| since.since(calm));
+        let JudgedViews { judged, all } = self.views;
+        metrics.insert("views_judged".to_owned(), judged as f64);
+        metrics.insert("views_excused".to_owned(), (all - judged) as f64);
         if let Some(took) = took {
             metrics.insert("converged_s".to_owned(), took.as_secs_f64());
         }
         let limit = self.limit?;
         let name = "convergence";
+        if let Some(failed) = self.before_calm.as_ref().filter(|check| !check.pass) {
+            return Some(failed.clone());
+        }
         Some(match took {
             Some(took) if took <= limit => {
                 let scope = if truth.is_partitioned() { "within each side, " } else { "" };
-                Check::new(name, true, format!("{scope}{} after the last change", show(took)))
+                Check::new(
+                    name,
+                    true,
+                    format!(
+                        "{scope}{} after the last change; judged {judged} of {all} views",
+                        show(took)
+                    ),
+                )
+                .skipped_if(
+                    judged == 0,
+                    &format!("{ALL_EXCUSED}: all {all} running members are harmed or alone"),
+                )
             }
             Some(took) => {
                 let took = show(took);
@@ -192,7 +237,11 @@ mod tests {
         let mut convergence = Convergence::new(Some(Duration::from_secs(limit)));
         if let Some(((last, one), others)) = samples.split_last() {
             others.iter().for_each(|(secs, one)| convergence.sampled(at(*secs), *one));
-            convergence.ends(at(*last), (!one).then(|| "planted".to_owned()));
+            convergence.ends(
+                at(*last),
+                (!one).then(|| "planted".to_owned()),
+                JudgedViews { judged: 2, all: 2 },
+            );
         }
         let mut truth = cluster(2);
         truth.separated(at(10), None);

@@ -11,25 +11,24 @@ use headcount_swim::Config;
 use headcount_wire::{Body, ClusterId, DatagramMessage};
 
 use crate::checkers::Metrics;
+use crate::ground_truth::GroundTruth;
 use crate::scenario::{Fault, Scenario};
 
-/// Periods of calm that are measured. Faults must last as long to count.
+/// Periods of calm that are measured. Shorter faults count only in a run without a longer fault, and are
+/// then measured for this long.
 const PERIODS: u32 = 10;
 
 /// The datagrams in some parts of the run.
 #[derive(Debug, Default)]
 struct Count {
+    /// In order of their starts.
     spans: Vec<Range<Duration>>,
     probes: u64,
     gossip: u64,
-    /// The periods in which a node sent anything, summed over all nodes. Dead ones lower no average.
-    node_periods: u64,
-    /// The latest such period of each node.
-    latest: Vec<Option<u128>>,
 }
 
 impl Count {
-    fn add(&mut self, period: u128, node: usize, body: &Body) {
+    fn add(&mut self, body: &Body) {
         match body {
             Body::Ping { .. }
             | Body::Ack { .. }
@@ -42,15 +41,23 @@ impl Count {
             | Body::Sketch(_)
             | Body::More { .. }
             | Body::Wants { .. }
-            | Body::Store(_) => return,
+            | Body::Store(_) => {}
         }
-        self.latest.resize(self.latest.len().max(node + 1), None);
-        self.node_periods += u64::from(self.latest[node].replace(period) != Some(period));
     }
 
-    /// All datagrams, and the probes among them, per node and period.
-    fn rates(&self) -> [f64; 2] {
-        let rate = |count| count as f64 / self.node_periods.max(1) as f64;
+    /// All datagrams, and the probes among them, per process and second up to `end`. A stalled process counts too.
+    fn rates(&self, truth: &GroundTruth, end: Time) -> [f64; 2] {
+        let (mut process_s, mut counted_until) = (0.0, Time::ZERO);
+        for span in &self.spans {
+            let (from, to) =
+                (counted_until.max(Time::ZERO + span.start), end.min(Time::ZERO + span.end));
+            for process in truth.processes() {
+                let ended = process.ended.map_or(to, |(at, _)| at.min(to));
+                process_s += ended.since(from.max(process.started)).as_secs_f64();
+            }
+            counted_until = counted_until.max(to);
+        }
+        let rate = |count| if process_s > 0.0 { count as f64 / process_s } else { 0.0 };
         [self.probes + self.gossip, self.probes].map(rate)
     }
 }
@@ -58,15 +65,18 @@ impl Count {
 #[derive(Debug)]
 pub(crate) struct FaultTraffic {
     cluster: ClusterId,
-    period: Duration,
     calm: Count,
     faults: Count,
 }
 
 impl FaultTraffic {
     pub(crate) fn new(scenario: &Scenario, config: &Config) -> FaultTraffic {
-        let (end, window) = (scenario.duration, config.period * PERIODS);
-        let faults = scenario.faults.iter().filter(|fault| !matches!(fault, Fault::Write(_)));
+        let (end, window) =
+            (scenario.calm_from.unwrap_or(scenario.duration), config.period * PERIODS);
+        let faults = scenario
+            .faults
+            .iter()
+            .filter(|fault| fault.at() < end && !matches!(fault, Fault::Write(_)));
         let span = |fault: &Fault| {
             let otherwise = if fault.affects_messages() { end } else { fault.at() };
             fault.at()..fault.until().unwrap_or(otherwise).min(end)
@@ -78,30 +88,34 @@ impl FaultTraffic {
         let first = spans.iter().map(|span| span.start).min().unwrap_or(end);
         let over = spans.iter().all(|span| span.end + window * 2 <= end);
         let calm_until = if over { end } else { first };
-        spans.retain(|span| span.start + window <= span.end);
+        let is_long = |span: &Range<Duration>| span.start + window <= span.end;
+        match spans.iter().any(is_long) {
+            true => spans.retain(is_long),
+            false => spans.iter_mut().for_each(|span| span.end = span.start + window),
+        }
+        spans.sort_by_key(|span| span.start);
         let calm = (!spans.is_empty()).then(|| calm_until.saturating_sub(window)..calm_until);
         FaultTraffic {
             cluster: config.cluster,
-            period: config.period,
             calm: Count { spans: calm.into_iter().collect(), ..Count::default() },
             faults: Count { spans, ..Count::default() },
         }
     }
 
-    pub(crate) fn sent(&mut self, at: Time, node: usize, datagram: &[u8]) {
+    pub(crate) fn sent(&mut self, at: Time, datagram: &[u8]) {
         let at = at.since(Time::ZERO);
         for count in [&mut self.calm, &mut self.faults] {
             if count.spans.iter().any(|span| span.contains(&at))
                 && let Ok(datagram) = DatagramMessage::decode(self.cluster, datagram, None)
             {
-                count.add(at.as_micros() / self.period.as_micros(), node, &datagram.body);
+                count.add(&datagram.body);
             }
         }
     }
 
     /// The rates during faults, as multiples of the calm ones. 0 if there is nothing to compare.
-    pub(crate) fn finish(&self, metrics: &mut Metrics) {
-        let rates = self.faults.rates().into_iter().zip(self.calm.rates());
+    pub(crate) fn finish(&self, truth: &GroundTruth, end: Time, metrics: &mut Metrics) {
+        let rates = self.faults.rates(truth, end).into_iter().zip(self.calm.rates(truth, end));
         for (name, (faults, calm)) in ["fault_traffic", "fault_probes"].into_iter().zip(rates) {
             metrics.insert(name.to_owned(), if calm > 0.0 { faults / calm } else { 0.0 });
         }
@@ -113,7 +127,7 @@ mod tests {
     use headcount_wire::{DEFAULT_BUDGET, DatagramBuilder, Heartbeat, Target};
 
     use super::*;
-    use crate::ground_truth::fixture::{at, life, member};
+    use crate::ground_truth::fixture::{at, cluster, life, member};
 
     const PING: Body = Body::Ping { nonce: 1, target: None };
 
@@ -141,15 +155,15 @@ mod tests {
         let (ping, extra) = (encode(&PING), encode(extra));
         let mut traffic = FaultTraffic::new(&scenario, &config);
         for second in 0..60 {
-            for node in 0..3 {
-                traffic.sent(at(second), node, &ping);
+            for _ in 0..3 {
+                traffic.sent(at(second), &ping);
                 if (20..until.unwrap_or(60)).contains(&second) {
-                    (0..6).for_each(|_| traffic.sent(at(second), node, &extra));
+                    (0..6).for_each(|_| traffic.sent(at(second), &extra));
                 }
             }
         }
         let mut metrics = Metrics::new();
-        traffic.finish(&mut metrics);
+        traffic.finish(&cluster(3), at(60), &mut metrics);
         [metrics["fault_traffic"], metrics["fault_probes"]]
     }
 
@@ -166,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_brief_fault_is_not_measured() {
-        assert_eq!(measure(Some(29), &PING), [0.0, 0.0]);
+    fn a_brief_fault_is_measured_over_ten_periods() {
+        assert_eq!(measure(Some(25), &PING), [4.0, 4.0]);
     }
 }

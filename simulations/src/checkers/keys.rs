@@ -7,7 +7,7 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use headcount_store::{Held, Item, Message, Store, Update};
 
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{ALL_EXCUSED, Metrics, Violations};
 use crate::report::Check;
 
 /// All members hold the same this long after the last write, and after their views became equal.
@@ -24,6 +24,8 @@ pub(crate) struct Keys {
     calm: Option<Time>,
     /// How members differ in the end.
     difference: Option<String>,
+    /// The number of members that are compared in the end.
+    judged: usize,
     /// For how long members held different keys although all was calm.
     longest_lag: Duration,
     /// How long changes took to reach a member, in milliseconds.
@@ -139,8 +141,8 @@ impl Keys {
     }
 
     /// How members differ in the end, if they do.
-    pub(crate) fn ends(&mut self, difference: Option<String>) {
-        self.difference = difference;
+    pub(crate) fn ends(&mut self, difference: Option<String>, judged: usize) {
+        (self.difference, self.judged) = (difference, judged);
     }
 
     pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Check> {
@@ -174,9 +176,12 @@ impl Keys {
             Check::new(
                 "keys_converged",
                 difference.is_none(),
-                difference.map_or("all members held the same in the end", String::as_str),
+                difference
+                    .cloned()
+                    .unwrap_or_else(|| format!("{} members held the same in the end", self.judged)),
             )
-            .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes"),
+            .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes")
+            .skipped_if(self.judged == 0, ALL_EXCUSED),
         ]
     }
 }
@@ -186,5 +191,20 @@ fn changes(update: &Update) -> u64 {
     match update {
         Update::Keys(delta) => delta.entries.len() as u64,
         Update::Entry(_) => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ground_truth::fixture::at;
+
+    #[test]
+    fn keys_that_differ_after_five_calm_seconds_are_noticed() {
+        let mut keys = Keys::default();
+        keys.sampled(at(10), true, true);
+        keys.ends(Some("planted".to_owned()), 2);
+        let [early, late] = [14, 15].map(|end| keys.finish(at(end), &mut Metrics::new()).remove(2));
+        assert!(early.is_skipped() && !late.pass);
     }
 }

@@ -86,3 +86,33 @@ impl Leaders {
         ]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ground_truth::fixture::at;
+
+    /// The failed checks after node 0 has led with the token 2, and after a further history.
+    fn failed_checks(history: impl FnOnce(&mut Leaders)) -> Vec<String> {
+        let scenario = "name = 'x'\nnodes = 3\nduration = '60s'\nlease = '3s'";
+        let mut leaders = Leaders::new(&Scenario::from_toml(scenario).unwrap());
+        leaders.leads(at(1), (0, Token(2)), None);
+        history(&mut leaders);
+        let checks = leaders.finish(&mut Metrics::new());
+        checks.into_iter().filter(|check| !check.pass).map(|check| check.name).collect()
+    }
+
+    #[test]
+    fn a_token_that_goes_back_is_noticed() {
+        assert!(failed_checks(|it| it.leads(at(9), (1, Token(3)), None)).is_empty());
+        assert_eq!(failed_checks(|it| it.leads(at(9), (1, Token(1)), None)), ["tokens_grow"]);
+    }
+
+    #[test]
+    fn a_group_that_stays_without_a_leader_is_noticed() {
+        let vacant_until =
+            |end| failed_checks(|it| (10..=end).for_each(|secs| it.sampled(at(secs), false, true)));
+        assert!(vacant_until(21).is_empty());
+        assert_eq!(vacant_until(22), ["leader_found"]);
+    }
+}

@@ -24,7 +24,9 @@ fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Check {
         (None, Some(most)) => format!("at most {most}"),
         (None, None) => "anything".to_owned(),
     };
+    let is_unmeasured = *value == 0.0 && ["fault_traffic", "fault_probes"].contains(&&*rule.name);
     Check::new(&check, (least..=most).contains(value), format!("{value}, expected {bounds}"))
+        .skipped_if(is_unmeasured, "no traffic during faults could be compared with idle traffic")
 }
 
 #[cfg(test)]

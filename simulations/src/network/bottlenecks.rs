@@ -71,6 +71,9 @@ struct Bottleneck {
     hosts: BTreeSet<usize>,
     outbound: Queue,
     inbound: Queue,
+    /// The longest delay since the last sample. A dropped packet waits forever.
+    longest_wait: Duration,
+    overloaded_until: Option<Time>,
 }
 
 /// What was offered to a link in both directions, including what the link dropped.
@@ -97,7 +100,16 @@ impl Bottlenecks {
     ) {
         let queue = Queue { kbit_per_s, wait_max, idle_at: Time::ZERO, paced: Duration::ZERO };
         let hosts = hosts.iter().copied().collect();
-        self.links.insert(fault, Bottleneck { hosts, outbound: queue, inbound: queue });
+        self.links.insert(
+            fault,
+            Bottleneck {
+                hosts,
+                outbound: queue,
+                inbound: queue,
+                longest_wait: Duration::ZERO,
+                overloaded_until: None,
+            },
+        );
     }
 
     pub(crate) fn remove(&mut self, fault: usize) {
@@ -108,8 +120,28 @@ impl Bottlenecks {
         self.offered.get(&fault).copied().unwrap_or_default()
     }
 
-    pub(super) fn lies_between(&self, a: usize, b: usize) -> bool {
-        self.links.values().any(|link| link.hosts.contains(&a) != link.hosts.contains(&b))
+    /// Marks each link as overloaded for `hold` if it has dropped a packet, or delayed a packet by more than `delay_max`.
+    /// Returns whether an overload has begun or ended.
+    pub(crate) fn sample(&mut self, now: Time, delay_max: Duration, hold: Duration) -> bool {
+        let mut has_changed = false;
+        for link in self.links.values_mut() {
+            let until = match std::mem::take(&mut link.longest_wait) > delay_max {
+                true => Some(now + hold),
+                false => link.overloaded_until.filter(|until| now < *until),
+            };
+            has_changed |= until.is_some() != link.overloaded_until.is_some();
+            link.overloaded_until = until;
+        }
+        has_changed
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.links.values().any(|link| link.overloaded_until.is_some())
+    }
+
+    pub(super) fn is_overloaded_between(&self, a: usize, b: usize) -> bool {
+        let mut overloaded = self.links.values().filter(|link| link.overloaded_until.is_some());
+        overloaded.any(|link| link.hosts.contains(&a) != link.hosts.contains(&b))
     }
 
     pub(crate) fn datagram_fate(
@@ -185,7 +217,9 @@ impl Bottlenecks {
             let offered = self.offered.entry(*fault).or_default();
             offered.messages += 1;
             offered.bytes += bytes as u64;
-            let Some(wait) = enter(queue) else { return Fate::Drop(DropReason::Overrun) };
+            let wait = enter(queue);
+            link.longest_wait = link.longest_wait.max(wait.unwrap_or(Duration::MAX));
+            let Some(wait) = wait else { return Fate::Drop(DropReason::Overrun) };
             fate = fate.and(Fate::after(wait));
         }
         fate

@@ -14,6 +14,7 @@ mod rule;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::checkers::harm::NEGLIGIBLE_LOSS;
 use crate::checkers::link_history::LinkState;
 use crate::util::random::{Random, derive, fraction};
 
@@ -22,7 +23,7 @@ pub(crate) use fate::flip;
 pub use fate::{Delivery, DropReason, Fate};
 pub(crate) use firewalls::{Firewall, Firewalls};
 pub use latency::Latency;
-pub(crate) use path::Path;
+pub(crate) use path::{Path, Tolerance};
 pub(crate) use rule::{Bursts, Effect, Rule, Scope, Sides};
 
 /// Length prefix of a frame.
@@ -260,24 +261,17 @@ impl Network {
     }
 
     /// The state of a link for datagrams. Streams may pass where datagrams are blocked.
-    pub(crate) fn link(&self, from: usize, to: usize) -> LinkState {
-        if self.sides.as_ref().is_some_and(|sides| sides.separate(from, to)) {
-            return LinkState::Cut;
+    pub(crate) fn link(&self, from: usize, to: usize, tolerance: Tolerance) -> LinkState {
+        let cuts = |rule: &Rule| rule.effect == Effect::Cut && rule.scope.covers(from, to);
+        if self.sides.as_ref().is_some_and(|sides| sides.separate(from, to))
+            || self.rules.values().any(cuts)
+        {
+            LinkState::Cut
+        } else if self.loss > NEGLIGIBLE_LOSS {
+            LinkState::Poor
+        } else {
+            self.path(from, to, tolerance).udp.min(LinkState::Poor)
         }
-        let here = self.rules.values().filter(|rule| rule.scope.covers(from, to));
-        let bad = |effect: &Effect| match effect {
-            Effect::Cut => LinkState::Cut,
-            Effect::BlockStreams
-            | Effect::StallStreams
-            | Effect::CutStreams
-            | Effect::RefuseStreams => LinkState::Sound,
-            _ => LinkState::Poor,
-        };
-        let may_lose = self.loss > 0.0 || self.bottlenecks.lies_between(from, to);
-        let calm = if may_lose { LinkState::Poor } else { LinkState::Sound };
-        // Streams that the host opens carry answers past its firewall.
-        let firewall = self.datagrams_past_firewall(to).min(LinkState::Poor);
-        here.map(|rule| bad(&rule.effect)).fold(calm.max(firewall), LinkState::max)
     }
 
     pub(crate) fn singles_out(&self, node: usize) -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Effect, Latency, Network, PACKET_HEADER_BYTES};
+use super::{Effect, Network, PACKET_HEADER_BYTES};
 use crate::checkers::link_history::LinkState;
 use crate::scenario::Protocol;
 
@@ -13,35 +13,49 @@ pub(crate) struct Path {
     pub(crate) tcp: LinkState,
 }
 
+/// What faults may do to a path that still counts as sound.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tolerance {
+    /// Datagrams of this size must pass.
+    pub(crate) datagram_bytes: usize,
+    pub(crate) round_trip: Duration,
+    /// The loss in each direction.
+    pub(crate) loss: f64,
+}
+
 impl Network {
-    /// The path between two nodes for datagrams of up to `bytes`. It is poor if faults may add more than `delay` to a
-    /// round trip.
-    pub(crate) fn path(&self, a: usize, b: usize, bytes: usize, delay: Duration) -> Path {
+    /// The path between two nodes. It is poor if faults exceed the tolerance.
+    pub(crate) fn path(&self, a: usize, b: usize, tolerance: Tolerance) -> Path {
         use LinkState::{Cut, Poor, Sound};
         if self.sides.as_ref().is_some_and(|sides| sides.separate(a, b)) {
             return Path { udp: Cut, tcp: Cut };
         }
-        let best = if self.bottlenecks.lies_between(a, b) { Poor } else { Sound };
+        let best = if self.bottlenecks.is_overloaded_between(a, b) { Poor } else { Sound };
         let (mut udp, mut tcp) = (best, best);
         let (mut added, mut held_back) = (Duration::ZERO, Duration::ZERO);
         for (from, to) in [(a, b), (b, a)] {
+            let mut loss = 0.0;
+            let mut add_loss = |rate: f64| {
+                loss += rate;
+                if loss <= tolerance.loss { (Sound, Sound) } else { (Poor, Poor) }
+            };
             for rule in self.rules.values().filter(|rule| rule.scope.covers(from, to)) {
                 let (for_udp, for_tcp) = match rule.effect {
                     Effect::Cut => (Cut, Cut),
-                    Effect::Loss(_) | Effect::Bursts(_) | Effect::Corrupt(_) => (Poor, Poor),
-                    Effect::Latency(
-                        Latency::Constant(most) | Latency::Uniform { to: most, .. },
-                    )
-                    | Effect::Latency(Latency::Pareto { most, .. }) => {
-                        added += most;
+                    Effect::Loss(rate) | Effect::Corrupt(rate) => add_loss(rate),
+                    // A burst may last for any number of pings.
+                    Effect::Bursts(ref bursts) => add_loss(bursts.loss_good.max(bursts.loss_bad)),
+                    Effect::Latency(latency) => {
+                        added += latency.usual_max();
                         (Sound, Sound)
                     }
-                    Effect::Latency(Latency::LogNormal { .. }) => (Poor, Poor),
                     Effect::Reorder { by, .. } => {
                         held_back += by;
                         (Sound, Sound)
                     }
-                    Effect::Mtu(most) if most < bytes + PACKET_HEADER_BYTES => (Poor, Sound),
+                    Effect::Mtu(most) if most < tolerance.datagram_bytes + PACKET_HEADER_BYTES => {
+                        (Poor, Sound)
+                    }
                     Effect::Mtu(_) | Effect::Duplicate(_) => (Sound, Sound),
                     Effect::BlockDatagrams => (Cut, Sound),
                     Effect::BlockStreams
@@ -56,12 +70,12 @@ impl Network {
                 tcp = Cut;
             }
         }
-        let in_time = |added: Duration| if added <= delay { Sound } else { Poor };
+        let in_time = |added: Duration| if added <= tolerance.round_trip { Sound } else { Poor };
         Path { udp: udp.max(in_time(added + held_back)), tcp: tcp.max(in_time(added)) }
     }
 
     /// What the firewall of a host lets in. A stateful one lets some flows pass.
-    pub(super) fn datagrams_past_firewall(&self, host: usize) -> LinkState {
+    fn datagrams_past_firewall(&self, host: usize) -> LinkState {
         let rejects = |established| self.firewalls.rejecting(host, Protocol::Udp, established);
         match (rejects(true), rejects(false)) {
             (Some(_), _) => LinkState::Cut,
@@ -74,16 +88,19 @@ impl Network {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::{Firewall, Rule, Scope};
+    use crate::network::{Firewall, Latency, Rule, Scope};
     use LinkState::{Cut, Poor, Sound};
 
     const MS: Duration = Duration::from_millis(1);
+    const MILD: Tolerance =
+        Tolerance { datagram_bytes: 1_000, round_trip: Duration::from_millis(100), loss: 0.1 };
 
     #[test]
     fn a_path_is_as_bad_as_its_worse_direction() {
         for (effect, udp, tcp) in [
             (Effect::Cut, Cut, Cut),
-            (Effect::Loss(0.1), Poor, Poor),
+            (Effect::Loss(0.1), Sound, Sound),
+            (Effect::Loss(0.11), Poor, Poor),
             (Effect::BlockDatagrams, Cut, Sound),
             (Effect::RefuseStreams, Sound, Cut),
             (Effect::Mtu(1_027), Poor, Sound),
@@ -94,8 +111,8 @@ mod tests {
         ] {
             let mut network = Network::new(Latency::Constant(MS), 0.0, 1);
             network.add((0, 0), Rule { scope: Scope::Into(vec![1]), effect: effect.clone() });
-            assert_eq!(network.path(1, 0, 1_000, 100 * MS), Path { udp, tcp }, "{effect:?}");
-            assert_eq!(network.path(2, 0, 1_000, 100 * MS), Path { udp: Sound, tcp: Sound });
+            assert_eq!(network.path(1, 0, MILD), Path { udp, tcp }, "{effect:?}");
+            assert_eq!(network.path(2, 0, MILD), Path { udp: Sound, tcp: Sound });
         }
     }
 
@@ -108,7 +125,7 @@ mod tests {
         ] {
             let mut network = Network::new(Latency::Constant(MS), 0.0, 1);
             network.firewalls.add(0, Firewall { hosts: Some(vec![1]), protocol, stateful });
-            assert_eq!(network.path(1, 0, 1_000, MS), Path { udp, tcp });
+            assert_eq!(network.path(1, 0, MILD), Path { udp, tcp });
         }
     }
 }

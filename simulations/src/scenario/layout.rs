@@ -35,6 +35,8 @@ pub(super) struct ScenarioFile {
     completeness: bool,
     #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     probe_phase: Option<Duration>,
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    calm_from: Option<Duration>,
     #[serde(default, skip_serializing_if = "is_default")]
     engine: EngineTable,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -66,6 +68,7 @@ impl From<ScenarioFile> for Scenario {
             lease: file.lease,
             completeness: file.completeness,
             probe_phase: file.probe_phase,
+            calm_from: file.calm_from,
             engine: file.engine.settings,
             gossip: file.engine.gossip.unwrap_or_default(),
             network: file.network,
@@ -96,6 +99,7 @@ impl From<Scenario> for ScenarioFile {
             lease: scenario.lease,
             completeness: scenario.completeness,
             probe_phase: scenario.probe_phase,
+            calm_from: scenario.calm_from,
             engine: EngineTable { settings: scenario.engine, gossip },
             network: scenario.network,
             start: scenario.start,

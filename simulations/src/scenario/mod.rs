@@ -66,6 +66,8 @@ pub struct Scenario {
     pub completeness: bool,
     /// How far the probe schedule has advanced when a process starts. By default it follows from the seed.
     pub(crate) probe_phase: Option<Duration>,
+    /// When the earlier faults have settled. Convergence is judged then too, and the detection time only afterwards.
+    pub(crate) calm_from: Option<Duration>,
     /// Settings of the engines.
     pub engine: EngineSettings,
     /// What the nodes gossip. In a file, this is `engine.gossip`.
@@ -309,6 +311,7 @@ impl Scenario {
             lease: None,
             completeness: false,
             probe_phase: None,
+            calm_from: None,
             engine: EngineSettings::default(),
             gossip: GossipMode::default(),
             network: NetworkSettings::default(),

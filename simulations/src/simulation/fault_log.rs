@@ -11,6 +11,8 @@ use crate::simulation::world::World;
 #[derive(Debug, Default)]
 pub(crate) struct FaultLog {
     faulted: BTreeSet<usize>,
+    /// The number of each fault, with each node that it has struck.
+    strikes: BTreeSet<(usize, usize)>,
     /// Why faults had no effect.
     ineffective: Vec<String>,
     fired: u64,
@@ -25,6 +27,11 @@ impl FaultLog {
     /// Nodes that any fault has affected.
     pub(crate) fn faulted(&self) -> &BTreeSet<usize> {
         &self.faulted
+    }
+
+    /// The nodes that the matching faults have affected.
+    pub(crate) fn struck_by(&self, matches: impl Fn(usize) -> bool) -> BTreeSet<usize> {
+        self.strikes.iter().filter(|(fault, _)| matches(*fault)).map(|(_, node)| *node).collect()
     }
 
     /// In which states the faults met their nodes.
@@ -43,6 +50,7 @@ impl FaultLog {
     /// A step of a fault struck this node, or none.
     pub(crate) fn struck(&mut self, fault: usize, node: Option<usize>) {
         self.faulted.extend(node);
+        self.strikes.extend(node.map(|node| (fault, node)));
         self.count_hits(fault, u64::from(node.is_some()));
     }
 

@@ -1,9 +1,9 @@
-//! The liveness phase: network faults never end, and then a member crashes.
+//! The liveness phase: network faults last, a member crashes, and the faults end only when its detection is judged.
 
 use std::time::Duration;
 
-use super::END_S;
 use super::dice::Dice;
+use super::{END_S, SETTLING_S};
 use crate::checkers::completeness::NOT_SERVING_AFTER;
 use crate::scenario::{ExtraFaultKind, Fault, FreezeFault, Scenario, Targets};
 
@@ -21,7 +21,7 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
             .extra_faults
             .retain(|it| !it.kind.is_firewall() || it.protocol.is_some() || it.affects_all());
     }
-    scenario.faults.iter_mut().for_each(make_permanent);
+    scenario.faults.iter_mut().filter_map(end_of_network_fault).for_each(|until| *until = None);
     for fault in &mut scenario.extra_faults {
         // If all firewalls rejected everything for good, nobody could say which members are to be failed.
         let isolates_all = fault.kind == ExtraFaultKind::Reject && fault.protocol.is_none();
@@ -34,14 +34,22 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
     let silent = dice.below(5) > 0;
     scenario.faults.push(Fault::Crash { at, nodes: Vec::new(), random: 1, silent });
     scenario.duration = at + scenario.engine.config().detection_time * (NOT_SERVING_AFTER + 2);
-    // Members that cannot talk need not have equal views.
-    scenario.expect.converge_within = None;
     if dice.below(3) == 0 {
         add_stalls(scenario, dice, at);
     }
 }
 
-/// From shortly before the crash to the end, some or all members stall again and again, within the guarantees.
+/// Ends the lasting faults at the end of the phase, and gives the views time to converge.
+pub(super) fn heal(scenario: &mut Scenario) {
+    let firewalls = scenario.extra_faults.iter_mut().filter(|fault| fault.kind.is_firewall());
+    let ends = scenario.faults.iter_mut().filter_map(end_of_network_fault);
+    for until in ends.chain(firewalls.map(|fault| &mut fault.until)) {
+        until.get_or_insert(scenario.duration);
+    }
+    scenario.duration += Duration::from_secs(SETTLING_S as u64);
+}
+
+/// From shortly before the crash to the end of the phase, some or all members stall briefly, again and again.
 fn add_stalls(scenario: &mut Scenario, dice: &mut Dice, crash: Duration) {
     let config = scenario.engine.config();
     let frozen = (config.detection_time - config.period) * (1 + dice.below(100) as u32) / 100;
@@ -65,9 +73,8 @@ fn affects_both_protocols(fault: &Fault) -> bool {
     )
 }
 
-/// Lets a fault of the network last to the end.
-fn make_permanent(fault: &mut Fault) {
-    let until = match fault {
+fn end_of_network_fault(fault: &mut Fault) -> Option<&mut Option<Duration>> {
+    Some(match fault {
         Fault::Partition(it) => &mut it.until,
         Fault::Cut { until, .. } => until,
         Fault::Loss(it) | Fault::Duplicate(it) | Fault::Corrupt(it) => &mut it.until,
@@ -78,7 +85,6 @@ fn make_permanent(fault: &mut Fault) {
         Fault::Latency(it) => &mut it.until,
         Fault::Reorder(it) => &mut it.until,
         Fault::Streams(it) => &mut it.until,
-        _ => return,
-    };
-    *until = None;
+        _ => return None,
+    })
 }

@@ -2,11 +2,12 @@
 //!
 //! They all expect the same: some time after the last fault all views are equal, no member is
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
-//! within bounds. Every third seed has a liveness phase instead of equal views: its network faults never end, and
-//! then a member crashes. Every sixth seed ends with repeated outages of one node or several, and every twelfth with a partition
-//! that heals for one protocol only. Every 24th seed has a link with a limited rate.
+//! within bounds. Every third seed has a liveness phase: a member crashes while the network faults last. Every sixth
+//! seed has repeated outages of one node or several, and every twelfth ends with a partition that heals for one protocol
+//! only. Every 24th seed has a link with a limited rate. Most seeds end with a calm phase, in which a host dies.
 
 mod bandwidth;
+mod calm;
 mod dice;
 mod faults;
 mod liveness;
@@ -15,7 +16,7 @@ mod outages;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount_swim::Detector;
+use headcount_swim::{Detector, GossipMode};
 
 use crate::report::{Check, Report};
 use crate::scenario::{
@@ -33,7 +34,14 @@ const END_S: usize = 75;
 /// After the last fault, all views are equal within this many seconds.
 const CONVERGED_S: usize = 90;
 
-/// Larger clusters get no short detection times, and at most this many nodes write keys.
+/// The run goes on for this many seconds after those faults.
+const SETTLING_S: usize = CONVERGED_S + 10;
+
+/// A node whose subjects are all silent pings this many members in a period. See `WIDE_SEARCH` in the engine, and the
+/// limits in `docs/detection.md`.
+const WIDE_SEARCH: usize = 64;
+
+/// Larger clusters get no short detection times and no table rounds, and at most this many nodes write keys.
 const SMALL_MAX: usize = 20;
 
 /// The settings, in TOML with blanks for [`dice`]. The detection time is at least five round trips.
@@ -72,7 +80,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]\n\
          extra_faults = [\n{}\n]{}\
          expect.converge_within = '{CONVERGED_S}s'\n",
-        END_S + CONVERGED_S + 10,
+        END_S + SETTLING_S,
         faults.join(",\n"),
         extra_faults.join(",\n"),
         SETTINGS.replace("$nodes", &nodes.to_string()).replace("$short", short_times),
@@ -105,12 +113,21 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         bandwidth::add(&mut scenario, &mut extra_dice);
     }
     bound_traffic(&mut scenario);
-    // Keys and leaders need a network that heals.
+    // Keys and leaders need a network that heals soon.
     if !has_liveness && seed % 12 != 2 {
         add_writes(&mut scenario, &mut dice);
         scenario.lease = choose_lease(&scenario, dice.below(6));
     }
     add_wills(&mut scenario, &mut dice);
+    if has_liveness {
+        liveness::heal(&mut scenario);
+    }
+    calm::add(&mut scenario, &mut dice);
+    // A limited link has the rate and the queue for the default mode without encryption.
+    if nodes <= SMALL_MAX && !bandwidth::is_drawn_by(seed) {
+        scenario.gossip = dice.one_of(&[(2, GossipMode::Changes), (1, GossipMode::Tables)]);
+        scenario.sealed = dice.below(3) == 0;
+    }
     Ok(scenario)
 }
 
@@ -161,14 +178,17 @@ fn spares_members(fault: &Fault) -> bool {
 }
 
 /// Bounds the traffic while faults last. Where members may come and go, their news is exempt, and probes
-/// may reach the rate of a node that tests the links to all eight subjects, with two pings a period each.
+/// may reach the rate of a node that tests the links to all eight subjects, with two pings a period each. In a large
+/// cluster, a wide search sends more.
 fn bound_traffic(scenario: &mut Scenario) {
     let all_started = scenario.start.interval * scenario.nodes as u32;
     let has_no_news = |fault: &Fault| spares_members(fault) && fault.at() >= all_started;
+    // An idle node sends a ping and an ack in each period.
+    let wide_search = (scenario.most_nodes() - 1).min(WIDE_SEARCH) as f64 / 2.0;
     let (name, most) =
         match scenario.faults.iter().all(has_no_news) && scenario.extra_faults.is_empty() {
             true => ("fault_traffic", 3.0),
-            false => ("fault_probes", 16.0),
+            false => ("fault_probes", wide_search.max(16.0)),
         };
     let rule = MetricRule { name: name.to_owned(), at_least: None, at_most: Some(most) };
     scenario.expect.metrics.push(rule);
@@ -287,19 +307,26 @@ mod tests {
         let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
         assert_eq!(kinds.len(), 8, "{kinds:?}");
         let large = drawn.iter().filter(|scenario| scenario.nodes > 33).count();
+        let modes = drawn.iter().map(|scenario| (scenario.gossip.as_str(), scenario.sealed));
+        assert_eq!(BTreeSet::from_iter(modes).len(), 4);
+        let timed = drawn.iter().filter(|scenario| scenario.expect.detect_within.is_some()).count();
+        assert!(timed >= 300, "{timed}");
         assert!((170..=230).contains(&large), "{large}");
     }
 
     #[test]
-    fn every_third_scenario_keeps_its_network_faults_and_ends_long_after_a_crash() {
+    fn every_third_scenario_keeps_its_network_faults_until_long_after_a_crash() {
         for seed in (0..300).step_by(3) {
             let scenario = draw(seed).expect("valid");
             let is_slow = |fault: &&Fault| matches!(fault, Fault::Slow(_));
             let network = scenario.faults.iter().filter(|it| it.affects_messages() && !is_slow(it));
-            assert_eq!(network.filter_map(Fault::until).next(), None, "seed {seed}");
-            let last = scenario.faults.iter().max_by_key(|fault| fault.at()).expect("faults");
+            let healed = scenario.calm_from.unwrap_or(scenario.duration)
+                - Duration::from_secs(SETTLING_S as u64);
+            assert!(network.into_iter().all(|fault| fault.until() == Some(healed)), "seed {seed}");
+            let before = scenario.faults.iter().filter(|fault| fault.at() < healed);
+            let last = before.max_by_key(|fault| fault.at()).expect("faults");
             assert_eq!(last.kind(), "crash", "seed {seed}");
-            assert!(scenario.duration > last.at() + scenario.engine.config().detection_time * 12);
+            assert!(healed > last.at() + scenario.engine.config().detection_time * 12);
             assert_eq!(scenario.completeness, scenario.most_nodes() <= 100);
         }
     }

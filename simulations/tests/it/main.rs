@@ -2,6 +2,7 @@
 
 mod common;
 mod congestion;
+mod excuses;
 mod experiments;
 mod extra_faults;
 mod faults;

@@ -14,6 +14,7 @@ use crate::show::terminal::{Terminal, fitted, remark};
 use crate::sim::batch;
 use crate::sim::memory;
 use crate::sim::progress::Progress;
+use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{
     Changes, SLOW_CRASH_DETECTION, jobs, processors, seeds, unusable, with_settings,
 };
@@ -73,8 +74,9 @@ struct Side {
     replay: String,
     /// Number of complete runs.
     runs: usize,
-    /// Number of runs that passed all checks.
+    /// Number of runs in which no check failed.
     passed: usize,
+    skipped_checks: SkippedChecks,
 }
 
 /// One metric of both scenarios.
@@ -151,6 +153,7 @@ fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
         replay: scenario.replay(args.seeds.start),
         runs: reports.len(),
         passed: reports.iter().filter(|report| report.passed()).count(),
+        skipped_checks: SkippedChecks::of(reports.iter().flat_map(|report| &report.checks)),
     };
     Comparison {
         first_seed: args.seeds.start,
@@ -195,6 +198,7 @@ impl Comparison {
         for (letter, side) in [("A", &self.a), ("B", &self.b)] {
             let Side { replay, runs, passed, .. } = side;
             text.push_str(&format!("{letter}: {passed} of {runs} passed: {replay}\n"));
+            text.extend(side.skipped_checks.lines().map(|line| format!("  {line}\n")));
         }
         text.push_str(&format!("seeds {} to {}\n", self.first_seed, self.last_seed));
         let titles =

@@ -12,6 +12,7 @@ pub mod progress;
 mod replay;
 mod run;
 mod shrink;
+mod skipped;
 pub mod source;
 pub mod statistics;
 mod swarm;

@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::show::table::fit_cells;
 use crate::show::terminal::{Terminal, fitted};
 use crate::show::views::Views;
+use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{SLOW_CRASH_DETECTION, Source, unusable};
 use crate::sim::statistics::short;
 use crate::sim::views;
@@ -22,11 +23,12 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(500);
 
 /// The metrics that a terminal gets, each with its meaning.
-const HEADLINES: [(&str, &str); 7] = [
+const HEADLINES: [(&str, &str); 8] = [
     ("converged_s", "from the last change to equal views"),
     ("first_failed_s", "from a crash until one node knows (median)"),
     ("all_failed_s", "from a crash until the last node knows (median)"),
     ("false_failures", "reports that a healthy member has failed"),
+    ("excused_failures", "reports that a harmed but running member has failed"),
     ("early_warnings", "reports that a live member is degrading"),
     ("bytes_per_node_s", "sent by a node, on average"),
     ("peak_bytes_per_node_s", "sent by the busiest node in its busiest 10 s"),
@@ -85,6 +87,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
     };
     let report = &run.report;
+    SkippedChecks::of(&report.checks).warn(&report.scenario);
     if report.outcome().is_good() {
         return printed;
     }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use headcount_sim::{Class, Outcome, Report, Scenario};
+use headcount_sim::{Check, Class, Outcome, Report, Scenario};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -17,6 +17,7 @@ use crate::sim::batch::{self, Job};
 use crate::sim::hashes::Comparison;
 use crate::sim::memory;
 use crate::sim::progress::Progress;
+use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{Changes, jobs, processors, seeds, seeds_of, unusable};
 
 /// The flags of `headcount sim sweep`.
@@ -71,7 +72,10 @@ struct Sweep<'a> {
 #[derive(Clone, Copy, Default, Serialize)]
 struct Counts {
     runs: usize,
+    /// Runs in which no check failed.
     passed: usize,
+    /// Those of the passed runs in which a check was skipped.
+    partly_skipped: usize,
     failed_as_expected: usize,
     failed: usize,
     passed_unexpectedly: usize,
@@ -96,6 +100,7 @@ struct Row<'a> {
     counts: Counts,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_to_fail: Option<&'a str>,
+    skipped_checks: SkippedChecks,
 }
 
 /// A run with an unexpected outcome.
@@ -121,6 +126,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         true => output::json(&sweep),
         false => output::raw(&fitted(&sweep.describe(args.hashes.as_deref()))),
     };
+    sweep.scenarios.iter().for_each(|row| row.skipped_checks.warn(row.scenario));
     let differ = sweep.hashes.as_ref().map_or(0, Comparison::differ);
     match (sweep.failures.len(), differ) {
         (0, 0) => printed,
@@ -154,6 +160,7 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
         let job = jobs[number];
         if let Some(row) = row_of(&job) {
             rows[row].counts.add(&result);
+            rows[row].skipped_checks.add(result.iter().flat_map(|report| &report.checks));
         }
         if let Ok(report) = &result {
             hashes.insert((job.scenario.name.clone(), job.seed), report.trace_hash.clone());
@@ -180,6 +187,8 @@ impl Counts {
         };
         self.virtual_s += report.virtual_s;
         self.wall_s += report.wall_s;
+        let has_skipped = report.checks.iter().any(Check::is_skipped);
+        self.partly_skipped += usize::from(has_skipped && report.outcome() == Outcome::Passed);
         *match report.outcome() {
             Outcome::Passed => &mut self.passed,
             Outcome::Failed => &mut self.failed,
@@ -192,6 +201,7 @@ impl Counts {
         Counts {
             runs: self.runs + other.runs,
             passed: self.passed + other.passed,
+            partly_skipped: self.partly_skipped + other.partly_skipped,
             failed_as_expected: self.failed_as_expected + other.failed_as_expected,
             failed: self.failed + other.failed,
             passed_unexpectedly: self.passed_unexpectedly + other.passed_unexpectedly,
@@ -203,8 +213,15 @@ impl Counts {
 
     fn cells(&self) -> Vec<String> {
         let Counts { passed, failed_as_expected, failed, passed_unexpectedly, broken, .. } = self;
-        let counts =
-            [self.runs, *passed, *failed_as_expected, *failed, *passed_unexpectedly, *broken];
+        let counts = [
+            self.runs,
+            passed - self.partly_skipped,
+            self.partly_skipped,
+            *failed_as_expected,
+            *failed,
+            *passed_unexpectedly,
+            *broken,
+        ];
         let mut cells: Vec<String> = counts.iter().map(usize::to_string).collect();
         cells.extend([format!("{:.0}", self.virtual_s), format!("{:.1}", self.wall_s)]);
         cells
@@ -224,6 +241,7 @@ impl<'a> Row<'a> {
             seeds: (!without_a_gap).then_some(seeds),
             counts: Counts::default(),
             expected_to_fail: scenario.expected_to_fail.as_deref(),
+            skipped_checks: SkippedChecks::default(),
         }
     }
 
@@ -268,6 +286,7 @@ impl Sweep<'_> {
             "seeds",
             "runs",
             "passed",
+            "with skips",
             "as expected",
             "failed",
             "unexpected passes",
@@ -285,6 +304,9 @@ impl Sweep<'_> {
         rows.push(line("all", String::new(), &self.counts));
         let mut text = table::figures(titles.map(str::to_owned).to_vec(), rows);
         text.push('\n');
+        for row in self.scenarios.iter().filter(|row| row.counts.partly_skipped > 0) {
+            text.push_str(&format!("{} skipped {}\n", row.scenario, row.skipped_checks.summary()));
+        }
         for unexpected in &self.failures {
             text.push_str(&format!(
                 "{} seed {}: {}\n",

@@ -119,10 +119,10 @@ fn a_sweep_counts_the_runs_and_lists_unexpected_outcomes() {
         let line = text.lines().find(|line| line.split_whitespace().next() == Some(name));
         line.expect(name).split_whitespace().map(str::to_owned).collect::<Vec<_>>()
     };
-    // Seeds 3 to 4; runs, passed, as expected, failed, unexpected passes, broken.
-    assert_eq!(row("calm")[1..10], ["3", "to", "4", "2", "2", "0", "0", "0", "0"]);
-    assert_eq!(row("unfair")[4..10], ["2", "0", "0", "2", "0", "0"]);
-    assert_eq!(row("mended")[4..10], ["2", "0", "0", "0", "2", "0"]);
+    // Seeds 3 to 4; runs, passed, with skips, as expected, failed, unexpected passes, broken.
+    assert_eq!(row("calm")[1..11], ["3", "to", "4", "2", "2", "0", "0", "0", "0", "0"]);
+    assert_eq!(row("unfair")[4..11], ["2", "0", "0", "0", "2", "0", "0"]);
+    assert_eq!(row("mended")[4..11], ["2", "0", "0", "0", "0", "2", "0"]);
     for (file, seed, why) in [("unfair", 4, "detection"), ("mended", 3, "passed unexpectedly")] {
         let line = format!("{file} seed {seed}: {why}\n");
         let replay =
@@ -310,4 +310,25 @@ fn a_swarm_lists_the_seeds_that_fail_and_writes_them_as_smaller_scenarios() {
     let replay = failed["failures"][0]["replay"].as_str().expect("a command");
     let replay: Vec<&str> = replay.split(' ').skip(1).collect();
     assert!(run(&replay, 1).stdout.contains("peak_rate"));
+}
+
+#[test]
+fn a_check_that_excuses_every_node_gets_a_warning_and_is_never_shown_as_passed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let page = dir.path().join("page.html").display().to_string();
+    let sim = |args: &[&str]| {
+        let loss = "--set=faults=[{kind='loss',at='5s',rate=1,nodes=['n0-n2']}]";
+        let ended = run(&[&["sim"], args, &["cluster", "--nodes=3", loss]].concat(), 0);
+        let warning = "warning: cluster: convergence is skipped in 1 run: every node is excused";
+        assert!(ended.stderr.contains(warning), "{}", ended.stderr);
+        ended
+    };
+    let check = &sim(&["run", "--json"]).json()["checks"][0];
+    assert!(check["pass"] == true && check["skipped"] == true, "{check}");
+    let sweep = sim(&["sweep", "--seeds=1..2", "--json"]).json();
+    assert!(sweep["passed"] == 1 && sweep["partly_skipped"] == 1, "{sweep}");
+    assert!(sim(&["sweep", "--seeds=1..2"]).stdout.contains("cluster skipped convergence (1)"));
+    sim(&["plot", "--seed=1", "--out", &page]);
+    let html = std::fs::read_to_string(page).expect("a page");
+    assert!(html.contains("convergence is skipped") && !html.contains("passed all checks"));
 }

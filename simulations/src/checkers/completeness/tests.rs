@@ -37,6 +37,7 @@ pub(crate) fn survivors(nodes: usize) -> Vec<Survivor> {
         process: node,
         cluster: ClusterId::of("test"),
         impaired: false,
+        needs_udp: false,
         is_frozen: false,
         backs_off: false,
         health: ClusterHealth { level, present: nodes, suspect: 0, missing: 0, cause: None },
@@ -154,7 +155,8 @@ fn connected_survivors_that_keep_a_dead_member_are_noticed() {
         (Cut, Sound, 0.0, true),
         (Poor, Sound, 0.0, true),
         (Poor, Poor, 0.0, false),
-        (Sound, Sound, 0.01, false),
+        (Sound, Sound, 0.1, true),
+        (Sound, Sound, 0.11, false),
     ] {
         let mut run = Run::with_crash(3, loss, Path { udp, tcp });
         assert_eq!(run.until(29, nothing), FINE);

@@ -7,9 +7,10 @@ use headcount_wire::Target;
 
 use super::Simulation;
 use crate::checkers::completeness::{Listed, Survivor};
-use crate::checkers::harm::is_brief_stall;
+use crate::checkers::harm::{is_brief_stall, needs_udp};
 use crate::checkers::link_history::LinkState;
 use crate::checkers::pools::PoolMember;
+use crate::network::Tolerance;
 use crate::scenario::Fault;
 
 /// The guarantees hold for a clock that is up to 5 % fast or slow.
@@ -19,6 +20,9 @@ impl Simulation {
     /// A step of this fault has happened. The guarantees count from the last step that changes processes or the
     /// network, except for the steps of a partition that flaps and of brief stalls: each is one lasting fault.
     pub(super) fn note_fault_step(&mut self, number: usize, repeated: bool) {
+        if self.is_negligible_fault(number) {
+            return;
+        }
         let Some(checker) = &mut self.world.checkers.completeness else { return };
         match self.world.scenario.faults.get(number) {
             Some(Fault::Update(_) | Fault::Write(_)) => {}
@@ -60,9 +64,10 @@ impl Simulation {
             let mut stalls = troubles
                 .filter_map(|(key, ..)| world.scenario.faults.get(usize::try_from(key).ok()?))
                 .filter(|fault| matches!(fault, Fault::Freeze(_) | Fault::Slow(_)));
+            let stall = stalls.next();
             // Two brief stalls together may be a long one.
             let stalls_briefly = node.is_impaired()
-                && stalls.next().is_some_and(|it| is_brief_stall(it, &world.config))
+                && stall.is_some_and(|it| is_brief_stall(it, &world.config))
                 && stalls.next().is_none();
             Some(Survivor {
                 node: index,
@@ -71,6 +76,7 @@ impl Simulation {
                 impaired: (node.is_impaired() && !stalls_briefly)
                     || node.fast_ppm.abs() > DRIFT_PPM_MAX
                     || world.now < node.closed_until,
+                needs_udp: stall.is_some_and(|it| needs_udp(it, &world.config)),
                 is_frozen: node.freeze.is_some(),
                 backs_off: standing == Standing::BackingOff,
                 health: engine.cluster_health(),
@@ -78,8 +84,8 @@ impl Simulation {
             })
         });
         let survivors: Vec<Survivor> = survivors.collect();
-        let (bytes, delay) = (world.scenario.engine.config().datagram_budget, checker.delay_max());
-        let path = |a, b| world.network.path(a, b, bytes, delay);
+        let (mild, negligible) = (world.checkers.harms.mild, world.checkers.harms.negligible);
+        let path = |a, b| world.network.path(a, b, mild);
         checker.sampled(world.now, &world.ground_truth, &survivors, path);
         if let Some(pools) = &mut world.checkers.pools {
             let members = survivors.iter().filter(|it| !it.backs_off).filter_map(|it| {
@@ -99,6 +105,8 @@ impl Simulation {
             });
         }
         let Some((readmission, reconnection)) = &mut world.checkers.rejoining else { return };
+        // These guarantees do not tolerate mild loss.
+        let path = |a, b| world.network.path(a, b, Tolerance { loss: negligible.loss, ..mild });
         let times = (world.now, checker.disturbed);
         readmission.sampled(times, &world.ground_truth, &survivors, path);
         reconnection.sampled(times, &survivors, path, |index| {

@@ -141,7 +141,7 @@ impl Simulation {
             return self.world.checkers.traffic.seal_failed(self.world.now, node);
         };
         self.world.checkers.sent(self.world.now, node, PacketKind::Datagram, sealed.len());
-        self.world.checkers.fault_traffic.sent(self.world.now, node, &bytes);
+        self.world.checkers.fault_traffic.sent(self.world.now, &bytes);
         if let Some(checker) = &mut self.world.checkers.completeness
             && let Some(running) = &self.world.nodes[node].running
         {

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use headcount_state::{MemberId, Standing};
+use headcount_state::{MemberId, Standing, Time};
 use headcount_swim::Electorate;
 
 use super::Simulation;
 use crate::checkers::Checkers;
+use crate::checkers::harm::OVERLOAD_PERIODS;
 use crate::checkers::quorum::VoterSample;
 use crate::checkers::status_rules::ShownMember;
 use crate::scenario::{members_of, nodes_of};
 use crate::simulation::action::Action;
+use crate::simulation::view_sampler::{judged_views, view_disagreement};
 
 /// Views are sampled this many times per protocol period.
 const SAMPLES_PER_PERIOD: u32 = 20;
@@ -85,20 +87,44 @@ impl Simulation {
     }
 
     pub(super) fn links_changed(&mut self) {
+        self.world
+            .ground_truth
+            .set_overloaded(self.world.now, self.world.network.bottlenecks.is_overloaded());
         self.sample_completeness();
         let Some(quorums) = &mut self.world.checkers.quorums else { return };
         let network = &self.world.network;
         quorums.links_changed(self.world.now, self.world.nodes.len(), |from, to| {
-            network.link(from, to)
+            network.link(from, to, self.world.checkers.harms.negligible)
         });
     }
 
     /// Samples views, keys and majorities for their checkers, and queues the next sample.
     pub(super) fn sample(&mut self) {
+        let (now, period) = (self.world.now, self.world.config.period);
+        let next = now + period / SAMPLES_PER_PERIOD;
+        let delay_max = self.world.checkers.harms.negligible.round_trip;
+        if self.world.network.bottlenecks.sample(now, delay_max, period * OVERLOAD_PERIODS) {
+            self.links_changed();
+        }
         let equal = self.sample_views();
         self.members_agree = equal;
         let converged = equal && self.view_sampler.attributes_agree(&self.world);
         self.world.checkers.convergence.sampled(self.world.now, converged);
+        if self
+            .world
+            .scenario
+            .calm_from
+            .map(|at| Time::ZERO + at)
+            .is_some_and(|at| now < at && at <= next)
+        {
+            let (problem, views) = (view_disagreement(&self.world), judged_views(&self.world));
+            self.world.checkers.convergence.calm_begins(
+                &self.world.ground_truth,
+                now,
+                problem,
+                views,
+            );
+        }
         if self.uses_keys {
             let differ = self.view_sampler.nodes_with_different_keys(&self.world).is_some();
             self.world.checkers.keys.sampled(self.world.now, equal, differ);
@@ -108,7 +134,6 @@ impl Simulation {
         if self.world.checkers.completeness.as_ref().is_some_and(|it| it.is_due(self.world.now)) {
             self.sample_completeness();
         }
-        let next = self.world.now + self.world.config.period / SAMPLES_PER_PERIOD;
         self.world.queue.push(next, Action::SampleViews);
     }
 
@@ -141,6 +166,11 @@ impl Simulation {
         quorums.sampled(now, &samples.collect::<Vec<VoterSample>>());
     }
 
+    pub(super) fn is_negligible_fault(&self, number: usize) -> bool {
+        let world = &self.world;
+        world.checkers.harms.is_negligible_fault(&world.scenario, &world.ground_truth, number)
+    }
+
     /// Checks status rule `number` of the scenario: how observers show members.
     pub(super) fn check_statuses(&mut self, number: usize) {
         let Some(rule) = self.world.scenario.expect.statuses.get(number) else { return };
@@ -157,9 +187,10 @@ impl Simulation {
         let named = |by: &Vec<String>| by.iter().flat_map(|l| nodes_of(l, &labels)).collect();
         let observers: BTreeSet<usize> = match &rule.by {
             Some(by) => named(by),
-            None => (0..self.world.nodes.len())
-                .filter(|node| !self.fault_log.faulted().contains(node))
-                .collect(),
+            None => {
+                let harmed = self.fault_log.struck_by(|fault| !self.is_negligible_fault(fault));
+                (0..self.world.nodes.len()).filter(|node| !harmed.contains(node)).collect()
+            }
         };
         for observer in observers {
             let node = &self.world.nodes[observer];

@@ -8,7 +8,7 @@ use super::Simulation;
 use crate::checkers::{is_expectation, metric_rules};
 use crate::report::Report;
 use crate::simulation::node::Node;
-use crate::simulation::view_sampler::view_disagreement;
+use crate::simulation::view_sampler::{judged_views, view_disagreement};
 
 /// Claims that were sent shortly before the end get this many periods to arrive.
 const GRACE_PERIODS: u32 = 2;
@@ -19,13 +19,13 @@ const SAMPLES_PER_PERIOD: u32 = 20;
 impl Simulation {
     /// The report of the run so far.
     pub fn report(&mut self) -> Report {
-        let problem = view_disagreement(&self.world);
-        self.world.checkers.convergence.ends(self.world.now, problem);
+        let (problem, views) = (view_disagreement(&self.world), judged_views(&self.world));
+        self.world.checkers.convergence.ends(self.world.now, problem, views);
         let keys = self
             .view_sampler
             .nodes_with_different_keys(&self.world)
             .map(|nodes| describe_difference(&nodes));
-        self.world.checkers.keys.ends(keys);
+        self.world.checkers.keys.ends(keys, views.judged);
         let mut metrics = BTreeMap::new();
         let faulted: Vec<usize> = self.fault_log.faulted().iter().copied().collect();
         let mut checks = self.world.checkers.finish(

@@ -21,6 +21,7 @@ use crate::show::terminal::{Terminal, remark};
 use crate::sim::batch::{self, Job};
 use crate::sim::memory;
 use crate::sim::progress::{Progress, Runs};
+use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{Source, jobs, processors, seeds, unusable};
 use replay::history::{self, History};
 
@@ -67,8 +68,9 @@ struct Plot<'a> {
     observer: Option<&'a str>,
     /// The command that runs the first seed.
     replay: String,
-    /// Number of runs that passed all checks.
+    /// Number of runs in which no check failed.
     passed: usize,
+    skipped_checks: SkippedChecks,
     fast_crash_detection: bool,
     /// Path of the HTML file.
     page: String,
@@ -95,14 +97,19 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start, &runs);
     let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
     let (mut replay, mut failures) = (String::new(), Vec::new());
+    let mut skipped_checks = SkippedChecks::default();
     batch::run(
         &jobs,
         memory::jobs(args.jobs, processors(), [&scenario]),
         work,
         |number, result| {
-            progress.step(result.as_ref().is_ok_and(|(_, failed, _)| failed.is_empty()));
+            progress
+                .step(result.as_ref().is_ok_and(|(_, checks, _)| checks.iter().all(|it| it.pass)));
             match result {
-                Ok((story, failed, history)) => {
+                Ok((story, checks, history)) => {
+                    skipped_checks.add(&checks);
+                    let failed: Vec<Check> =
+                        checks.into_iter().filter(|check| !check.pass).collect();
                     if let Some(history) = history {
                         replay = replay::section(&scenario, story.seed, &history);
                     }
@@ -126,6 +133,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         observer: args.observer.as_deref(),
         replay: scenario.replay(seeds.start),
         passed,
+        skipped_checks,
         fast_crash_detection: scenario.wills.enabled,
         page: args.out.display().to_string(),
         stories,
@@ -141,6 +149,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             "FAIL in {failed} of {runs} runs, first {name} with seed {seed}; the page has the details"
         ));
     }
+    plot.skipped_checks.warn(plot.scenario);
     broken.iter().for_each(|(replay, problem)| remark(&format!("{problem}\n  {replay}")));
     if !args.json && Terminal::now().height.is_some() {
         remark("open this file in a browser:");
@@ -162,7 +171,7 @@ fn observer(scenario: &Scenario, args: &Args) -> Result<Option<usize>, Failure> 
     found.map(Some).ok_or_else(missing)
 }
 
-/// Runs a scenario. Returns the plotted data, the failed checks, and the views over time
+/// Runs a scenario. Returns the plotted data, the checks, and the views over time
 /// if the run `is_replayed`.
 fn play(
     scenario: &Scenario,
@@ -177,6 +186,5 @@ fn play(
     let history = is_replayed.then(|| history::record(&mut simulation, scenario.duration, &run));
     run.run_until(&mut simulation, Time::ZERO + scenario.duration);
     let summary = simulation.run_summary(observer);
-    let failed = simulation.run().checks.into_iter().filter(|check| !check.pass);
-    Ok((summary, failed.collect(), history))
+    Ok((summary, simulation.run().checks, history))
 }

@@ -56,9 +56,12 @@ fn introduction(plot: &Plot<'_>) -> String {
         true => String::new(),
         false => format!("<p>Note: {SLOW_CRASH_DETECTION}.</p>\n"),
     };
+    let skipped = plot.skipped_checks.lines().map(|line| format!("<p>{}.</p>\n", escape(&line)));
+    let skipped: String = skipped.collect();
+    let checks = if skipped.is_empty() { "all checks" } else { "the checks that were not skipped" };
     format!(
-        "<p>{}</p>\n<p>{nodes} nodes at the start, {seconds} s of virtual time; {passed} of {} runs passed all checks. \
-         To repeat the first run: <code>{}</code></p>\n{note}",
+        "<p>{}</p>\n<p>{nodes} nodes at the start, {seconds} s of virtual time; {passed} of {} runs passed {checks}. \
+         To repeat the first run: <code>{}</code></p>\n{skipped}{note}",
         escape(description),
         stories.len(),
         escape(replay),

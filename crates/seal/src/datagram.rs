@@ -299,3 +299,20 @@ fn next_number(last: u64, seq: u32) -> Option<u64> {
     let number = ((last >> 32) + wraps) << 32 | u64::from(seq);
     (number >> (8 * NUMBER_BYTES) == 0).then_some(number)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a sender's first datagram is accepted.
+    fn accepts(senders: &mut Senders, sender: usize) -> bool {
+        senders.record((sender as u64, 1), KeyId::PLAIN, [0; Key::BYTES]).window.accept(1)
+    }
+
+    #[test]
+    fn the_number_of_replay_windows_levels_off() {
+        let mut senders = Senders::default();
+        assert!((0..SENDERS_MAX * 3).all(|sender| accepts(&mut senders, sender)));
+        assert_eq!(senders.young.len() + senders.old.len(), SENDERS_MAX * 2);
+    }
+}

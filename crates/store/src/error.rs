@@ -42,7 +42,7 @@ pub enum Error {
     /// advances an entry's timestamp by at least 1 ms, so a lasting rate above 1,000 writes a second causes this too.
     #[error(
         "the time of the write is more than an hour ahead, because a clock is wrong or the entry gets more than \
-         1,000 writes a second; correct the time, or write less often"
+         1,000 writes a second; correct the clock or the timestamp, or write less often"
     )]
     Ahead,
     /// The write would exceed the limit on the total size of this member's keys and values.

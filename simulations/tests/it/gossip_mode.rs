@@ -58,3 +58,11 @@ fn a_small_cluster_reports_the_mtu_exactly_if_its_tables_exceed_it() {
     let largest = run(1_280.0, 0);
     run(largest, 1);
 }
+
+#[test]
+fn a_round_trip_of_more_than_a_period_is_no_small_mtu() {
+    let text = "name = 'x'\nnodes = 12\nduration = '90s'\nengine.gossip = 'tables'\nnetwork.latency = '550ms'\n\
+                expect.events = [{ kind = 'large_datagrams_lost', at_most = 0 }]";
+    let report = Simulation::new(&Scenario::from_toml(text).unwrap(), 1).unwrap().run();
+    assert!(report.passed() && report.metrics["largest_datagram_bytes"] > 512.0, "{report}");
+}

@@ -32,6 +32,8 @@ pub(crate) struct SizeCheck {
     acked_bytes: usize,
     /// When that size is tested again.
     due: Time,
+    /// The earliest time of the next large ping. Exchanges are frequent during a catch-up.
+    next_ping: Time,
     /// Large pings lost in a row.
     lost: u32,
 }
@@ -42,15 +44,17 @@ impl SizeCheck {
     }
 
     /// Pings a member with a large datagram, if that is due.
-    pub(super) fn ping_if_due(&self, cx: &mut Context<'_>, peer: MemberId) {
+    pub(super) fn ping_if_due(&mut self, cx: &mut Context<'_>, peer: MemberId) {
         let table_bytes = cx.table.live_len() * RECORD_BYTES as usize;
         let expected_bytes = if table_bytes >= LARGE_TABLE_BYTES { table_bytes } else { 0 };
         let bytes = self.sent_bytes.max(expected_bytes).min(cx.config.datagram_budget);
         let is_tested = bytes <= self.acked_bytes && cx.now < self.due;
         let small_datagrams_pass = !cx.isolated && !cx.needs_stream(peer);
         // Every IP network must carry the smallest budget.
-        if bytes > MIN_BUDGET && !is_tested && small_datagrams_pass {
-            cx.ping(peer, Purpose::Size(bytes), cx.config.period, cx.config.period);
+        if bytes > MIN_BUDGET && !is_tested && small_datagrams_pass && self.next_ping <= cx.now {
+            self.next_ping = cx.now + cx.config.exchange_interval / 2;
+            // A late ack counts too, because a slow link takes long for a large datagram.
+            cx.ping(peer, Purpose::Size(bytes), cx.config.period, cx.config.detection_time);
         }
     }
 

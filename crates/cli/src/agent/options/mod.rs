@@ -230,7 +230,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", value_parser = input::count)]
     datagram_budget: Option<usize>,
 
-    /// How long a failed member is listed and counts as missing if it does not return; at most 49d. Default: 24h
+    /// How long a failed member is listed and counts as missing if it does not return. Times above 49d count as 49d.
+    /// Default: 24h
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     missing_ttl: Option<Duration>,

@@ -9,13 +9,17 @@
 //! Peers that acknowledged the claim gossip it to the others, unless they are leaving too. In a redeployment all
 //! members that a node knows may be leaving, while it has not yet heard of those that replace them. So the pings also
 //! carry the latest joins and leaves, and a change of the view makes earlier acks void.
+//!
+//! A node without peers may be in the middle of its join, and a seed may have its record already. So it tells its seeds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use headcount_state::{MemberId, Record, Status, Time};
 
 use crate::shared::context::Context;
+use crate::shared::outbox::{GOSSIP, Outgoing};
 use crate::shared::pings::Purpose;
 use crate::timers::Timer;
 
@@ -29,6 +33,9 @@ const ATTEMPTS: u32 = 3;
 /// After this many rounds of pings every ack counts, so that a view that keeps changing does not hold a node up.
 const STRICT_ROUNDS: u32 = 5;
 
+/// A node waits for this many rounds for a seed that has accepted its connection, but has not answered yet.
+const SEED_ROUNDS: u32 = 5;
+
 /// A ping carries at most this many members that have joined lately, and this many that have left.
 const JOINS_CARRIED: usize = 4;
 const LEAVES_CARRIED: usize = 8;
@@ -38,6 +45,8 @@ const LEAVES_CARRIED: usize = 8;
 pub(crate) struct Leaving {
     wanted: usize,
     rounds: u32,
+    /// The rounds that are left for a seed to answer, while the node has no peers.
+    seed_rounds: Option<u32>,
     /// Peers that have not answered yet, with the number of pings.
     asked: BTreeMap<MemberId, u32>,
     acknowledged: BTreeSet<MemberId>,
@@ -53,6 +62,30 @@ impl Leaving {
     /// The node leaves a cluster in which it has this many peers.
     pub(crate) fn new(peers: usize) -> Leaving {
         Leaving { wanted: peers.min(ACKS_WANTED), done: peers == 0, ..Leaving::default() }
+    }
+
+    /// The node leaves without knowing a peer. Pings may have introduced it to these seeds, which may as well be down, so
+    /// it does not wait for them.
+    pub(crate) fn without_peers(
+        cx: &mut Context<'_>,
+        seeds: impl Iterator<Item = SocketAddr>,
+    ) -> Leaving {
+        seeds.for_each(|seed| send_leave(cx, seed));
+        Leaving { seed_rounds: Some(SEED_ROUNDS), ..Leaving::default() }
+    }
+
+    /// Tells the seeds that have been sent this node's record on an open stream. Returns whether the node still waits for
+    /// such a seed. Its answer brings peers, which can acknowledge the leave.
+    pub(crate) fn wait_for_seeds(&mut self, cx: &mut Context<'_>, seeds: &[SocketAddr]) -> bool {
+        let Some(rounds) = self.seed_rounds else { return false };
+        if rounds == 0 || seeds.is_empty() || !cx.peers.is_empty() {
+            *self = Leaving::new(cx.peers.len());
+            return false;
+        }
+        self.seed_rounds = Some(rounds - 1);
+        seeds.iter().for_each(|seed| send_leave(cx, *seed));
+        cx.timers.set(Timer::Leave, Some(cx.now + cx.config.gossip_interval));
+        true
     }
 
     pub(crate) fn acknowledged(&self) -> usize {
@@ -147,6 +180,10 @@ pub(crate) fn notify_leaving_members(cx: &mut Context<'_>) {
             cx.send_news(address, id, vec![cx.table.own_id()]);
         }
     }
+}
+
+fn send_leave(cx: &mut Context<'_>, to: SocketAddr) {
+    cx.send(Outgoing::new(to, None, GOSSIP).with_news(vec![cx.table.own_id()]));
 }
 
 fn latest_leaves(cx: &Context<'_>) -> Vec<MemberId> {

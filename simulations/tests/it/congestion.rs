@@ -65,6 +65,20 @@ fn a_host_that_dies_during_congestion_is_detected() {
 }
 
 #[test]
+fn running_members_stay_reachable_over_a_slow_lossy_link() {
+    let mut simulation = simulate(&read(
+        "nodes = 12\nwills.enabled = true\n\
+         faults = [{ kind = 'delay', at = '20s', by = '250ms', nodes = ['n0-n5'] }, \
+         { kind = 'loss', at = '20s', rate = 0.25, nodes = ['n0-n5'] }]",
+    ));
+    simulation.run_for(200 * SEC);
+    let count: usize =
+        (0..12).map(|node| events(&simulation, node, EventKind::Unreachable).len()).sum();
+    assert!(simulation.report().metrics["congestion_withheld"] > 0.0);
+    assert!(count <= 12, "members became unreachable {count} times, more than once per node");
+}
+
+#[test]
 fn distance_stalls_and_loss_alone_are_not_congestion() {
     for fault in [
         "kind = 'delay', by = '400ms'",

@@ -88,7 +88,7 @@ fn no_harmless_fault_switches_a_guarantee_off() {
 
 #[test]
 fn a_result_counts_what_it_has_judged_and_excused() {
-    let faults = "{ kind = 'power-off', at = '30s', nodes = ['n7'] }, { kind = 'freeze', at = '29s', until = '200s', nodes = ['n0-n1'] }";
+    let faults = "{ kind = 'power-off', at = '30s', nodes = ['n7'] }, { kind = 'freeze', at = '29s', until = '100s', nodes = ['n0-n1'] }";
     let report = run_faults("expect = { converge_within = '20s', detect_within = '20s' }", faults);
     assert!(line(&report, "convergence").ends_with("judged 5 of 7 views"), "{report}");
     assert!(line(&report, "detection").contains("judged 5 of 7 detections"), "{report}");

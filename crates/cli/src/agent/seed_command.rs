@@ -104,6 +104,8 @@ impl SeedCommand {
             }
         };
         let exit = exit.map_err(|error| format!("failed: {error}"))?;
+        // Like a finished hook, the command may leave a daemon running, such as a tunnel or a credential cache.
+        child.killer().disarm();
         // Output that is no text counts as empty, so that the exit status is reported.
         let output = text::decode(&output[..], OUTPUT_BYTES_MAX as u64).unwrap_or_default();
         let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
@@ -185,8 +187,11 @@ mod tests {
         assert_eq!(seeds.expect("seeds"), ["a:1", "b", "c"]);
         let many = find("yes 10.0.0.1 | head -n 50000").await.expect("seeds");
         assert_eq!(many, vec!["10.0.0.1"; 50_000]);
-        for line in [r"printf '\357\273\277a\r\n'", r"printf '\377\376a\0'", "sleep 3600 & echo a"]
-        {
+        for line in [
+            r"printf '\357\273\277a\r\n'",
+            r"printf '\377\376a\0'",
+            "while sleep 1 && echo; do :; done & echo a",
+        ] {
             assert_eq!(find(line).await.expect(line), ["a"]);
         }
     }
@@ -223,5 +228,25 @@ mod tests {
         tokio::time::resume();
         let closed = timeout(TIME_LIMIT, pipe.read(&mut [0])).await;
         assert_eq!(closed.expect("the child has ended").expect("a pipe"), 0);
+    }
+
+    #[tokio::test]
+    async fn a_command_that_has_finished_keeps_its_daemon() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let daemon = "until [ -e question ]; do sleep 0.1; echo >&2; done; : >answer";
+        let command = SeedCommand::new(&format!(
+            "cd '{}'; ({daemon}) >/dev/null & echo a",
+            folder.path().display()
+        ));
+        assert_eq!(command.find().await.expect("seeds"), ["a"]);
+        // The guard also waits for a kill in the background.
+        drop(command.kill_on_drop());
+        std::fs::write(folder.path().join("question"), "").expect("it is written");
+        let answer = async {
+            while !folder.path().join("answer").exists() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(TIME_LIMIT, answer).await.expect("the daemon runs");
     }
 }

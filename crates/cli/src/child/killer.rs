@@ -22,6 +22,11 @@ impl Killer {
         Killer(Arc::new(Mutex::new(Targets { group, descendants })))
     }
 
+    /// Leaves the processes of this run alone from now on.
+    pub(crate) fn disarm(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Targets::default();
+    }
+
     /// Kills the process group and the [`Descendants`], or waits for a clone that does. Do not call it long after the
     /// exit of the command, which frees the id of the group.
     pub(crate) fn kill(&self) -> Survivors {

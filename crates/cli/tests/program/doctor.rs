@@ -106,6 +106,7 @@ fn a_node_outside_its_cluster_says_why() {
         let agent = Agent::start("b", &args);
         let said = problem(&agent, kind);
         assert!(said.contains(text), "{said}");
+        assert_eq!(said.contains("run this node alone"), kind == "seed_refused", "{said}");
         let commands: [&[&str]; 7] = [
             &["members"],
             &["health"],

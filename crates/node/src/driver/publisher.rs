@@ -98,6 +98,7 @@ impl Publisher {
             has_met_peer: engine.has_met_peer(),
             key_fingerprints: key_fingerprints.to_vec(),
             ended: engine.table().ended_lives().take(ENDED_LIVES_MAX).collect(),
+            replacements: engine.replacements_to_store(),
             epoch,
             parameters,
             bans: engine.bans().to_vec(),

@@ -33,6 +33,9 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
     quoted.map(problem).collect()
 }
 
+/// The members whose processes seem to run, by their addresses.
+type ByAddress<'a> = BTreeMap<SocketAddr, Vec<&'a Name>>;
+
 /// What a node knows when it is asked for its problems.
 pub(crate) struct Diagnosis<'a> {
     pub(crate) name: &'a Name,
@@ -76,7 +79,7 @@ impl Diagnosis<'_> {
             let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
             problem
                 .map(|it| it.about(member.name()))
-                .or_else(|| self.of_member(member))
+                .or_else(|| self.of_member(member, &at))
                 .or_else(|| self.of_flapping(member))
         });
         let listed: Vec<Problem> = listed.collect();
@@ -84,8 +87,8 @@ impl Diagnosis<'_> {
         // Replaced members come last, so that they crowd out no other member.
         let (replaced, listed): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(|problem| !problem.replaced_by.is_empty());
-        let named = listed.into_iter().chain(self.of_missing(false));
-        let named = named.chain(replaced).chain(self.of_missing(true));
+        let named = listed.into_iter().chain(self.of_missing(false, &at));
+        let named = named.chain(replaced).chain(self.of_missing(true, &at));
         problems.extend(named.take(MEMBERS_MAX));
         if more > 0 {
             problems.push(self.of_more_members(more, &problems));
@@ -174,8 +177,7 @@ impl Diagnosis<'_> {
         }
         if self.condition.loses_large_datagrams {
             let message = "large datagrams get lost and small ones arrive";
-            let remedy =
-                "correct the MTU of the network, or start the agents with --datagram-budget 1200";
+            let remedy = "correct the MTU of the network, or start the agents with a lower --datagram-budget, such as 1200 for an MTU of 1280";
             problems.push(Problem::public("mtu", message, remedy));
         }
         if clock_difference_ms != 0 {
@@ -221,9 +223,8 @@ impl Diagnosis<'_> {
         })
     }
 
-    /// The members whose processes seem to run, by their addresses.
-    fn members_by_address(&self) -> BTreeMap<SocketAddr, Vec<&Name>> {
-        let mut names: BTreeMap<SocketAddr, Vec<&Name>> = BTreeMap::new();
+    fn members_by_address(&self) -> ByAddress<'_> {
+        let mut names = ByAddress::new();
         for member in self.members.iter().filter(|member| seems_to_run(member)) {
             names.entry(member.address()).or_default().push(member.name());
         }
@@ -246,12 +247,12 @@ impl Diagnosis<'_> {
             .then(|| Problem::public("flapping", message, remedy).about(member.name()))
     }
 
-    fn of_member(&self, member: &Member) -> Option<Problem> {
+    fn of_member(&self, member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
         if member.name() == self.name {
             return None;
         }
         let problem = match member.status() {
-            Status::Failed => self.of_failed(member),
+            Status::Failed => self.of_failed(member, at),
             Status::Alive | Status::Suspect => of_live(member, self.tcp_only)?,
             _ => return None,
         };
@@ -259,14 +260,16 @@ impl Diagnosis<'_> {
     }
 
     /// Members that failed so long ago that their records are gone: either the replaced ones or the others.
-    fn of_missing(&self, are_replaced: bool) -> impl Iterator<Item = Problem> {
+    fn of_missing(&self, are_replaced: bool, at: &ByAddress<'_>) -> impl Iterator<Item = Problem> {
         let missing = &self.listing.missing;
         let gone = self.listing.expired();
         let gone = gone.filter(move |it| missing.successor_of(it.id()).is_some() == are_replaced);
-        gone.map(|it| Problem { kind: "missing".to_owned(), ..self.of_failed(it) }.about(it.name()))
+        gone.map(|it| {
+            Problem { kind: "missing".to_owned(), ..self.of_failed(it, at) }.about(it.name())
+        })
     }
 
-    fn of_failed(&self, member: &Member) -> Problem {
+    fn of_failed(&self, member: &Member, at: &ByAddress<'_>) -> Problem {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
         let forget = format!("`headcount forget {}`", text::shell_operand(name.as_str()));
@@ -289,15 +292,19 @@ impl Diagnosis<'_> {
                 ..problem
             };
         }
+        if let Some(occupant) = at.get(&address).and_then(|names| names.first()) {
+            let message = format!("failed {ago} ago: another process answers at {address}");
+            let remedy = format!(
+                "{occupant} has its address now: restart it at another address, or {forget} if {occupant} has replaced it"
+            );
+            return Problem::public("failed", message, remedy);
+        }
         let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
             Some(Reason::Refused) if member.is_session() => {
                 ("its session expired, or its agent is gone".to_owned(), "renew the session")
             }
             Some(Reason::Refused) => ("its process is gone".to_owned(), "restart it"),
             Some(Reason::Link) => ("its link loses too much".to_owned(), "check its network"),
-            None if self.members.live().any(|other| other.address() == address) => {
-                (format!("another process answers at {address}"), "restart it at another address")
-            }
             _ => (format!("nothing answers at {address}"), "check its machine and its network"),
         };
         Problem::public(
@@ -312,7 +319,7 @@ fn seems_to_run(member: &Member) -> bool {
     member.is_live() || member.heard_from().is_some()
 }
 
-fn of_shared_address(member: &Member, at: &BTreeMap<SocketAddr, Vec<&Name>>) -> Option<Problem> {
+fn of_shared_address(member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
     let (address, names) = at.get_key_value(&member.address()).filter(|_| seems_to_run(member))?;
     let other = names.iter().find(|name| **name != member.name())?;
     let message = format!(

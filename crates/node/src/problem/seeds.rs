@@ -24,6 +24,9 @@ const ENDINGS: [&str; 8] = [
     KeyMismatch::OTHER_IDS,
 ];
 
+/// A node cannot tell dead seeds from a partition, so only an operator may let it run alone.
+const RUN_ALONE: &str = "if no other member is left, run this node alone: restart it without seeds in its options and its ticket";
+
 /// Why a node has not joined its cluster: the state of its seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SeedProblems {
@@ -44,8 +47,16 @@ impl SeedProblems {
     /// errors of the sources.
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
         let is_empty = self.none_listed && reported.iter().all(|it| it.kind != "seed_source");
-        let failing = self.failing.iter().map(|(seed, error)| failing_seed(*seed, error));
+        let mut failing =
+            Vec::from_iter(self.failing.iter().map(|(seed, error)| failing_seed(*seed, error)));
+        let are_all_down =
+            failing.iter().all(|it| matches!(&*it.kind, "seed_refused" | "seed_silent"));
+        if let Some(last) = failing.pop_if(|_| are_all_down) {
+            let remedy = format!("{}; {RUN_ALONE}", last.remedy.as_deref().unwrap_or_default());
+            failing.push(last.with_remedy(remedy).without_secrets());
+        }
         let of_join = failing
+            .into_iter()
             .chain(self.only_self.then(seed_is_itself))
             .chain(is_empty.then(no_seed_listed))
             .chain(self.too_few.map(too_few_members));

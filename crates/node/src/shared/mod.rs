@@ -84,6 +84,8 @@ pub(crate) struct Persistent {
     pub(crate) key_fingerprints: Vec<String>,
     /// The lives that ended lately.
     pub(crate) ended: Vec<(MemberId, Life)>,
+    /// Each replaced member with its failed life and its successor.
+    pub(crate) replacements: Vec<(MemberId, Life, MemberId)>,
     // The settings in force, for older releases:
     pub(crate) epoch: u32,
     pub(crate) parameters: Option<headcount_swim::Parameters>,

@@ -37,6 +37,9 @@ const PEERS_MAX: usize = 64;
 /// At most this many members are kept, the missing ones first. So the file stays below the size that any release reads.
 const MEMBERS_MAX: usize = 16_384;
 
+/// At most this many replacements are kept, for the same reason.
+const REPLACEMENTS_MAX: usize = 1_024;
+
 /// The time of a failure is computed anew for each write. A smaller difference is no reason to write.
 const NOISE_MS: u64 = 2_000;
 
@@ -71,6 +74,9 @@ pub(crate) struct Saved {
     /// peer, so that a restart before then is a first start too. Absent up to release 0.1.4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) inherited: bool,
+    /// Absent up to release 0.1.6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replacements: Vec<SavedReplacement>,
     /// Whether the file that this process started with was written in this cluster.
     #[serde(skip)]
     is_of_cluster: bool,
@@ -104,6 +110,29 @@ struct SavedLife {
     instance: u64,
 }
 
+impl SavedLife {
+    fn of(member: MemberId, life: Life) -> SavedLife {
+        SavedLife {
+            member: member.as_u64(),
+            generation: life.generation,
+            instance: life.instance.as_u64(),
+        }
+    }
+
+    fn parse(&self) -> Option<(MemberId, Life)> {
+        let life =
+            Life { generation: self.generation, instance: Instance::from_u64(self.instance)? };
+        Some((MemberId::from_u64(self.member)?, life))
+    }
+}
+
+/// A failed member, and the id of the member that has taken its place.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedReplacement {
+    failed: SavedLife,
+    successor: u64,
+}
+
 impl Saved {
     /// Gives a new engine with these keys what the last run knew.
     pub(crate) fn restore(&mut self, engine: &mut Engine, now: Time, keys: &KeyList) {
@@ -118,7 +147,7 @@ impl Saved {
             engine.restore_settings(now, bans, (self.epoch, parameters));
         }
         if self.is_of_cluster {
-            engine.restore_ended_lives(now, self.ended());
+            engine.restore_ended_lives(now, self.ended.iter().filter_map(SavedLife::parse));
         }
         if self.generation > 0 && !self.inherited {
             engine.restore_own_name();
@@ -130,15 +159,13 @@ impl Saved {
             let member = (name, peer.address, peer.zone.clone(), Duration::from_millis(age_ms));
             engine.restore_member(member, parse_version(&peer.claim, Status::Failed));
         }
-    }
-
-    fn ended(&self) -> Vec<(MemberId, Life)> {
-        let life = |ended: &SavedLife| {
-            let instance = Instance::from_u64(ended.instance)?;
-            let life = Life { generation: ended.generation, instance };
-            Some((MemberId::from_u64(ended.member)?, life))
-        };
-        self.ended.iter().filter_map(life).collect()
+        for SavedReplacement { failed, successor } in &self.replacements {
+            if let Some(((id, life), successor)) =
+                failed.parse().zip(MemberId::from_u64(*successor))
+            {
+                engine.restore_replacement((id, life, successor));
+            }
+        }
     }
 
     /// The state of a node now. A lost peer is kept for `missing_ttl`.
@@ -164,12 +191,11 @@ impl Saved {
         self.facts = Some(SavedFacts::of(state, self.is_of_cluster));
         (self.epoch, self.parameters) = (state.epoch, state.parameters.map(SavedParameters::of));
         self.bans = state.bans.iter().take(MAX_BANS).map(SavedBan::of).collect();
-        let life = |(member, life): &(MemberId, Life)| SavedLife {
-            member: member.as_u64(),
-            generation: life.generation,
-            instance: life.instance.as_u64(),
-        };
-        self.ended = state.ended.iter().map(life).collect();
+        self.ended = state.ended.iter().map(|(id, life)| SavedLife::of(*id, *life)).collect();
+        let replacements = state.replacements.iter().map(|(id, life, successor)| {
+            SavedReplacement { failed: SavedLife::of(*id, *life), successor: successor.as_u64() }
+        });
+        self.replacements = replacements.take(REPLACEMENTS_MAX).collect();
     }
 
     fn follow_members(&mut self, members: &Members, shared: &Shared) {

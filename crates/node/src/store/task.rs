@@ -85,7 +85,10 @@ impl StoreTask {
             if !has_caught_up && self.shared.is_ready() {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
             }
-            let is_catching_up = !has_caught_up && self.shared.members().live_len() > 1;
+            // An isolated node reports that as its problem, and cannot know whether any keys differ.
+            let is_catching_up = !has_caught_up
+                && !self.shared.report.load().isolated
+                && self.shared.members().live_len() > 1;
             catching_up_since =
                 is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));
             let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());

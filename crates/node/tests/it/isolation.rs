@@ -1,4 +1,4 @@
-//! The two recipes of `docs/embedding.md` for a node that has lost all its peers.
+//! A node that has lost all its peers, and the two recipes of `docs/embedding.md` for it.
 
 use std::time::Duration;
 
@@ -45,4 +45,16 @@ async fn a_lone_survivor_takes_all_keys_or_none_until_its_peers_return() {
     wait_for(node, |event| matches!(event, Event::Reconnected)).await;
     assert!(!node.condition().isolated);
     cluster.until(|| sizes() == [3, 3]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_cut_off_early_reports_no_difference_in_keys() {
+    let cluster = Cluster::start(3).await;
+    cluster.cut(["n0"], ["n1", "n2"]);
+    for _ in 0..60 {
+        sleep(Duration::from_secs(1)).await;
+        let problems = cluster.node("n0").problems();
+        assert!(problems.iter().all(|it| it.kind != "keys_differ"), "{problems:?}");
+    }
+    assert!(cluster.node("n0").condition().isolated);
 }

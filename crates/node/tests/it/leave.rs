@@ -1,11 +1,11 @@
-//! A graceful leave while the node answers calls.
+//! A graceful leave while the node answers calls or joins.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use headcount::keys::Key;
-use headcount::testing::Cluster;
+use headcount::testing::{Cluster, Network};
 use headcount::{Builder, Node, Serving};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -139,4 +139,34 @@ async fn a_leave_tells_that_a_slow_network_or_an_eviction_has_kept_writes_back()
         let leave = node.leave(3 * SECOND).await;
         assert!(!leave.writes_delivered && (leave.complete || is_evicted), "{leave:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_leaves_at_any_moment_of_its_join_is_not_missing() {
+    let mut unanswered_joins = 0;
+    for after_ms in (0..1_000).step_by(50) {
+        let mut cluster = Cluster::new(0);
+        let seed = cluster.add("seed", encrypted).await;
+        let node = cluster.add("new", encrypted).await;
+        cluster.delay(SECOND / 10, ["seed"], ["new"]);
+        cluster.delay(SECOND / 10, ["new"], ["seed"]);
+        sleep(Duration::from_millis(after_ms)).await;
+        unanswered_joins += usize::from(seed.members().live_len() > node.members().live_len());
+        node.leave(3 * SECOND).await;
+        node.shutdown().await;
+        sleep(30 * SECOND).await;
+        assert_eq!((seed.members().live_len(), seed.health().missing), (1, 0), "{after_ms} ms");
+    }
+    assert!(unanswered_joins > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_seeds_are_down_leaves_at_once() {
+    let transport = Network::new(0).bind(([127, 0, 0, 2], 7_946).into());
+    let builder = Node::builder("c").seeds(["127.0.0.1:7946"]);
+    let node = builder.start_on(transport).await.expect("it starts");
+    sleep(SECOND).await;
+    let began = Instant::now();
+    node.leave(3 * SECOND).await;
+    assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
 }

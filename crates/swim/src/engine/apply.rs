@@ -178,6 +178,8 @@ impl Engine {
                     self.report_further_change(change, *status, attributes);
                 }
                 let taken = predecessor.and_then(|from| Some((self.member(id)?, from)));
+                // At the same address, the earlier process has ended: that is an ordinary restart.
+                let taken = taken.filter(|(member, from)| member.address() != *from);
                 self.events.extend(taken.map(|(member, from)| Event::NameTaken { member, from }));
                 self.record_member_fact(now, id, change.kind == ChangeKind::Failed);
             }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{
-    Attributes, AttributesVersion, Claim, KeyIds, MemberId, Name, Serving, Standing, Status, Tags,
-    Time, Trust, Update, Version,
+    Attributes, AttributesVersion, Claim, KeyIds, Life, MemberId, Name, Serving, Standing, Status,
+    Tags, Time, Trust, Update, Version,
 };
 use headcount_wire::PROTOCOL;
 
@@ -65,7 +65,20 @@ impl Engine {
         self.view.replacements.rule_out(self.shared.own.id);
     }
 
+    /// Each replaced member with its failed life and its successor, for the state file.
+    #[doc(hidden)]
+    pub fn replacements_to_store(&self) -> Vec<(MemberId, Life, MemberId)> {
+        self.view.replacements.decisions().collect()
+    }
+
+    /// Adds one of the [`Engine::replacements_to_store`] of an earlier run. Call it on a new engine.
+    #[doc(hidden)]
+    pub fn restore_replacement(&mut self, replacement: (MemberId, Life, MemberId)) {
+        self.view.replacements.restore_decision(replacement);
+    }
+
     pub(super) fn update_replacements(&mut self, now: Time) {
+        self.view.replacements.set_informed(self.knows_missing_members());
         let fact_of = |id| self.facts.members.get(now, id);
         self.view.replacements.update(&self.shared, &self.view.strangers, &fact_of, now);
     }

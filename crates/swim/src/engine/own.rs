@@ -195,7 +195,11 @@ impl Engine {
         self.detect(now, FailureDetector::stop_judging);
         self.shared.leaving = true;
         self.follow_wills(now);
-        self.leaving = Leaving::new(if was_member { self.shared.peers.len() } else { 0 });
+        self.leaving = match self.shared.peers.len() {
+            _ if !was_member => Leaving::new(0),
+            0 => Leaving::without_peers(&mut self.shared.at(now), self.reconnect.seeds()),
+            peers => Leaving::new(peers),
+        };
         self.broadcast(now, self.shared.table.own_id(), Priority::Urgent);
         if was_member {
             self.report_own_record();
@@ -206,7 +210,10 @@ impl Engine {
     }
 
     pub(super) fn ask_for_acks(&mut self, now: Time) {
-        self.leaving.ask_for_acks(&mut self.shared.at(now));
+        let cx = &mut self.shared.at(now);
+        if !self.leaving.wait_for_seeds(cx, &self.stream_handlers.greeted_seeds()) {
+            self.leaving.ask_for_acks(cx);
+        }
         self.report_departure();
     }
 

@@ -129,6 +129,10 @@ impl Reconnect {
         }
     }
 
+    pub(crate) fn seeds(&self) -> impl Iterator<Item = SocketAddr> {
+        self.seeds.iter().map(|seed| seed.address)
+    }
+
     /// The seeds that have answered, with their members.
     pub(crate) fn answered(&self) -> impl Iterator<Item = (SocketAddr, MemberId)> {
         self.seeds.iter().filter_map(|seed| Some((seed.address, seed.member?)))

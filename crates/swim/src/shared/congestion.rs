@@ -12,6 +12,8 @@
 //! Neither delay nor loss is enough alone. Stalls and distance delay acks but lose none, while crashes, partitions,
 //! filters and random loss delay none. Together such faults can imitate a queue, and other programs can keep a queue
 //! full. So the budgets always refill, and allow a burst that is enough to detect and report a failure.
+//! A long, lossy route delivers far more acks than a full queue. So acks pay for the rechecks that decide whether a
+//! silent peer is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -61,6 +63,9 @@ const CREDIT_PERIODS: u32 = 60;
 /// Each ack raises the base round trip by the difference divided by this, because routes change. With a faster rise,
 /// a queue's delay would be learned as distance before the queue has drained.
 const BASE_RISE_FRACTION: u32 = 128;
+
+/// The most deciding rechecks that acks can pay for in advance.
+const RECHECK_CREDIT_MAX: u32 = 32;
 
 /// Each kind of traffic has its own budget, so that no kind can starve another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +153,8 @@ pub(crate) struct Congestion {
     shared_until: Time,
     /// When the budget of each kind of [`Traffic`] is whole again.
     whole_at: [Time; 3],
+    /// Each slow ack within one period pays for one deciding recheck.
+    recheck_credit: u32,
 }
 
 impl Congestion {
@@ -191,7 +198,8 @@ impl Congestion {
 impl Context<'_> {
     /// The peer's own ack has arrived in a datagram.
     pub(crate) fn measure_path(&mut self, peer: MemberId, nonce: u32) {
-        let Congestion { paths, history, examine_at, until, .. } = &mut *self.congestion;
+        let Congestion { paths, history, examine_at, until, recheck_credit, .. } =
+            &mut *self.congestion;
         let ping = history.iter_mut().rfind(|ping| (ping.peer, ping.nonce) == (peer, nonce));
         let Some(ping) = ping.filter(|ping| !ping.is_answered) else { return };
         let Some(path) = paths.get_mut(&peer) else { return };
@@ -204,6 +212,7 @@ impl Context<'_> {
         path.is_slow = took > path.prompt_within(1, period);
         if path.is_slow {
             ping.is_answered = true;
+            *recheck_credit = RECHECK_CREDIT_MAX.min(*recheck_credit + u32::from(took <= period));
             // After a stall, many acks arrive together and in any order.
             examine_at.get_or_insert(self.now + period / 4);
         } else {
@@ -223,12 +232,24 @@ impl Context<'_> {
         }
     }
 
+    /// False if the credit is too small, or if pings to this peer are not limited anyway.
+    pub(crate) fn pay_for_deciding_rechecks(&mut self, peer: MemberId, count: u32) -> bool {
+        let is_paid =
+            self.is_limited(peer, Traffic::Directed) && self.congestion.recheck_credit >= count;
+        if is_paid {
+            self.congestion.recheck_credit -= count;
+        }
+        is_paid
+    }
+
     /// Whether a ping may be sent. Only the detector's pings are limited, so that quorum leases do not suffer.
     pub(super) fn admit_ping(&mut self, ping: &Ping) -> bool {
         let Some(path) = self.congestion.paths.get(&ping.id) else { return true };
         let is_probe = match ping.purpose {
             // These pings measure a loss rate, and a withheld ping would count as lost.
             Purpose::LinkTest | Purpose::Backoff => false,
+            // Already paid for.
+            Purpose::DecidingRecheck => false,
             Purpose::Verify | Purpose::Relay(..) => true,
             purpose => purpose.is_observation(),
         };

@@ -40,6 +40,8 @@ pub(crate) enum Purpose {
     ContactProbe,
     /// The member has long been silent, or others report that. Silence opens no investigation.
     Recheck,
+    /// A recheck during congestion that decides whether the member becomes unreachable. It is never withheld.
+    DecidingRecheck,
     /// Over a stream, to learn whether the member accepts streams.
     StreamCheck,
     /// One ping of a link test.
@@ -64,7 +66,8 @@ impl Purpose {
     /// Whether it belongs to the detector `observers`, which excuses its pings when it stops judging.
     pub(crate) fn is_observation(self) -> bool {
         use Purpose::{
-            Again, Backoff, ContactProbe, Evidence, LinkTest, Query, Recheck, StreamCheck, Watch,
+            Again, Backoff, ContactProbe, DecidingRecheck, Evidence, LinkTest, Query, Recheck,
+            StreamCheck, Watch,
         };
         matches!(
             self,
@@ -74,6 +77,7 @@ impl Purpose {
                 | Query
                 | ContactProbe
                 | Recheck
+                | DecidingRecheck
                 | StreamCheck
                 | LinkTest
                 | Backoff

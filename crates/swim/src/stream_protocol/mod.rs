@@ -32,6 +32,7 @@ mod tests;
 mod tunnel;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use headcount_state::{MemberId, Update};
@@ -285,6 +286,12 @@ impl StreamHandlers {
             return None;
         }
         Some(SeedError::Foreign(foreign_refusal(frame).unwrap_or_else(|| error.to_string())))
+    }
+
+    /// The addresses of the unfinished joins that have sent this node's record.
+    pub(crate) fn greeted_seeds(&self) -> Vec<SocketAddr> {
+        let joins = self.open.values().filter(|it| matches!(it.role, Role::Join { .. }));
+        joins.filter(|it| it.hello_sent).map(|it| it.address).collect()
     }
 
     /// Whether the peer's whole table has arrived.

@@ -3,6 +3,9 @@
 //! A successor has the address, the zone and the tag keys of a missing member, and its name first appeared after that
 //! member was last heard. If this node does not know one of these times, the member is not replaced.
 //!
+//! Restarts erase these times, so each decision is kept, also in the state file. It ends when the failed process is no
+//! longer missing, or when the successor moves.
+//!
 //! An index of all live members by address would cost memory for each member. So a change is only tested, in O(log n),
 //! for whether it can affect a replacement. If it can, one search covers it together with the changes that follow.
 
@@ -11,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::{AttributesVersion, Evidence, MemberId, Record, Status, Time, Update};
+use headcount_state::{AttributesVersion, Evidence, Life, MemberId, Record, Status, Time, Update};
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
@@ -37,6 +40,11 @@ type FactOf<'a> = &'a dyn Fn(MemberId) -> Option<Update>;
 pub(crate) struct Replacements {
     /// The successor of each replaced member.
     successor_of: BTreeMap<MemberId, MemberId>,
+    /// The failed life and the successor of each member that has been replaced, even if the successor is down now.
+    decided: BTreeMap<MemberId, (Life, MemberId)>,
+    /// Whether this node has its cluster's facts. Until then, it neither keeps nor drops a decision.
+    is_informed: bool,
+    /// The successors in both maps.
     successors: BTreeSet<MemberId>,
     /// The keys of the missing members' addresses. Obsolete keys stay until the next search.
     vacated: BTreeSet<u64>,
@@ -70,6 +78,22 @@ impl Replacements {
 
     pub(crate) fn successor_of(&self, id: MemberId) -> Option<MemberId> {
         self.successor_of.get(&id).copied()
+    }
+
+    pub(crate) fn decisions(&self) -> impl Iterator<Item = (MemberId, Life, MemberId)> {
+        self.decided.iter().map(|(id, (life, successor))| (*id, *life, *successor))
+    }
+
+    /// This node's state file lists a decision.
+    pub(crate) fn restore_decision(&mut self, (id, life, successor): (MemberId, Life, MemberId)) {
+        self.decided.insert(id, (life, successor));
+    }
+
+    pub(crate) fn set_informed(&mut self, is_informed: bool) {
+        let has_changed = std::mem::replace(&mut self.is_informed, is_informed) != is_informed;
+        if has_changed && self.count() + self.decided.len() > 0 {
+            self.search_due = Some(Time::ZERO);
+        }
     }
 
     /// Counts the changes of the replacements.
@@ -133,7 +157,8 @@ impl Replacements {
     fn vacate(&mut self, id: MemberId, address: SocketAddr, last_heard: Option<Time>) {
         self.missing = None;
         self.vacated.insert(address_key(&address));
-        if last_heard < Some(self.latest_arrival) || self.successor_of.contains_key(&id) {
+        let was_replaced = self.successor_of.contains_key(&id) || self.decided.contains_key(&id);
+        if last_heard < Some(self.latest_arrival) || was_replaced {
             self.search_due = Some(Time::ZERO);
         }
     }
@@ -169,8 +194,9 @@ impl Replacements {
         } else if has_changed {
             let before = self.count();
             self.successor_of.retain(|id, _| lost.lost_at(*id).is_some());
+            self.decided.retain(|id, _| !self.is_informed || lost.lost_at(*id).is_some());
             self.changes += u64::from(self.count() != before);
-            before
+            before.max(self.decided.len())
         } else {
             0
         };
@@ -193,6 +219,12 @@ impl Replacements {
         };
         let missing: Vec<_> = lost.after(None).filter_map(|id| Some((id, address(id)?))).collect();
         self.vacated = missing.iter().map(|(_, address)| address_key(address)).collect();
+        self.decided.retain(|id, (_, successor)| match lost.lost_at(*id) {
+            Some(_) => {
+                table.get(*successor).is_none_or(|it| Some(it.attributes.address) == address(*id))
+            }
+            None => !self.is_informed,
+        });
         let mut occupants: BTreeMap<SocketAddr, Vec<Record<'_>>> = BTreeMap::new();
         let mut visited = missing.len();
         if !missing.is_empty() {
@@ -221,22 +253,28 @@ impl Replacements {
                 let fact = fact_of(id)
                     .filter(|it| it.claim.life() == member.life() && member.accuser().is_none());
                 let member = fact.and_then(|it| Member::reported(&it, now)).unwrap_or(member);
-                occupants
-                    .iter()
-                    .find(|it| self.replaces(config, it, &member, fact_of))
-                    .map(Record::id)
+                let decided = self.decided.get(&id).copied();
+                let successor = occupants.iter().find(|it| {
+                    decided == Some((member.life(), it.id()))
+                        || self.replaces(config, it, &member, fact_of)
+                })?;
+                if self.is_informed {
+                    self.decided.insert(id, (member.life(), successor.id()));
+                }
+                Some(successor.id())
             });
             let successor = successor.or_else(|| self.restarting_successor(shared, id, now));
             found.extend(successor.map(|successor| (id, successor)));
         }
-        self.successors = found.values().copied().collect();
+        self.successors =
+            found.values().chain(self.decided.values().map(|(_, it)| it)).copied().collect();
         self.changes += u64::from(found != self.successor_of);
         self.successor_of = found;
         visited
     }
 
-    /// The member's successor, if that has only just failed. Otherwise each quick restart would lower the health level
-    /// by all earlier names.
+    /// The member's successor, if that has only just failed or left. Otherwise each quick restart would lower the health
+    /// level by all earlier names.
     fn restarting_successor(
         &mut self,
         shared: &SharedState,
@@ -244,7 +282,14 @@ impl Replacements {
         now: Time,
     ) -> Option<MemberId> {
         let successor = self.successor_of(id)?;
-        let until = Some(shared.lost.lost_at(successor)? + RESTART_GRACE).filter(|at| *at > now)?;
+        let until = match shared.table.get(successor).filter(|it| it.claim.status() == Status::Left)
+        {
+            Some(left) => left.since + shared.config.detection_time,
+            None => shared.lost.lost_at(successor)? + RESTART_GRACE,
+        };
+        if until <= now {
+            return None;
+        }
         self.search_due = Some(self.search_due.map_or(until, |due| due.min(until)));
         Some(successor)
     }
@@ -297,6 +342,7 @@ impl LifeCycle for Replacements {
 
     fn measure(&self, size: &mut Size) {
         let words = 2 * (self.successor_of.len() + self.appeared.len())
+            + 4 * self.decided.len()
             + self.successors.len()
             + self.restored.len()
             + self.vacated.len();

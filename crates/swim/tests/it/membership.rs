@@ -350,3 +350,16 @@ fn a_leave_reaches_a_member_that_is_still_leaving() {
         assert_eq!(net.status(1 - node, node), Some(Status::Left), "node {node}");
     }
 }
+
+#[test]
+fn a_restart_at_the_same_address_takes_no_name() {
+    let mut net = Net::converged(4, &config());
+    net.kill(3);
+    // An older generation must take the name over explicitly.
+    let own = identity(&name(3), address(3), 0, 5_000);
+    net.engines[3] = Some(Engine::new(config(), own, 5, net.now).expect("an engine"));
+    net.join(3, 0);
+    net.run(Duration::from_secs(20));
+    assert!(net.events_at(0).any(|event| matches!(event, Event::Restarted(_))));
+    assert!(!net.events_at(0).any(|event| matches!(event, Event::NameTaken { .. })));
+}

@@ -241,3 +241,91 @@ async fn members_that_return_on_shifted_addresses_after_a_power_cut_replace_nobo
         assert_eq!(health(node), (HealthLevel::Critical, 2, 0), "{}", node.name());
     }
 }
+
+/// The members a and b, and the successor of old, each with a state file.
+struct Replaced {
+    network: Network,
+    folder: tempfile::TempDir,
+    nodes: Vec<Node>,
+}
+
+impl Replaced {
+    async fn new() -> Replaced {
+        let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
+        let mut cluster = Replaced { network, folder, nodes: Vec::new() };
+        cluster.nodes = vec![cluster.start(1, "a").await, cluster.start(2, "b").await];
+        let old = cluster.start(3, "old").await;
+        sleep(SETTLE).await;
+        old.shutdown().await;
+        let new = cluster.start(3, "new").await;
+        cluster.nodes.push(new);
+        sleep(SETTLE).await;
+        cluster
+    }
+
+    async fn start(&self, host: u8, name: &str) -> Node {
+        start(&self.network, host, name, |it| it.state_file(self.folder.path().join(name))).await
+    }
+
+    async fn restart(&mut self, index: usize, host: u8) {
+        let node = &self.nodes[index];
+        node.leave(LEAVE).await;
+        node.shutdown().await;
+        self.nodes[index] = self.start(host, node.name()).await;
+        sleep(SETTLE).await;
+    }
+
+    fn health(&self) -> Vec<(HealthLevel, usize, usize)> {
+        self.nodes.iter().map(health).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_rolling_restarts_in_any_order_keep_a_replacement() {
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let mut cluster = Replaced::new().await;
+        for index in order.repeat(2) {
+            cluster.restart(usize::from(index), index + 1).await;
+            assert_eq!(cluster.health(), [(HealthLevel::Healthy, 1, 1); 3], "{index} of {order:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_replacement_ends_for_good_when_the_successor_moves() {
+    let mut cluster = Replaced::new().await;
+    cluster.restart(0, 1).await;
+    for host in [4, 3] {
+        cluster.restart(2, host).await;
+        assert_eq!(cluster.health(), [(HealthLevel::Degraded, 1, 0); 3], "on host {host}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_replacement_does_not_hide_a_later_failure_of_the_same_name() {
+    let mut cluster = Replaced::new().await;
+    cluster.nodes[1].shutdown().await;
+    cluster.nodes[2].shutdown().await;
+    let old = cluster.start(3, "old").await;
+    sleep(SETTLE).await;
+    old.shutdown().await;
+    cluster.nodes[2] = cluster.start(3, "new").await;
+    sleep(SETTLE).await;
+    cluster.nodes[1] = cluster.start(2, "b").await;
+    sleep(SETTLE).await;
+    assert_eq!(cluster.health(), [(HealthLevel::Degraded, 1, 0); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_knows_of_no_replacement_names_the_member_at_the_address() {
+    let mut cluster = Replaced::new().await;
+    cluster.restart(2, 3).await;
+    let late = cluster.start(4, "late").await;
+    sleep(SETTLE).await;
+    assert_eq!(health(&late), (HealthLevel::Degraded, 1, 0));
+    let text = &late.problems()[0].text;
+    assert!(
+        text.contains("new has its address") && text.contains("headcount forget old"),
+        "{text}"
+    );
+}

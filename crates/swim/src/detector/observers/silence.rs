@@ -22,6 +22,10 @@ use crate::shared::pings::Purpose;
 /// Periods in which a silent member must have been due for another ping before it is unreachable.
 const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
 
+/// Pings per period in the last detection time of a silence, while congestion control withholds the investigation's
+/// pings, queries and streams. A silence is evidence only if pings are sent.
+const DECIDING_RECHECKS: u32 = 3;
+
 /// Further silent members that are pinged when an unreachable one answers. So a heal is found in a few round trips.
 const RECHECKS_AFTER_ACK: usize = 2;
 
@@ -109,11 +113,19 @@ impl FailureDetector {
             // jitter could make it miss that check.
             let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
             record.silence.iter_mut().for_each(|silence| silence.next_ping = cx.now + wait);
+            let end_of_wait = record.silence.map(|it| it.since + self.timing.unreachable());
+            let is_deciding = !is_overdue
+                && due <= cx.now
+                && end_of_wait < Some(cx.now + self.timing.detection_time);
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
                 self.reach.is_reported(id) && !self.watch.subjects.contains(&id);
-            if !is_overdue && !is_left_to_others && cx.table.is_member() {
+            if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
+                for _ in 0..DECIDING_RECHECKS {
+                    self.ping_subject(cx, id, Purpose::DecidingRecheck);
+                }
+            } else if !is_overdue && !is_left_to_others && cx.table.is_member() {
                 self.ping_also(cx, vec![id]);
             } else if !cx.pings.awaits(id) {
                 self.ping_subject(cx, id, Purpose::Recheck);

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The memory for each member that is gone, as `docs/operations.md` gives it.
-const BYTES_PER_NAME_MAX: i64 = 2_048;
+pub(crate) const BYTES_PER_NAME_MAX: i64 = 2_048;
 
 struct Cluster {
     nodes: [Node; 3],

@@ -111,9 +111,9 @@ impl Elections {
         Group::new(&self.node, name, Arc::new(self.clone()))
     }
 
-    /// If this node is the Raft leader, passes that role to another voter, so that requests are answered without
-    /// waiting for a Raft election. Call it just before [`Node::leave`]: the voter decides no request afterwards. It
-    /// takes at most a second on a fast network, and does nothing on a client.
+    /// Call this just before [`Node::leave`]. The Raft leader of three voters passes its role on, so that requests need
+    /// not wait for a Raft election. Among more voters, it decides requests until it stops or is replaced. The call takes
+    /// at most a second on a fast network, and does nothing on a client.
     pub async fn hand_over(&self) {
         if let Role::Voter(voter) = &self.role
             && let Ok(voter) = running(voter)

@@ -13,6 +13,7 @@ use crate::network::{Network, Peers};
 use crate::pace::Pace;
 use crate::problem::CurrentProblem;
 use crate::running::Running;
+use crate::snapshots::IncomingSnapshot;
 use crate::state::LeaderId;
 use crate::voters::Voters;
 
@@ -29,11 +30,20 @@ pub(crate) struct Inner<N: Network> {
     /// The last term in which this voter decided requests as the Raft leader, and the clerk of that term.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
+    pub(crate) incoming: IncomingSnapshot,
     /// The node that knows the bans. A voter on another [`Network`] has none.
     pub(crate) node: OnceLock<WeakNode>,
-    /// Set before a leadership transfer. The voter then decides no more requests, so that its successor has the whole
+    /// Set during a leadership transfer. The voter then decides no requests, so that its successor has the whole
     /// log. A request holds the read lock while it is decided.
     pub(crate) is_stopping: tokio::sync::RwLock<bool>,
+}
+
+/// Another voter, as the Raft leader sees it.
+pub(crate) struct Follower {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    /// The index of the last entry that the follower is known to have.
+    pub(crate) matched: Option<u64>,
 }
 
 impl<N: Network> Inner<N> {
@@ -55,6 +65,18 @@ impl<N: Network> Inner<N> {
         let leader = metrics.current_leader?;
         let name = metrics.membership_config.membership().get_node(&leader)?;
         Some((leader, name.clone()))
+    }
+
+    /// The voters that answered their last call. Empty unless this voter is the Raft leader.
+    pub(crate) fn answering_followers(&self) -> Vec<Follower> {
+        let metrics = self.running().raft.metrics().borrow().clone();
+        let (membership, silent) = (metrics.membership_config.membership(), self.peers.silent());
+        let follower = |id| {
+            let name = membership.get_node(&id).filter(|name| !silent.contains_key(*name))?.clone();
+            let matched = metrics.replication.as_ref()?.get(&id)?.map(|entry| entry.index);
+            Some(Follower { id, name, matched })
+        };
+        membership.voter_ids().filter(|id| *id != self.id).filter_map(follower).collect()
     }
 
     /// False before the voters' first start, and after this voter has lost its disk.

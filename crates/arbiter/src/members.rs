@@ -1,4 +1,4 @@
-//! A voter's background work: bootstrap, pre-vote, leadership transfer, and readmission of voters that lost their log.
+//! A voter's background work: bootstrap, pre-vote, and readmission of voters that lost their log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,6 +12,7 @@ use openraft::error::Fatal;
 
 use crate::age::AGE_KEY;
 use crate::inner::Inner;
+use crate::lag::Lag;
 use crate::leader::Failure;
 use crate::message::{Reply, Request, VoterRequest};
 use crate::network::{Dialer, Network, format_silent};
@@ -28,6 +29,7 @@ const LEASE_HEARTBEATS: u32 = 20;
 /// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or openraft fails.
 pub(crate) async fn maintain<N: Network>(voter: Weak<Inner<N>>) {
     let (mut known, mut leaderless, mut incomplete) = (None, 0, 0);
+    let mut lag = Lag::default();
     while let Some(voter) = voter.upgrade() {
         if let Err(error) = voter.adapt_heartbeat().await {
             return voter.problem.set(Some(VoterProblem::Stopped(error.to_string())));
@@ -41,17 +43,23 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<Inner<N>>) {
         }
         let leader = voter.leader().filter(|_| hears_leader);
         leaderless = if leader.is_some() { 0 } else { PROBLEM_CHECKS.min(leaderless + 1) };
-        // In a problem, the first semicolon begins the remedy.
-        let silent = format_silent(&voter.peers.silent()).replace("; ", ", ");
+        let behind = lag.check(&voter);
+        let mut silent = voter.peers.silent().clone();
         // Only the Raft leader calls all voters regularly.
         let misses_voters = voter.is_raft_leader() && !silent.is_empty();
         incomplete = if misses_voters { PROBLEM_CHECKS.min(incomplete + 1) } else { 0 };
+        for name in &behind {
+            silent.entry(name.clone()).or_insert_with(|| "its log is behind".to_owned());
+        }
+        // In a problem, the first semicolon begins the remedy.
+        let silent = format_silent(&silent).replace("; ", ", ");
         voter.problem.set(match (leaderless, incomplete) {
             (PROBLEM_CHECKS, _) if !silent.is_empty() && !voter.has_log() => {
                 Some(VoterProblem::NoLog(silent))
             }
             (PROBLEM_CHECKS, _) => Some(VoterProblem::NoMajority(silent)),
             (_, PROBLEM_CHECKS) => Some(VoterProblem::Silent(silent)),
+            _ if !behind.is_empty() => Some(VoterProblem::Behind(behind.join(", "))),
             _ => voter.short_lease(),
         });
         if leaderless == PROBLEM_CHECKS {
@@ -167,35 +175,6 @@ impl<N: Network> Inner<N> {
         Ok(())
     }
 
-    /// Leadership transfer: asks an up-to-date voter to start an election, until another voter leads. With three
-    /// voters, that candidate and this voter are a majority.
-    pub(crate) async fn hand_over(&self) {
-        while self.voters.names.len() > 1 {
-            if self.is_raft_leader() {
-                if let Some((id, name)) = self.up_to_date_follower() {
-                    let request = Request::Voter(id, VoterRequest::Lead);
-                    // After a failure, the loop tries again.
-                    let _ = self.peers.call(&name, &request, self.running().heartbeat * 2).await;
-                }
-            } else if self.leader().is_some() {
-                return;
-            }
-            tokio::time::sleep(self.running().heartbeat / 2).await;
-        }
-    }
-
-    /// Another voter that has this leader's whole log. A voter that lags could depose this leader and then fail to win.
-    fn up_to_date_follower(&self) -> Option<(u64, String)> {
-        let metrics = self.running().raft.metrics();
-        let metrics = metrics.borrow();
-        let matched = metrics.replication.iter().flatten();
-        let (id, _) = matched.filter(|(id, _)| **id != self.id).find(|(_, matched)| {
-            matched.is_some_and(|matched| Some(matched.index) == metrics.last_log_index)
-        })?;
-        let name = metrics.membership_config.membership().get_node(id)?;
-        Some((*id, name.clone()))
-    }
-
     /// Whether this voter has recently heard from the Raft leader or, as the leader, from a majority. openraft sends a
     /// message every three heartbeats.
     pub(crate) async fn hears_leader(&self) -> Result<bool, Fatal<u64>> {
@@ -236,39 +215,52 @@ impl<N: Network> Inner<N> {
         }
     }
 
-    /// Replaces each voter that answers with a new id, because it has lost its log. It catches up as a learner first.
+    /// Replaces each voter that answers with a new id, because it has lost its log. It catches up as a learner first,
+    /// which may take many calls of this function.
     async fn readmit_voters(&self) -> Result<(), Failure> {
         let membership =
             self.running().raft.metrics().borrow().membership_config.membership().clone();
         let old: BTreeSet<u64> = membership.voter_ids().collect();
-        let learners: BTreeSet<u64> = membership.learner_ids().collect();
-        if !learners.is_empty() {
-            // These learners are left over from an interrupted admission.
-            self.running()
-                .raft
-                .change_membership(ChangeMembers::RemoveNodes(learners), false)
-                .await?;
-        }
         let mut new = membership.get_joint_config().last().cloned().unwrap_or_default();
         for (id, name) in membership.nodes().filter(|(id, _)| old.contains(id)) {
-            if !self.peers.silent().contains_key(name) {
+            let is_learning =
+                membership.learner_ids().any(|it| membership.get_node(&it) == Some(name));
+            if !is_learning && !self.peers.silent().contains_key(name) {
                 continue;
             }
-            if let Some((new_id, _)) = self.identify(name).await.filter(|(new_id, _)| new_id != id)
-            {
-                // Not a `Problem`: the voters repair this by themselves.
-                tracing::event!(
-                    tracing::Level::WARN,
-                    "the voter {name} has lost its log, and gets it from the others"
-                );
-                self.running().raft.add_learner(new_id, name.clone(), true).await?;
-                new.remove(id);
-                new.insert(new_id);
+            let Some((new_id, _)) = self.identify(name).await else { continue };
+            let is_obsolete = |it: &u64| *it != new_id && membership.get_node(it) == Some(name);
+            let obsolete: BTreeSet<u64> = membership.learner_ids().filter(is_obsolete).collect();
+            if !obsolete.is_empty() {
+                // The voter's log has changed again during its admission.
+                let removal = ChangeMembers::RemoveNodes(obsolete);
+                self.running().raft.change_membership(removal, false).await?;
+            }
+            if new_id != *id {
+                if self.has_caught_up(new_id) {
+                    new.remove(id);
+                    new.insert(new_id);
+                } else if membership.get_node(&new_id).is_none() {
+                    // Not a `Problem`: the voters repair this by themselves.
+                    tracing::event!(
+                        tracing::Level::WARN,
+                        "the voter {name} has lost its log, and gets it from the others"
+                    );
+                    self.running().raft.add_learner(new_id, name.clone(), false).await?;
+                }
             }
         }
         if new != old {
             self.running().raft.change_membership(new, false).await?;
         }
         Ok(())
+    }
+
+    /// Whether a voter or learner has the log up to the latest change of the membership.
+    fn has_caught_up(&self, id: u64) -> bool {
+        let metrics = self.running().raft.metrics();
+        let metrics = metrics.borrow();
+        let matched = metrics.replication.as_ref().and_then(|all| all.get(&id));
+        matched.is_some_and(|matched| matched >= metrics.membership_config.log_id())
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use headcount_lead::ledger::{Advice, Order, Report, Status};
 use headcount_lead::{Answer, ArbiterError, Claim, Token};
-use openraft::Vote;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
+use openraft::{LogId, Vote};
 use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
@@ -31,12 +31,24 @@ pub(crate) enum VoterRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(Vote<u64>, State),
+    /// Releases up to 0.1.6 do not know this request.
+    SnapshotPart(Vote<u64>, SnapshotPart),
     /// Asks whether the recipient has also lost contact with the Raft leader.
     PreVote,
     /// Leadership transfer (Raft's `TimeoutNow`): the recipient should start an election.
     Lead,
     /// A client's request, forwarded to the Raft leader.
     Ask(Ask),
+}
+
+/// A piece of the JSON text of a [`State`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SnapshotPart {
+    /// The last entry that the snapshot covers.
+    pub(crate) applied: Option<LogId<u64>>,
+    pub(crate) total_bytes: usize,
+    pub(crate) offset: usize,
+    pub(crate) text: String,
 }
 
 /// The methods of [`headcount_lead::Arbiter`] and of [`headcount_lead::ledger::Keeper`].
@@ -76,6 +88,8 @@ pub(crate) enum Reply {
     /// The vote, and the time since the voter last heard from a Raft leader.
     Vote(VoteResponse<u64>, Duration),
     Snapshot(SnapshotResponse<u64>),
+    /// The snapshot is incomplete, and its next part must begin at this offset.
+    SnapshotOffset(usize),
     PreVote(bool),
     Claim(Answer),
     Advice(Advice),

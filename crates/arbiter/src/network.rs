@@ -5,7 +5,9 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::error::{
+    Fatal, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
@@ -14,6 +16,7 @@ use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 
 use crate::contact::Contact;
 use crate::message::{Reply, Request, VoterRequest};
+use crate::snapshots::Transfer;
 use crate::state::Types;
 
 /// The prefix of the error for an unknown request, in all releases.
@@ -37,7 +40,7 @@ impl CallError {
         if reason.starts_with(UNREADABLE) { CallError::Older } else { CallError::Other(reason) }
     }
 
-    fn other(error: impl ToString) -> CallError {
+    pub(crate) fn other(error: impl ToString) -> CallError {
         CallError::Other(error.to_string())
     }
 }
@@ -167,9 +170,13 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<u64>> {
-        match self.call(VoterRequest::Append(request), limit(&option)).await? {
-            Reply::Append(response) => Ok(response),
-            other => Err(unexpected(&other).into()),
+        let half = request.entries.len() as u64 / 2;
+        match self.call(VoterRequest::Append(request), limit(&option)).await {
+            Ok(Reply::Append(response)) => Ok(response),
+            Ok(other) => Err(unexpected(&other).into()),
+            // The entries may be too many for a slow link.
+            Err(_) if half > 0 => Err(PayloadTooLarge::new_entries_hint(half).into()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -199,14 +206,11 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
-        let request = VoterRequest::Snapshot(vote, *snapshot.snapshot);
-        let reply = tokio::select! {
-            reply = self.call(request, option.hard_ttl()) => reply?,
-            closed = cancel => return Err(closed.into()),
-        };
-        match reply {
-            Reply::Snapshot(response) => Ok(response),
-            other => Err(unexpected(&other).into()),
+        let Peer { peers, id, name, .. } = &*self;
+        let transfer = Transfer { peers, id: *id, name, vote, limit: option.hard_ttl() };
+        tokio::select! {
+            sent = transfer.run(*snapshot.snapshot) => sent.map_err(|error| Unreachable::new(&error).into()),
+            closed = cancel => Err(closed.into()),
         }
     }
 

@@ -28,6 +28,8 @@ pub enum VoterProblem {
     Stopped(String),
     /// This voter has no Raft log yet, and these voters do not answer. A new log needs all of them.
     NoLog(String),
+    /// This voter is the Raft leader, and these voters answer but have long lacked a part of its log.
+    Behind(String),
 }
 
 impl VoterProblem {
@@ -48,6 +50,12 @@ impl VoterProblem {
             VoterProblem::Silent(why) => (
                 format!("not all voters answer, so fewer of them may fail ({why})"),
                 "start them as voters with the same list, and check the network between them"
+                    .to_owned(),
+            ),
+            VoterProblem::Behind(names) => (
+                format!("the Raft log of {names} stays behind, so fewer voters may fail"),
+                "stop no other voter until this ends. If it lasts, check the link and the disk there, and upgrade that \
+                 voter"
                     .to_owned(),
             ),
             VoterProblem::NoLog(why) => (

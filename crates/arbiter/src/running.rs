@@ -10,11 +10,15 @@ use openraft::{LogId, Raft, SnapshotPolicy};
 
 use crate::disk::Disk;
 use crate::network::{Dialer, Network};
+use crate::snapshots::SNAPSHOT_HEARTBEATS;
 use crate::state::{LeaderId, Types};
 use crate::storage::Machine;
 
 /// Entries of the log between two snapshots, and how many are kept after one.
 const LOG_LENGTH: u64 = 100;
+
+/// An entry can hold all values of a group, and a call carries at most 4 MiB.
+const APPEND_ENTRIES_MAX: u64 = 32;
 
 /// Clones refer to the same instance.
 #[derive(Clone)]
@@ -42,7 +46,8 @@ impl Running {
             heartbeat_interval: beat.saturating_mul(2),
             election_timeout_min: beat.saturating_mul(3),
             election_timeout_max: beat.saturating_mul(4),
-            install_snapshot_timeout: beat.saturating_mul(50),
+            install_snapshot_timeout: beat.saturating_mul(SNAPSHOT_HEARTBEATS.into()),
+            max_payload_entries: APPEND_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(LOG_LENGTH),
             max_in_snapshot_log_to_keep: LOG_LENGTH,
             replication_lag_threshold: LOG_LENGTH * 2,

@@ -21,6 +21,7 @@ use crate::network::{Dialer, Network, Peers};
 use crate::pace::{Pace, measure};
 use crate::problem::CurrentProblem;
 use crate::running::Running;
+use crate::snapshots::IncomingSnapshot;
 use crate::state::LeaderId;
 use crate::voter::Voter;
 use crate::voters::Voters;
@@ -136,6 +137,7 @@ impl<N: Network> Voter<N> {
             age: Mutex::new(Age::new(age)),
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
+            incoming: IncomingSnapshot::default(),
             node: OnceLock::new(),
             is_stopping: tokio::sync::RwLock::new(false),
         });

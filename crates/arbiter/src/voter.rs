@@ -7,7 +7,6 @@ use std::sync::{Arc, PoisonError};
 use futures_util::future::BoxFuture;
 use headcount_lead::ledger::{Advice, Clerk, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
-use openraft::Snapshot;
 
 use crate::client::ask_voters;
 use crate::inner::Inner;
@@ -15,8 +14,6 @@ use crate::leader::Failure;
 use crate::message::{Ask, Reply, Request, VoterRequest};
 use crate::network::{CallError, Network, UNREADABLE};
 use crate::problem::VoterProblem;
-use crate::state::Types;
-use crate::storage::snapshot;
 
 /// One of the voters that grant seats. Stops when all of its clones are dropped.
 pub struct Voter<N: Network>(pub(crate) Arc<Inner<N>>);
@@ -68,14 +65,10 @@ impl<N: Network> Voter<N> {
         state.ledgers.keys().map(status).collect()
     }
 
-    /// If this voter is the Raft leader, transfers that role to another voter. Call this before the process exits, so
-    /// that claims need not wait for an election timeout.
+    /// Call this just before the process exits. The Raft leader of three voters transfers its role, so that claims need
+    /// not wait for an election timeout. Among more voters, it decides requests until it stops or is replaced.
     pub async fn hand_over(&self) {
-        // Waits for requests in flight. An entry appended after the successor is chosen would cost it the election.
-        *self.0.is_stopping.write().await = true;
-        let limit = self.0.running().heartbeat * 20;
-        // If the transfer times out, an ordinary election follows when this voter stops.
-        let _ = tokio::time::timeout(limit, self.0.hand_over()).await;
+        self.0.hand_over().await;
     }
 
     async fn ask(&self, ask: Ask) -> Result<Reply, ArbiterError> {
@@ -154,10 +147,9 @@ impl<N: Network> Inner<N> {
                 let voted = raft.vote(request).await;
                 voted.map(|vote| Reply::Vote(vote, self.contact.silence()))
             }
-            VoterRequest::Snapshot(vote, state) => {
-                let snapshot: Snapshot<Types> = snapshot(state);
-                let installed = raft.install_full_snapshot(vote, snapshot).await;
-                installed.map(Reply::Snapshot).map_err(Into::into)
+            VoterRequest::Snapshot(vote, state) => return self.install_snapshot(vote, state).await,
+            VoterRequest::SnapshotPart(vote, part) => {
+                return self.receive_snapshot_part(vote, part).await;
             }
             VoterRequest::Lead => {
                 raft.trigger().elect().await.map(|()| Reply::Done).map_err(Into::into)
@@ -211,7 +203,7 @@ impl<N: Network> Inner<N> {
     }
 }
 
-fn stopped(error: &impl fmt::Display) -> Reply {
+pub(crate) fn stopped(error: &impl fmt::Display) -> Reply {
     Reply::Failed(format!("it has stopped: {error}; restart it if that lasts"))
 }
 

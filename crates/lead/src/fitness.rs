@@ -41,8 +41,9 @@ impl Fitness {
         if !(whole >= i64::MIN as f64 && whole < i64::MAX as f64) {
             return None;
         }
-        let billionths = ((number - whole) * BILLION) as u32;
-        Some(Fitness { whole: whole as i64, billionths })
+        let billionths = ((number - whole) * BILLION).round();
+        let carry = i64::from(billionths >= BILLION);
+        Some(Fitness { whole: whole as i64 + carry, billionths: (billionths % BILLION) as u32 })
     }
 }
 
@@ -75,7 +76,11 @@ impl From<Fitness> for Number {
     fn from(Fitness { whole, billionths }: Fitness) -> Number {
         match billionths {
             0 => Number::Whole(whole),
-            _ => Number::Decimal(whole as f64 + f64::from(billionths) / BILLION),
+            _ => {
+                // Parsing rounds only once, while -1.0 + 0.9 is not -0.1.
+                let scaled = i128::from(whole) * BILLION as i128 + i128::from(billionths);
+                Number::Decimal(format!("{scaled}e-9").parse().unwrap_or(whole as f64))
+            }
         }
     }
 }
@@ -120,5 +125,14 @@ mod tests {
         for text in ["7", "-3", "99.5", "-0.25"] {
             assert_eq!(fitness(text).to_string(), text);
         }
+    }
+
+    #[test]
+    fn a_decimal_is_written_as_it_was_read() {
+        for thousandths in (-3_000..3_000).chain(1_798_000_000_000..1_798_000_001_000_i64) {
+            let text = (thousandths as f64 / 1e3).to_string();
+            assert_eq!(fitness(&text).to_string(), text);
+        }
+        assert_eq!(["0.9999999999", "-1e-30"].map(fitness), [1, 0].map(Fitness::from));
     }
 }

@@ -264,12 +264,16 @@ impl Senders {
         key: KeyId,
         derived: [u8; Key::BYTES],
     ) -> &mut SenderState {
-        if !self.young.contains_key(&sender) && self.young.len() >= SENDERS_MAX {
-            self.old = std::mem::take(&mut self.young);
+        let mut earlier = None;
+        if !self.young.contains_key(&sender) {
+            // The rotation drops the old map, so the sender's window is taken out first.
+            earlier = self.old.remove(&sender);
+            if self.young.len() >= SENDERS_MAX {
+                self.old = std::mem::take(&mut self.young);
+            }
         }
-        let old = &mut self.old;
         let state = self.young.entry(sender).or_insert_with(|| {
-            let window = old.remove(&sender).map(|state| state.window).unwrap_or_default();
+            let window = earlier.map(|state| state.window).unwrap_or_default();
             SenderState { derived: None, window }
         });
         state.derived = Some((key, derived));
@@ -314,5 +318,12 @@ mod tests {
         let mut senders = Senders::default();
         assert!((0..SENDERS_MAX * 3).all(|sender| accepts(&mut senders, sender)));
         assert_eq!(senders.young.len() + senders.old.len(), SENDERS_MAX * 2);
+    }
+
+    #[test]
+    fn a_replay_that_rotates_the_maps_is_refused() {
+        let mut senders = Senders::default();
+        assert!((0..SENDERS_MAX * 2).all(|sender| accepts(&mut senders, sender)));
+        assert!(!accepts(&mut senders, 0));
     }
 }

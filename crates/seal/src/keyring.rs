@@ -21,7 +21,7 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 /// - A key is written in base64. The node can decrypt with any listed key, and encrypts with the first listed key that
 ///   all members have.
 /// - `plain` makes the node accept unencrypted traffic as well.
-/// - `revoked 3f` revokes the key with the id `3f`, so that the key is no longer accepted.
+/// - `revoked 3f` ends the grace period of the removed key with the id `3f`. A key that is still listed stays valid.
 /// - `#` starts a comment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
@@ -29,7 +29,7 @@ pub struct KeyList {
     pub keys: Vec<Key>,
     /// Whether to accept unencrypted traffic.
     pub plain: bool,
-    /// The ids of revoked keys, which must no longer be accepted for decryption.
+    /// The ids of keys that get no grace period once they are removed from `keys`.
     pub revoked: Vec<KeyId>,
 }
 

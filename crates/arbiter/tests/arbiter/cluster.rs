@@ -11,6 +11,9 @@ use tokio::time::sleep;
 
 use crate::suite::LEASE;
 
+/// The limit of calls between nodes.
+const REQUEST_BYTES_MAX: usize = 4 << 20;
+
 /// Calls take 1 ms in each direction, unless a test delays them.
 #[derive(Clone)]
 pub(crate) struct Link {
@@ -29,6 +32,10 @@ struct Shared {
     /// Every so many messages one gets lost.
     lossy: Option<u64>,
     messages: u64,
+    /// The time that one byte of a request takes.
+    byte_time: Duration,
+    /// The voters do not know snapshots in parts.
+    are_older: bool,
 }
 
 impl Link {
@@ -56,6 +63,15 @@ impl Link {
 
 impl Network for Link {
     async fn call(&self, voter: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+        if request.len() > REQUEST_BYTES_MAX {
+            return Err(io::Error::other("the request is too large"));
+        }
+        let Shared { byte_time, are_older, .. } = *self.shared.lock().unwrap();
+        if !byte_time.is_zero() {
+            sleep(byte_time * request.len() as u32).await;
+        }
+        let is_unknown = are_older && String::from_utf8_lossy(&request).contains("SnapshotPart");
+        let request = if is_unknown { Vec::new() } else { request };
         let answer = self.carry(voter).await?.answer(&request).await;
         self.carry(voter).await?;
         Ok(answer)
@@ -148,6 +164,14 @@ impl Cluster {
     /// Messages take this long from now on, in each direction.
     pub(crate) fn delay(&self, delay: Duration) {
         self.shared.lock().unwrap().delay = delay;
+    }
+
+    pub(crate) fn limit_rate(&self, bytes_per_s: u32) {
+        self.shared.lock().unwrap().byte_time = Duration::from_secs(1) / bytes_per_s;
+    }
+
+    pub(crate) fn refuse_snapshot_parts(&self, refuses: bool) {
+        self.shared.lock().unwrap().are_older = refuses;
     }
 
     pub(crate) fn lose_one_in(&self, messages: u64) {

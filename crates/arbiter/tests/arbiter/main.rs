@@ -2,9 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
+mod catching_up;
 mod cluster;
 mod elections;
 mod embedded;
+mod hand_over;
 mod ledgers;
 mod members;
 mod stack;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use headcount::keys::{self, KeyIds, KeyList, Ticket};
 use headcount::text;
-use headcount::view::{KeyView, KeysView};
+use headcount::view::{KeyView, KeysView, View};
 
 use crate::api::{DEFAULT_CLUSTER, TICKET_VARIABLE};
 use crate::client::Agent;
@@ -127,12 +127,16 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
 /// # Errors
 /// No agent answers, or the agent cannot speak for its cluster.
 pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
-    let doubt = doubt(&args.agent.get("/v1/view").await?, &Terminal::now());
+    let cluster: View = args.agent.get("/v1/view").await?;
+    let doubt = doubt(&cluster, &Terminal::now());
     let view: KeysView = args.agent.get("/v1/keys").await?;
     match &doubt {
         _ if args.json => output::json(&view)?,
         Some(doubt) => output::line(doubt)?,
         None => output::line(&describe(&view))?,
+    }
+    for problem in cluster.problems.iter().filter(|problem| problem.kind == "revoked_key") {
+        output::note(&format!("warning: {}", text::escape_controls(&problem.text)));
     }
     if doubt.is_none() { Ok(()) } else { Err(Failure::Reported) }
 }

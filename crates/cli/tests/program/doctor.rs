@@ -210,3 +210,18 @@ fn a_node_that_hears_nobody_does_not_speak_for_the_cluster() {
     others.iter().for_each(|agent| agent.signal("CONT"));
     eventually("a is sure again", || members().code == Some(0));
 }
+
+#[test]
+fn a_key_that_is_listed_and_revoked_is_reported_until_the_file_is_corrected() {
+    let (key, file) =
+        (headcount(&["keygen"]).stdout, tempfile::NamedTempFile::new().expect("a file"));
+    let id = key.split_whitespace().last().expect("an id");
+    fs::write(file.path(), format!("{key}\nrevoked {id}")).expect("it is written");
+    let agent = Agent::start("a", &["--key-file", file.path().to_str().expect("UTF-8")]);
+    let text = format!("the key {id} is revoked but still listed");
+    assert_told_everywhere(&agent, "revoked_key", &text);
+    let warns = || headcount(&["keys", "--agent", &agent.http]).stderr.contains(&text);
+    assert!(warns());
+    fs::write(file.path(), &key).expect("it is written");
+    eventually("the warning ends", || !warns());
+}

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use headcount_seal::{KeyList, Keyring, Refused, Sealer};
+use headcount_seal::{Key, KeyList, Keyring, Refused, Sealer};
 use headcount_state::{Instance, MemberId, Table, Time};
 use headcount_wire::{ClusterId, MAGIC};
 
 use crate::driver::endpoint::Endpoint;
-use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
+use crate::problem::{LogFields, Problem, ProblemReporter, RecurringFault, ReportedProblems};
 use crate::stats::SealStats;
 use crate::transport::Transport;
 use crate::transport::connection::KeyMismatch;
@@ -24,6 +24,7 @@ pub(crate) struct Sealing {
     stats: SealStats,
     refusals: RecurringFault,
     failed_seals: RecurringFault,
+    revoked_keys: ProblemReporter,
 }
 
 impl Sealing {
@@ -33,12 +34,15 @@ impl Sealing {
         member: MemberId,
         problems: &ReportedProblems,
     ) -> Sealing {
+        let revoked_keys = problems.reporter();
+        revoked_keys.set(listed_and_revoked(keys));
         Sealing {
             sealer: Sealer::new(Keyring::new(cluster, keys), member),
             key_fingerprints: keys.fingerprints(),
             stats: SealStats::default(),
             refusals: RecurringFault::new(problems),
             failed_seals: RecurringFault::new(problems),
+            revoked_keys,
         }
     }
 
@@ -108,6 +112,7 @@ impl Sealing {
     pub(crate) fn replace(&mut self, now: Time, keys: &KeyList) {
         self.sealer.replace_keys(now, keys);
         self.key_fingerprints = keys.fingerprints();
+        self.revoked_keys.set(listed_and_revoked(keys));
     }
 
     /// Seals with the first key that all live members have, and drops keys that were removed long
@@ -130,6 +135,14 @@ impl Sealing {
     }
 }
 
+/// `revoked` has no effect on a listed key: ids are short, so a new key may have the id of a revoked one.
+fn listed_and_revoked(keys: &KeyList) -> Option<Problem> {
+    let id = keys.keys.iter().map(Key::id).find(|id| keys.revoked.contains(id))?;
+    let message = format!("the key {id} is revoked but still listed, so it still admits members");
+    let remedy = format!("remove the key, or remove `revoked {id}` if that means an earlier key");
+    Some(Problem::public("revoked_key", message, remedy))
+}
+
 fn report(
     refusals: &mut RecurringFault,
     from: SocketAddr,
@@ -144,8 +157,6 @@ fn report(
 
 #[cfg(test)]
 mod tests {
-    use headcount_seal::Key;
-
     use super::*;
     use crate::testing::Network;
 

@@ -120,6 +120,7 @@ impl Problem {
         "socket",
         "cannot_encrypt",
         "key_file",
+        "revoked_key",
         "state_file",
         "history_file",
         "table_full",

@@ -78,7 +78,9 @@ fn for_inspector(problem: Problem) -> Problem {
         "seed_source" => "the seed file or source of this node is unreadable or invalid".to_owned(),
         "seed_unresolved" => "the host name of a seed of this node does not resolve".to_owned(),
         "state_file" => "this node cannot write its state file".to_owned(),
-        "voters" => "voters are silent, stopped, or too slow for the shortest lease".to_owned(),
+        "voters" => {
+            "voters are silent, stopped, behind, or too slow for the shortest lease".to_owned()
+        }
         _ => format!("this node has the problem {kind}"),
     };
     Problem::custom(kind, message)

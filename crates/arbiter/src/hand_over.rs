@@ -1,0 +1,52 @@
+//! How the Raft leader gives up its role before it stops.
+//!
+//! openraft 0.9 has no leadership transfer, and a follower refuses its vote while it hears from a leader. So a successor
+//! can win at once only if it and the leader are a majority.
+
+use tokio::time::{sleep, timeout};
+
+use crate::inner::Inner;
+use crate::message::{Request, VoterRequest};
+use crate::network::Network;
+
+/// The most voters of which two are a majority.
+const TRANSFER_VOTERS_MAX: usize = 3;
+
+/// Heartbeats after which a transfer is abandoned.
+const TRANSFER_HEARTBEATS: u32 = 20;
+
+impl<N: Network> Inner<N> {
+    /// Transfers the leadership if that can succeed. Otherwise this voter keeps deciding requests.
+    pub(crate) async fn hand_over(&self) {
+        if !self.is_raft_leader() {
+            return;
+        }
+        let running = self.running();
+        // The followers' election timers start now, as after a crash, however long this process takes to stop.
+        running.raft.runtime_config().heartbeat(false);
+        if self.voters.names.len() > TRANSFER_VOTERS_MAX || self.answering_followers().is_empty() {
+            return;
+        }
+        // Waits for requests in flight. An entry appended after the successor is chosen would cost it the election.
+        *self.is_stopping.write().await = true;
+        // After a timeout, an ordinary election follows.
+        let _ = timeout(running.heartbeat * TRANSFER_HEARTBEATS, self.transfer()).await;
+        *self.is_stopping.write().await = false;
+    }
+
+    /// Asks an up-to-date voter to start an election, until another voter leads.
+    async fn transfer(&self) {
+        let heartbeat = self.running().heartbeat;
+        while self.leader().is_none_or(|(id, _)| id == self.id) {
+            let last = self.running().raft.metrics().borrow().last_log_index;
+            // A voter that lags could depose this leader and then fail to win.
+            let successor = self.answering_followers().into_iter().find(|it| it.matched == last);
+            if let Some(successor) = successor {
+                let request = Request::Voter(successor.id, VoterRequest::Lead);
+                // A failure marks the voter as silent, so the next attempt asks another one.
+                let _ = self.peers.call(&successor.name, &request, heartbeat * 2).await;
+            }
+            sleep(heartbeat / 2).await;
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Sends and receives snapshots. A snapshot travels in one request, or in parts if it is too large or too slow for that.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::{LogId, Vote};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::inner::Inner;
+use crate::message::{Reply, Request, SnapshotPart, VoterRequest};
+use crate::network::{CallError, Network, Peers};
+use crate::state::State;
+use crate::storage::snapshot;
+use crate::voter::stopped;
+
+/// The deadline of one request, in heartbeats.
+pub(crate) const SNAPSHOT_HEARTBEATS: u32 = 50;
+
+/// Parts start small. They double while they arrive quickly, and halve after a timeout.
+const PART_BYTES_MIN: usize = 1 << 10;
+const PART_BYTES_FIRST: usize = 8 << 10;
+const PART_BYTES_MAX: usize = 512 << 10;
+
+/// The answer to the last part waits for the installation, which gets one more deadline for this many bytes.
+const INSTALLED_BYTES_PER_DEADLINE: usize = 4 << 20;
+
+/// One attempt to bring a snapshot to a follower.
+pub(crate) struct Transfer<'a, N> {
+    pub(crate) peers: &'a Peers<N>,
+    pub(crate) id: u64,
+    pub(crate) name: &'a str,
+    pub(crate) vote: Vote<u64>,
+    /// The deadline of one request.
+    pub(crate) limit: Duration,
+}
+
+impl<N: Network> Transfer<'_, N> {
+    /// A failure takes at least one deadline, because openraft reads the whole snapshot again for each attempt.
+    pub(crate) async fn run(&self, state: State) -> Result<SnapshotResponse<u64>, CallError> {
+        let retry_at = Instant::now() + self.limit;
+        let answers = async {
+            while self.send_heartbeat().await.is_err() {
+                sleep(self.peers.heartbeat).await;
+            }
+        };
+        timeout(self.limit, answers).await.map_err(|_| CallError::Timeout)?;
+        let send = async {
+            let error = match self.send(state).await {
+                Ok(Reply::Snapshot(response)) => return Ok(response),
+                Ok(other) => CallError::Other(format!("unexpected answer: {other:?}")),
+                Err(error) => error,
+            };
+            sleep_until(retry_at).await;
+            Err(error)
+        };
+        tokio::select! {
+            sent = send => sent,
+            higher = self.send_heartbeats_until_deposed() => Ok(SnapshotResponse::new(higher)),
+        }
+    }
+
+    /// The time in which openraft expects the answer to a heartbeat.
+    fn answer_time(&self) -> Duration {
+        self.limit * 2 / SNAPSHOT_HEARTBEATS
+    }
+
+    async fn send_heartbeat(&self) -> Result<Reply, CallError> {
+        let empty = AppendEntriesRequest {
+            vote: self.vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let request = Request::Voter(self.id, VoterRequest::Append(empty));
+        self.peers.call(self.name, &request, self.answer_time()).await
+    }
+
+    /// openraft sends no heartbeats during a transfer. If the majority depends on this follower, it would start an
+    /// election, and then refuse the snapshot. Returns the follower's vote once that is higher than this leader's.
+    async fn send_heartbeats_until_deposed(&self) -> Vote<u64> {
+        loop {
+            let (reply, ()) = tokio::join!(self.send_heartbeat(), sleep(self.answer_time()));
+            if let Ok(Reply::Append(AppendEntriesResponse::HigherVote(vote))) = reply {
+                return vote;
+            }
+        }
+    }
+
+    async fn send(&self, state: State) -> Result<Reply, CallError> {
+        let applied = state.applied;
+        let encoded =
+            spawn_blocking(move || serde_json::to_string(&state).map(|text| (state, text)));
+        let (state, text) = encoded.await.map_err(CallError::other)?.map_err(CallError::other)?;
+        let whole = self.call(VoterRequest::Snapshot(self.vote, state), self.limit);
+        let parts = self.send_parts(applied, &text);
+        if text.len() <= PART_BYTES_MAX {
+            match whole.await {
+                Err(_) => parts.await,
+                reply => reply,
+            }
+        } else {
+            match parts.await {
+                Err(CallError::Older) => whole.await,
+                reply => reply,
+            }
+        }
+    }
+
+    async fn send_parts(
+        &self,
+        applied: Option<LogId<u64>>,
+        text: &str,
+    ) -> Result<Reply, CallError> {
+        let (mut offset, mut part_bytes, total_bytes) = (0, PART_BYTES_FIRST, text.len());
+        loop {
+            let rest = text.get(offset..).ok_or_else(|| CallError::other("invalid offset"))?;
+            let (text, later) = rest.split_at(rest.floor_char_boundary(part_bytes));
+            let installation =
+                if later.is_empty() { total_bytes / INSTALLED_BYTES_PER_DEADLINE } else { 0 };
+            let part = SnapshotPart { applied, total_bytes, offset, text: text.to_owned() };
+            let (request, sent) = (VoterRequest::SnapshotPart(self.vote, part), Instant::now());
+            match self.call(request, self.limit * (1 + installation as u32)).await {
+                Ok(Reply::SnapshotOffset(next)) if next > offset => offset = next,
+                Err(CallError::Timeout) if part_bytes > PART_BYTES_MIN => part_bytes /= 2,
+                reply => return reply,
+            }
+            // A part that takes longer would delay the heartbeats.
+            if sent.elapsed() <= self.answer_time() / 2 {
+                part_bytes = PART_BYTES_MAX.min(part_bytes * 2);
+            }
+        }
+    }
+
+    /// Only the heartbeats decide whether the follower counts as silent.
+    async fn call(&self, request: VoterRequest, limit: Duration) -> Result<Reply, CallError> {
+        self.peers.call_untracked(self.name, &Request::Voter(self.id, request), limit).await
+    }
+}
+
+/// The beginning of at most one snapshot, with the vote of its sender. A later attempt of that sender continues it.
+#[derive(Debug, Default)]
+pub(crate) struct IncomingSnapshot(Mutex<Option<(Vote<u64>, SnapshotPart)>>);
+
+impl IncomingSnapshot {
+    fn lock(&self) -> MutexGuard<'_, Option<(Vote<u64>, SnapshotPart)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the whole text, or else the offset of the next part. A part with another offset is ignored.
+    fn add(&self, vote: Vote<u64>, part: &SnapshotPart) -> Result<String, usize> {
+        let mut incoming = self.lock();
+        let same = incoming.take().filter(|(sender, it)| {
+            (*sender, it.applied, it.total_bytes) == (vote, part.applied, part.total_bytes)
+        });
+        let mut text = same.map(|(_, beginning)| beginning.text).unwrap_or_default();
+        if part.offset == text.len() {
+            text.push_str(&part.text);
+        }
+        let next = text.len();
+        if next >= part.total_bytes {
+            return Ok(text);
+        }
+        *incoming = Some((vote, SnapshotPart { offset: 0, text, ..*part }));
+        Err(next)
+    }
+}
+
+impl<N: Network> Inner<N> {
+    pub(crate) async fn receive_snapshot_part(&self, vote: Vote<u64>, part: SnapshotPart) -> Reply {
+        let text = match self.incoming.add(vote, &part) {
+            Ok(text) => text,
+            Err(next) => return Reply::SnapshotOffset(next),
+        };
+        match spawn_blocking(move || serde_json::from_str(&text)).await {
+            Ok(Ok(state)) => self.install_snapshot(vote, state).await,
+            Ok(Err(error)) => Reply::Failed(format!("it cannot read the snapshot: {error}")),
+            Err(error) => stopped(&error),
+        }
+    }
+
+    pub(crate) async fn install_snapshot(&self, vote: Vote<u64>, state: State) -> Reply {
+        *self.incoming.lock() = None;
+        let installed = self.running().raft.install_full_snapshot(vote, snapshot(state)).await;
+        installed.map_or_else(|error| stopped(&error), Reply::Snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_early_and_foreign_parts_never_enter_a_snapshot() {
+        let incoming = IncomingSnapshot::default();
+        let add = |term, offset, text: &str| {
+            let part =
+                SnapshotPart { applied: None, total_bytes: 6, offset, text: text.to_owned() };
+            incoming.add(Vote::new_committed(term, 1), &part)
+        };
+        assert_eq!([add(1, 0, "xx"), add(2, 2, "cd")], [Err(2), Err(0)]);
+        assert_eq!([add(2, 0, "ab"), add(2, 0, "a"), add(2, 4, "ef")], [Err(2), Err(2), Err(2)]);
+        assert_eq!(add(2, 2, "cdef"), Ok("abcdef".to_owned()));
+        assert!(incoming.lock().is_none());
+    }
+}

@@ -112,7 +112,7 @@ impl Elections {
     }
 
     /// Call this just before [`Node::leave`]. The Raft leader of three voters passes its role on, so that requests need
-    /// not wait for a Raft election. Among more voters, it decides requests until it stops or is replaced. The call takes
+    /// not wait for a Raft election. Among five voters, it decides requests until it stops or is replaced. The call takes
     /// at most a second on a fast network, and does nothing on a client.
     pub async fn hand_over(&self) {
         if let Role::Voter(voter) = &self.role

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use crate::inner::Inner;
 use crate::network::Network;
 
-/// A follower is behind if it lacks a committed entry at this many checks, which are at least two heartbeats apart.
+/// A follower lags if it lacks an entry that was committed at the previous check. It is behind after this many such checks
+/// in a row, which are at least two heartbeats apart.
 const BEHIND_CHECKS: u32 = 50;
 
-/// For each follower that lags: the entry that it must reach, and how many checks have found it without that entry.
+/// For each follower that lags: the last committed entry at its previous check, and the number of checks.
 #[derive(Debug, Default)]
 pub(crate) struct Lag(BTreeMap<String, (Option<u64>, u32)>);
 
@@ -22,7 +23,7 @@ impl Lag {
         for follower in voter.answering_followers() {
             let (goal, checks) = self.0.remove(&follower.name).unwrap_or((committed, 0));
             if follower.matched < goal {
-                self.0.insert(follower.name, (goal, checks.saturating_add(1)));
+                self.0.insert(follower.name, (committed, checks.saturating_add(1)));
             }
         }
         let behind = self.0.iter().filter(|(_, (_, checks))| *checks >= BEHIND_CHECKS);

@@ -53,9 +53,9 @@ impl VoterProblem {
                     .to_owned(),
             ),
             VoterProblem::Behind(names) => (
-                format!("the Raft log of {names} stays behind, so fewer voters may fail"),
-                "stop no other voter until this ends. If it lasts, check the link and the disk there, and upgrade that \
-                 voter"
+                format!("not all voters have the current Raft log, so fewer of them may fail (behind: {names})"),
+                "stop no other voter until this ends. If it lasts, check their links and disks, and upgrade any voter \
+                 of release 0.1.6 or older"
                     .to_owned(),
             ),
             VoterProblem::NoLog(why) => (

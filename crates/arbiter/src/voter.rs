@@ -66,7 +66,7 @@ impl<N: Network> Voter<N> {
     }
 
     /// Call this just before the process exits. The Raft leader of three voters transfers its role, so that claims need
-    /// not wait for an election timeout. Among more voters, it decides requests until it stops or is replaced.
+    /// not wait for an election timeout. Among five voters, it decides requests until it stops or is replaced.
     pub async fn hand_over(&self) {
         self.0.hand_over().await;
     }

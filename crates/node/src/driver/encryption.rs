@@ -139,7 +139,9 @@ impl Sealing {
 fn listed_and_revoked(keys: &KeyList) -> Option<Problem> {
     let id = keys.keys.iter().map(Key::id).find(|id| keys.revoked.contains(id))?;
     let message = format!("the key {id} is revoked but still listed, so it still admits members");
-    let remedy = format!("remove the key, or remove `revoked {id}` if that means an earlier key");
+    let remedy = format!(
+        "remove the key, or remove `revoked {id}` if it refers to an older key with the same id"
+    );
     Some(Problem::public("revoked_key", message, remedy))
 }
 

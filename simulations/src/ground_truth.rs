@@ -59,6 +59,8 @@ pub(crate) struct GroundTruth {
     /// When links with a limited rate were overloaded. The current time lasts to [`Time::MAX`].
     overloads: Vec<(Time, Time)>,
     last_change: Time,
+    /// The last change other than the beginning or end of a negligible fault.
+    pub(crate) last_disturbance: Time,
     changes: u64,
 }
 
@@ -177,7 +179,7 @@ impl GroundTruth {
     }
 
     pub(crate) fn changed(&mut self, at: Time) {
-        self.last_change = at;
+        (self.last_change, self.last_disturbance) = (at, at);
         self.changes += 1;
     }
 

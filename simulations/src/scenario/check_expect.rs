@@ -9,6 +9,10 @@ use crate::util::duration::show;
 
 impl Scenario {
     pub(super) fn validate_expect(&self) -> Result<(), Wrong> {
+        if self.calm_from > Some(self.duration) {
+            let problem = format!("is after the end; make it at most {}", show(self.duration));
+            return Err(Wrong { path: vec![PathStep::Key("calm_from")], problem });
+        }
         let expect = &self.expect;
         for (i, rule) in expect.events.iter().enumerate() {
             within(at("events", i, "share"), rule.share, 0.0, 1.0)?;

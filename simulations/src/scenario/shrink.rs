@@ -285,6 +285,10 @@ fn cut_off(table: &mut Table, end: Duration) -> Option<()> {
     let moment = |fault: &Value, key: &str| {
         fault.get(key).and_then(Value::as_str).and_then(|text| duration::parse(text).ok())
     };
+    let calm_from = table.get("calm_from").and_then(|it| duration::parse(it.as_str()?).ok());
+    if calm_from > Some(end) {
+        table.insert("calm_from".to_owned(), shown());
+    }
     let mut last = Duration::ZERO;
     for list in ["faults", "extra_faults"] {
         let Some(faults) = table.get_mut(list).and_then(Value::as_array_mut) else { continue };
@@ -308,6 +312,7 @@ fn shift(table: &mut Table, by: Duration) -> Option<()> {
         }
     };
     sooner(table, "duration");
+    sooner(table, "calm_from");
     let in_list = |list: Option<&mut Value>| {
         let items = list.and_then(Value::as_array_mut).into_iter().flatten();
         for item in items.filter_map(Value::as_table_mut) {

@@ -4,7 +4,8 @@ use headcount_sim::{Report, Scenario};
 
 use crate::common::simulate;
 
-const HARMLESS: [&str; 10] = [
+const HARMLESS: [&str; 11] = [
+    "kind = 'delay', by = '1ms', until = '60s'",
     "kind = 'delay', by = '1ms'",
     "kind = 'latency', latency = { log_normal = { median = '1ms', sigma = 0.5 } }",
     "kind = 'reorder', rate = 0.5, by = '1ms'",

@@ -17,12 +17,26 @@ use crate::scenario::Fault;
 const DRIFT_PPM_MAX: i64 = 50_000;
 
 impl Simulation {
+    /// Runs one step of a fault. A negligible fault does not restart the time of any guarantee.
+    pub(super) fn step_fault(
+        &mut self,
+        number: usize,
+        step: fn(&mut Simulation, usize),
+        repeated: bool,
+    ) {
+        let before = self.world.ground_truth.last_disturbance;
+        step(self, number);
+        if self.is_negligible_fault(number) {
+            self.world.ground_truth.last_disturbance = before;
+        } else {
+            self.note_fault_step(number, repeated);
+        }
+        self.links_changed();
+    }
+
     /// A step of this fault has happened. The guarantees count from the last step that changes processes or the
     /// network, except for the steps of a partition that flaps and of brief stalls: each is one lasting fault.
-    pub(super) fn note_fault_step(&mut self, number: usize, repeated: bool) {
-        if self.is_negligible_fault(number) {
-            return;
-        }
+    fn note_fault_step(&mut self, number: usize, repeated: bool) {
         let Some(checker) = &mut self.world.checkers.completeness else { return };
         match self.world.scenario.faults.get(number) {
             Some(Fault::Update(_) | Fault::Write(_)) => {}

@@ -340,20 +340,10 @@ impl Simulation {
                     seats.step(&mut self.world);
                 }
             }
-            Action::Fault(number) => {
-                self.apply_fault(number);
-                self.note_fault_step(number, false);
-                self.links_changed();
-            }
-            Action::FaultEnd(number) => {
-                self.end_fault(number);
-                self.note_fault_step(number, false);
-                self.links_changed();
-            }
+            Action::Fault(number) => self.step_fault(number, Simulation::apply_fault, false),
+            Action::FaultEnd(number) => self.step_fault(number, Simulation::end_fault, false),
             Action::ContinueFault(number) => {
-                self.continue_fault(number);
-                self.note_fault_step(number, true);
-                self.links_changed();
+                self.step_fault(number, Simulation::continue_fault, true)
             }
             Action::ReadBacklog(node) => self.read_backlog(node),
             Action::LateTimer(node) => self.late_timer(node),

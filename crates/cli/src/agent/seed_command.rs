@@ -104,15 +104,17 @@ impl SeedCommand {
             }
         };
         let exit = exit.map_err(|error| format!("failed: {error}"))?;
-        // Like a finished hook, the command may leave a daemon running, such as a tunnel or a credential cache.
-        child.killer().disarm();
         // Output that is no text counts as empty, so that the exit status is reported.
         let output = text::decode(&output[..], OUTPUT_BYTES_MAX as u64).unwrap_or_default();
         let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
         let failure = match exit.failure() {
             Some(failure) => failure,
             None if seeds.is_empty() => "printed no seeds".to_owned(),
-            None => return Ok(seeds),
+            None => {
+                // Like a finished hook, the command may leave a daemon running, such as a tunnel.
+                child.killer().disarm();
+                return Ok(seeds);
+            }
         };
         // A pipeline succeeds although its first program fails, so an empty answer may have a cause too.
         match exit.stderr.trim().lines().next_back() {
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_has_finished_keeps_its_daemon() {
+    async fn a_command_that_has_succeeded_keeps_its_daemon() {
         let folder = tempfile::tempdir().expect("a folder");
         let daemon = "until [ -e question ]; do sleep 0.1; echo >&2; done; : >answer";
         let command = SeedCommand::new(&format!(

@@ -295,7 +295,7 @@ impl Diagnosis<'_> {
         if let Some(occupant) = at.get(&address).and_then(|names| names.first()) {
             let message = format!("failed {ago} ago: another process answers at {address}");
             let remedy = format!(
-                "{occupant} has its address now: restart it at another address, or {forget} if {occupant} has replaced it"
+                "{occupant} has its address now: restart {name} at another address, or {forget} if {occupant} has replaced it"
             );
             return Problem::public("failed", message, remedy);
         }

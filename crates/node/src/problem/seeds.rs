@@ -25,7 +25,7 @@ const ENDINGS: [&str; 8] = [
 ];
 
 /// A node cannot tell dead seeds from a partition, so only an operator may let it run alone.
-const RUN_ALONE: &str = "if no other member is left, run this node alone: restart it without seeds in its options and its ticket";
+const RUN_ALONE: &str = "if no other member is left, run this node alone: remove all seeds from its options and its ticket, and restart it";
 
 /// Why a node has not joined its cluster: the state of its seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

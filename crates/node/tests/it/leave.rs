@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount::keys::Key;
 use headcount::testing::{Cluster, Network};
-use headcount::{Builder, Node, Serving};
+use headcount::{Builder, Event, Node, Serving};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -169,4 +169,26 @@ async fn a_node_whose_seeds_are_down_leaves_at_once() {
     let began = Instant::now();
     node.leave(3 * SECOND).await;
     assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_process_that_leaves_during_its_join_does_not_remove_the_owner_of_its_name() {
+    for after_ms in (0..600).step_by(50) {
+        let mut cluster = Cluster::start(3).await;
+        sleep(5 * SECOND).await;
+        let mut events = cluster.node("n0").events();
+        let second = cluster.add("second", |it| it.name("n2")).await;
+        cluster.delay(SECOND / 10, ["second"], ["n0", "n1", "n2"]);
+        cluster.delay(SECOND / 10, ["n0", "n1"], ["second"]);
+        sleep(Duration::from_millis(after_ms)).await;
+        second.leave(3 * SECOND).await;
+        second.shutdown().await;
+        sleep(5 * SECOND).await;
+        while let Some(event) = events.try_next() {
+            assert!(
+                !matches!(event, Event::Left(_) | Event::Restarted(_)),
+                "{after_ms} ms: {event}"
+            );
+        }
+    }
 }

@@ -137,6 +137,15 @@ impl Engine {
         if is_introduction && self.shared.at(now).owner_of_name(update).is_some() {
             return SenderNeeds::Correction;
         }
+        // A member's leave also comes in a ping, whose ack must mean that the leave is known.
+        let may_be_joining = is_introduction || matches!(body, Body::Gossip { .. });
+        if may_be_joining
+            && sender.id == update.claim.id
+            && self.shared.at(now).owner_despite_leave(update).is_some()
+        {
+            self.shared.stats.claims_refused += 1;
+            return SenderNeeds::Nothing;
+        }
         if let Some(proof) = proofs.iter().find(|proof| proof.member() == update.claim.id) {
             let is_applied = self.apply_proof(now, update, *proof);
             if is_applied {

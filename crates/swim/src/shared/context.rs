@@ -170,6 +170,15 @@ impl Context<'_> {
         (!knows && address != owner.attributes.address).then_some(owner)
     }
 
+    /// The live process whose name a leaving process has, if this node has never admitted the leaving one. Such a leave
+    /// comes from a second process that was stopped during its join, and must not remove the owner.
+    pub(crate) fn owner_despite_leave(&self, update: &Update) -> Option<Record<'_>> {
+        let claim = Some(update.claim).filter(|claim| claim.status() == Status::Left)?;
+        let owner = self.table.get(claim.id).filter(Record::is_live)?;
+        let instance = owner.claim.life().instance;
+        (claim.life().instance != instance && claim.over != Some(instance)).then_some(owner)
+    }
+
     /// Opens a stream for an exchange of whole tables, unless one with this peer is under way.
     pub(crate) fn open_exchange(&mut self, peer: MemberId, address: SocketAddr) {
         self.open_exchange_as(peer, address, headcount_wire::Purpose::Exchange);

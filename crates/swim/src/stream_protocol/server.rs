@@ -58,7 +58,8 @@ pub(super) fn refusal_of(cx: &Context<'_>, hello: &Hello) -> Option<Frame> {
         );
         return Some(refusal(RefuseCode::Other, detail));
     }
-    let owner = cx.owner_of_name(hello.own.as_ref()?)?;
+    let own = hello.own.as_ref()?;
+    let owner = cx.owner_of_name(own).or_else(|| cx.owner_despite_leave(own))?;
     let Attributes { name, address, .. } = &**owner.attributes;
     Some(Frame::Refuse(Refuse {
         code: RefuseCode::NameInUse,

@@ -242,7 +242,7 @@ impl Replacements {
         }
 
         (self.search_due, self.has_occupants) = (None, !occupants.is_empty());
-        let mut found = BTreeMap::new();
+        let (mut found, mut earlier) = (BTreeMap::new(), Vec::new());
         for (id, address) in missing {
             let occupants = occupants.get(&address).filter(|_| strangers.failed(id).is_none());
             visited += occupants.map_or(0, |occupants| occupants.len() - 1);
@@ -254,6 +254,8 @@ impl Replacements {
                     .filter(|it| it.claim.life() == member.life() && member.accuser().is_none());
                 let member = fact.and_then(|it| Member::reported(&it, now)).unwrap_or(member);
                 let decided = self.decided.get(&id).copied();
+                earlier
+                    .extend(decided.filter(|(life, _)| *life == member.life()).map(|it| (id, it)));
                 let successor = occupants.iter().find(|it| {
                     decided == Some((member.life(), it.id()))
                         || self.replaces(config, it, &member, fact_of)
@@ -265,6 +267,13 @@ impl Replacements {
             });
             let successor = successor.or_else(|| self.restarting_successor(shared, id, now));
             found.extend(successor.map(|successor| (id, successor)));
+        }
+        // A member that replaces a successor also takes the places that this successor had taken.
+        for (id, (life, successor)) in earlier {
+            if let Some(next) = found.get(&successor).copied().filter(|_| self.is_informed) {
+                found.insert(id, next);
+                self.decided.insert(id, (life, next));
+            }
         }
         self.successors =
             found.values().chain(self.decided.values().map(|(_, it)| it)).copied().collect();

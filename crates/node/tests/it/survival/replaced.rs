@@ -329,3 +329,19 @@ async fn a_node_that_knows_of_no_replacement_names_the_member_at_the_address() {
         "{text}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_replacement_survives_a_power_cut_and_passes_to_the_next_successor() {
+    let mut cluster = Replaced::new().await;
+    for node in &cluster.nodes {
+        node.shutdown().await;
+    }
+    cluster.nodes = vec![cluster.start(1, "a").await, cluster.start(2, "b").await];
+    let new = cluster.start(3, "new").await;
+    sleep(SETTLE).await;
+    assert_eq!(cluster.health(), [(HealthLevel::Healthy, 1, 1); 2]);
+    new.shutdown().await;
+    let _newer = cluster.start(3, "newer").await;
+    sleep(SETTLE).await;
+    assert_eq!(cluster.health(), [(HealthLevel::Healthy, 2, 2); 2]);
+}

@@ -186,6 +186,10 @@ impl Congestion {
                 lost += 1;
             }
         }
+        // With such a loss, more pings would only fill the queue.
+        if lost >= LOST_MIN + 2 * slow {
+            self.recheck_credit = 0;
+        }
         if lost >= LOST_MIN.max(slow) {
             self.until = now + period * HOLD_PERIODS;
             if slow_peers.len() >= SHARED_PEERS_MIN {

@@ -59,8 +59,6 @@ pub(crate) struct GroundTruth {
     /// When links with a limited rate were overloaded. The current time lasts to [`Time::MAX`].
     overloads: Vec<(Time, Time)>,
     last_change: Time,
-    /// The last change other than the beginning or end of a negligible fault.
-    pub(crate) last_disturbance: Time,
     changes: u64,
 }
 
@@ -179,7 +177,7 @@ impl GroundTruth {
     }
 
     pub(crate) fn changed(&mut self, at: Time) {
-        (self.last_change, self.last_disturbance) = (at, at);
+        self.last_change = at;
         self.changes += 1;
     }
 
@@ -187,6 +185,11 @@ impl GroundTruth {
     /// truth.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// The changes after this time were negligible, so the time to converge or calm down still counts from it.
+    pub(crate) fn ignore_changes_after(&mut self, at: Time) {
+        self.last_change = at;
     }
 
     pub(crate) fn last_change(&self) -> Time {

@@ -22,7 +22,7 @@ impl<N: Network> Inner<N> {
             return;
         }
         let running = self.running();
-        // From now on, only the requests that this voter still decides postpone the election. It may be slow to stop.
+        // This process may be slow to stop. From now on, only the requests that it still decides postpone the election.
         running.raft.runtime_config().heartbeat(false);
         if self.voters.names.len() > TRANSFER_VOTERS_MAX || self.answering_followers().is_empty() {
             return;

@@ -53,9 +53,9 @@ impl VoterProblem {
                     .to_owned(),
             ),
             VoterProblem::Behind(names) => (
-                format!("not all voters have the current Raft log, so fewer of them may fail (behind: {names})"),
-                "stop no other voter until this ends. If it lasts, check their links and disks, and upgrade any voter \
-                 of release 0.1.6 or older"
+                format!("some voters are behind with their Raft log ({names}), so the cluster tolerates fewer failures"),
+                "stop no other voter until this ends. If it lasts, check the links and disks of the named voters, and \
+                 upgrade any voter of release 0.1.6 or older"
                     .to_owned(),
             ),
             VoterProblem::NoLog(why) => (

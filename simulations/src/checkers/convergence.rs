@@ -132,7 +132,7 @@ impl Convergence {
         end: Time,
         metrics: &mut Metrics,
     ) -> Option<Check> {
-        let calm = truth.last_disturbance;
+        let calm = truth.last_change();
         let took = self.since.map(|since| since.since(calm));
         let JudgedViews { judged, all } = self.views;
         metrics.insert("views_judged".to_owned(), judged as f64);

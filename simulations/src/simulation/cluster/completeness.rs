@@ -24,10 +24,10 @@ impl Simulation {
         step: fn(&mut Simulation, usize),
         repeated: bool,
     ) {
-        let before = self.world.ground_truth.last_disturbance;
+        let before = self.world.ground_truth.last_change();
         step(self, number);
         if self.is_negligible_fault(number) {
-            self.world.ground_truth.last_disturbance = before;
+            self.world.ground_truth.ignore_changes_after(before);
         } else {
             self.note_fault_step(number, repeated);
         }

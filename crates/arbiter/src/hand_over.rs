@@ -21,6 +21,7 @@ impl<N: Network> Inner<N> {
         if !self.is_raft_leader() {
             return;
         }
+        tracing::info!("this voter is about to stop as the Raft leader");
         let running = self.running();
         // This process may be slow to stop. From now on, only the requests that it still decides postpone the election.
         running.raft.runtime_config().heartbeat(false);

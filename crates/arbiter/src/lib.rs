@@ -14,6 +14,7 @@ struct Readme;
 mod age;
 mod client;
 mod contact;
+mod dialer;
 mod disk;
 mod elections;
 mod hand_over;

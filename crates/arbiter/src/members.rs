@@ -11,11 +11,12 @@ use openraft::ChangeMembers;
 use openraft::error::Fatal;
 
 use crate::age::AGE_KEY;
+use crate::dialer::Dialer;
 use crate::inner::Inner;
 use crate::lag::Lag;
 use crate::leader::Failure;
 use crate::message::{Reply, Request, VoterRequest};
-use crate::network::{Dialer, Network, format_silent};
+use crate::network::{Network, format_silent};
 use crate::pace::MEASURE_INTERVAL;
 use crate::problem::VoterProblem;
 use crate::running::Running;

@@ -8,8 +8,9 @@ use openraft::error::Fatal;
 use openraft::storage::RaftLogStorage;
 use openraft::{LogId, Raft, SnapshotPolicy};
 
+use crate::dialer::Dialer;
 use crate::disk::Disk;
-use crate::network::{Dialer, Network};
+use crate::network::Network;
 use crate::snapshots::SNAPSHOT_HEARTBEATS;
 use crate::state::{LeaderId, Types};
 use crate::storage::Machine;

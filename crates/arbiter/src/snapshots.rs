@@ -8,12 +8,9 @@ use openraft::{LogId, Vote};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::inner::Inner;
 use crate::message::{Reply, Request, SnapshotPart, VoterRequest};
 use crate::network::{CallError, Network, Peers};
 use crate::state::State;
-use crate::storage::snapshot;
-use crate::voter::stopped;
 
 /// The deadline of one request, in heartbeats.
 pub(crate) const SNAPSHOT_HEARTBEATS: u32 = 50;
@@ -148,8 +145,12 @@ impl IncomingSnapshot {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn clear(&self) {
+        *self.lock() = None;
+    }
+
     /// Returns the whole text, or else the offset of the next part. A part with another offset is ignored.
-    fn add(&self, vote: Vote<u64>, part: &SnapshotPart) -> Result<String, usize> {
+    pub(crate) fn add(&self, vote: Vote<u64>, part: &SnapshotPart) -> Result<String, usize> {
         let mut incoming = self.lock();
         let same = incoming.take().filter(|(sender, it)| {
             (*sender, it.applied, it.total_bytes) == (vote, part.applied, part.total_bytes)
@@ -164,26 +165,6 @@ impl IncomingSnapshot {
         }
         *incoming = Some((vote, SnapshotPart { offset: 0, text, ..*part }));
         Err(next)
-    }
-}
-
-impl<N: Network> Inner<N> {
-    pub(crate) async fn receive_snapshot_part(&self, vote: Vote<u64>, part: SnapshotPart) -> Reply {
-        let text = match self.incoming.add(vote, &part) {
-            Ok(text) => text,
-            Err(next) => return Reply::SnapshotOffset(next),
-        };
-        match spawn_blocking(move || serde_json::from_str(&text)).await {
-            Ok(Ok(state)) => self.install_snapshot(vote, state).await,
-            Ok(Err(error)) => Reply::Failed(format!("it cannot read the snapshot: {error}")),
-            Err(error) => stopped(&error),
-        }
-    }
-
-    pub(crate) async fn install_snapshot(&self, vote: Vote<u64>, state: State) -> Reply {
-        *self.incoming.lock() = None;
-        let installed = self.running().raft.install_full_snapshot(vote, snapshot(state)).await;
-        installed.map_or_else(|error| stopped(&error), Reply::Snapshot)
     }
 }
 

@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::age::{AGE_KEY, Age};
 use crate::contact::Contact;
+use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::inner::Inner;
 use crate::members::{maintain, measure_disk};
 use crate::message::Request;
-use crate::network::{Dialer, Network, Peers};
+use crate::network::{Network, Peers};
 use crate::pace::{Pace, measure};
 use crate::problem::CurrentProblem;
 use crate::running::Running;

@@ -7,13 +7,17 @@ use std::sync::{Arc, PoisonError};
 use futures_util::future::BoxFuture;
 use headcount_lead::ledger::{Advice, Clerk, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
+use openraft::Vote;
+use tokio::task::spawn_blocking;
 
 use crate::client::ask_voters;
 use crate::inner::Inner;
 use crate::leader::Failure;
-use crate::message::{Ask, Reply, Request, VoterRequest};
+use crate::message::{Ask, Reply, Request, SnapshotPart, VoterRequest};
 use crate::network::{CallError, Network, UNREADABLE};
 use crate::problem::VoterProblem;
+use crate::state::State;
+use crate::storage::snapshot;
 
 /// One of the voters that grant seats. Stops when all of its clones are dropped.
 pub struct Voter<N: Network>(pub(crate) Arc<Inner<N>>);
@@ -162,6 +166,24 @@ impl<N: Network> Inner<N> {
         reply.unwrap_or_else(|error| stopped(&error))
     }
 
+    async fn receive_snapshot_part(&self, vote: Vote<u64>, part: SnapshotPart) -> Reply {
+        let text = match self.incoming.add(vote, &part) {
+            Ok(text) => text,
+            Err(next) => return Reply::SnapshotOffset(next),
+        };
+        match spawn_blocking(move || serde_json::from_str(&text)).await {
+            Ok(Ok(state)) => self.install_snapshot(vote, state).await,
+            Ok(Err(error)) => Reply::Failed(format!("it cannot read the snapshot: {error}")),
+            Err(error) => stopped(&error),
+        }
+    }
+
+    async fn install_snapshot(&self, vote: Vote<u64>, state: State) -> Reply {
+        self.incoming.clear();
+        let installed = self.running().raft.install_full_snapshot(vote, snapshot(state)).await;
+        installed.map_or_else(|error| stopped(&error), Reply::Snapshot)
+    }
+
     /// Decides the request if this voter is the Raft leader. Otherwise forwards it to the leader, if `may_forward`.
     async fn serve(&self, mut ask: Ask, may_forward: bool) -> Reply {
         // Forwarding voters check bans too, because the Raft leader may run an earlier release that does not.
@@ -203,7 +225,7 @@ impl<N: Network> Inner<N> {
     }
 }
 
-pub(crate) fn stopped(error: &impl fmt::Display) -> Reply {
+fn stopped(error: &impl fmt::Display) -> Reply {
     Reply::Failed(format!("it has stopped: {error}; restart it if that lasts"))
 }
 

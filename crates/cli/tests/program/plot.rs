@@ -96,7 +96,10 @@ fn a_page_is_well_formed_and_self_contained() {
     assert!(html.contains("fast crash detection is off"));
     let fields =
         ["description", "fast_crash_detection", "first_seed", "last_seed", "nodes", "page"];
-    assert_eq!(keys(&json), [&fields[..], &["passed", "replay", "scenario", "stories"]].concat());
+    assert_eq!(
+        keys(&json),
+        [&fields[..], &["passed", "replay", "scenario", "skipped_checks", "stories"]].concat()
+    );
     let story = &json["stories"][1];
     assert_eq!(keys(story), ["changes", "seed", "timelines", "traffic", "virtual_s"]);
     assert_eq!(story["seed"], 2);

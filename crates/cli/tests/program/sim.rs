@@ -130,9 +130,9 @@ fn a_sweep_counts_the_runs_and_lists_unexpected_outcomes() {
         assert!(text.contains(&line) && text.contains(&replay), "{text}");
     }
     let json = run(&[&sweep[..], &["--json"]].concat(), 1).json();
-    let counts = ["broken", "failed", "failed_as_expected", "failures", "passed"];
+    let counts = ["broken", "failed", "failed_as_expected", "failures", "partly_skipped", "passed"];
     let more = ["passed_unexpectedly", "runs", "scenarios", "virtual_s", "wall_s"];
-    assert_eq!(keys(&json), [counts, more].concat());
+    assert_eq!(keys(&json), [&counts[..], &more].concat());
     assert_eq!((&json["runs"], &json["failed"]), (&Value::from(6), &Value::from(2)));
     let failure = &json["failures"][0];
     assert_eq!(keys(failure), ["checks", "outcome", "replay", "scenario", "seed"]);
@@ -245,7 +245,7 @@ fn two_configurations_are_compared_on_the_same_seeds() {
     let compare = ["sim", "compare", &death, "--b", "nodes=12", "--seeds", "1..4"];
     let json = run(&[&compare[..], &["--json"]].concat(), 0).json();
     assert_eq!(keys(&json), ["a", "b", "broken", "first_seed", "last_seed", "metrics"]);
-    assert_eq!(keys(&json["a"]), ["passed", "replay", "runs", "scenario"]);
+    assert_eq!(keys(&json["a"]), ["passed", "replay", "runs", "scenario", "skipped_checks"]);
     assert_eq!((&json["a"]["passed"], &json["b"]["runs"]), (&Value::from(3), &Value::from(3)));
     let probes = &json["metrics"]["probes"];
     assert_eq!(keys(&probes["a"]), ["mean", "median", "p99", "runs"]);

@@ -126,7 +126,7 @@ fn a_new_scenario_passes_and_has_fast_crash_detection() {
 
 #[test]
 fn a_check_that_measured_nothing_is_skipped() {
-    let settings = ["engine.voters=[\"n0-n2\"]", "network.loss=0.001", "expect.detect_within=1s"];
+    let settings = ["engine.voters=[\"n0-n2\"]", "network.loss=0.02", "expect.detect_within=1s"];
     let args = [vec!["run", "--nodes", "3"], settings.map(|it| ["--set", it]).concat()].concat();
     let text = sim(&args).stdout;
     let run = sim(&[&args[..], &["--json"]].concat()).json();

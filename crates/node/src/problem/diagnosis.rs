@@ -497,7 +497,11 @@ mod tests {
         let kinds: Vec<&str> = found.iter().map(|problem| problem.kind.as_str()).collect();
         assert_eq!(kinds, ["seed_refused", "seed_unresolved"]);
         assert_eq!(found[0].about.as_deref(), Some("127.0.0.1:9"));
-        assert_eq!(found[0].remedy.as_deref(), Some("check the address, or start the seed"));
+        let remedy = found[0].remedy.as_deref().expect("a remedy");
+        assert!(
+            remedy.starts_with("check the address, or start the seed; if no other"),
+            "{remedy}"
+        );
         assert_eq!(problems(condition(), &seeds), found[1..]);
     }
 }

@@ -137,7 +137,7 @@ impl Engine {
         if is_introduction && self.shared.at(now).owner_of_name(update).is_some() {
             return SenderNeeds::Correction;
         }
-        // A member's leave also comes in a ping, whose ack must mean that the leave is known.
+        // A leave in an ordinary ping is always applied, because the ack confirms it.
         let may_be_joining = is_introduction || matches!(body, Body::Gossip { .. });
         if may_be_joining
             && sender.id == update.claim.id

@@ -175,8 +175,7 @@ impl Context<'_> {
     pub(crate) fn owner_despite_leave(&self, update: &Update) -> Option<Record<'_>> {
         let claim = Some(update.claim).filter(|claim| claim.status() == Status::Left)?;
         let owner = self.table.get(claim.id).filter(Record::is_live)?;
-        let instance = owner.claim.life().instance;
-        (claim.life().instance != instance && claim.over != Some(instance)).then_some(owner)
+        (claim.life().instance != owner.claim.life().instance).then_some(owner)
     }
 
     /// Opens a stream for an exchange of whole tables, unless one with this peer is under way.

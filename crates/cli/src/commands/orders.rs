@@ -17,7 +17,10 @@ use crate::show::format::list;
 /// How long a command waits for an answer, and then for its effect.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often it looks meanwhile.
+/// How long `resign --to` waits for the next leader. A demotion and an election can each take longer than a lease.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often a waiting command asks for the status.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The voters refuse more than this for all keys and values of a group.
@@ -62,7 +65,15 @@ impl Group {
 
     /// The first status that meets a condition, or the last one before patience ends.
     async fn wait(&self, is_met: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
-        let until = Instant::now() + PATIENCE;
+        self.wait_up_to(PATIENCE, is_met).await
+    }
+
+    async fn wait_up_to(
+        &self,
+        timeout: Duration,
+        mut is_met: impl FnMut(&Status) -> bool,
+    ) -> Result<Status, Failure> {
+        let until = Instant::now() + timeout;
         loop {
             let status = self.order(Order::Look).await?;
             if is_met(&status) || Instant::now() >= until {
@@ -70,6 +81,19 @@ impl Group {
             }
             sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    /// Returns the leader after the next election, which `resigned` may win again.
+    async fn wait_for_election(&self, resigned: &str) -> Result<Option<String>, Failure> {
+        if stderr().is_terminal() {
+            output::note(&format!("waits up to {HANDOVER_TIMEOUT:?} for the next leader"));
+        }
+        let mut has_resigned = false;
+        let is_elected = |status: &Status| {
+            has_resigned |= status.leader.as_deref() != Some(resigned);
+            has_resigned && status.leader.is_some()
+        };
+        Ok(self.wait_up_to(HANDOVER_TIMEOUT, is_elected).await?.leader)
     }
 
     /// Agents and voters of the first release cannot tell, and have no such groups.
@@ -144,8 +168,7 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
             "asked {member} to resign; `headcount leaders` shows who is next"
         ));
     };
-    let status = of.wait(|it| it.leader.as_ref().is_some_and(|leader| *leader != member)).await?;
-    match status.leader {
+    match of.wait_for_election(&member).await? {
         Some(leader) if leader == to => output::line(&format!("{to} leads {group}")),
         other => {
             let other = other.as_deref().unwrap_or("nobody");

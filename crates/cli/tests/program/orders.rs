@@ -1,4 +1,4 @@
-//! Orders whose first answer is lost, against a scripted agent.
+//! Orders whose first answer is lost or whose effect is late, against a scripted agent.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -11,8 +11,8 @@ const REFUSED: (u16, &str) = (409, r#"{"error": {"code": "refused", "message": "
 const LEADS: (u16, &str) = (200, r#"{"leader": "pg1"}"#);
 const VACANT: (u16, &str) = (200, "{}");
 
-/// Runs `lead --accept-loss` against an agent that gives these answers in turn.
-fn accept_loss(answers: &'static [(u16, &str)]) -> Finished {
+/// Runs a command against an agent that gives these answers in turn.
+fn run_against(answers: Vec<(u16, &'static str)>, command: &[&str]) -> Finished {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     thread::spawn(move || {
@@ -22,13 +22,38 @@ fn accept_loss(answers: &'static [(u16, &str)]) -> Finished {
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
             let length =
                 head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
-            request.read_exact(&mut vec![0; length.expect("a body")]).expect("the body");
+            request.read_exact(&mut vec![0; length.unwrap_or(0)]).expect("the body");
             let length = body.len();
             write!(&stream, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}")
                 .expect("the command reads");
         }
     });
-    headcount(&["lead", "--group", "db", "--accept-loss", "--agent", &address])
+    headcount(&[command, &["--agent", &address]].concat())
+}
+
+fn accept_loss(answers: &[(u16, &'static str)]) -> Finished {
+    run_against(answers.to_vec(), &["lead", "--group", "db", "--accept-loss"])
+}
+
+/// Runs `resign --to pg2`. The agent reports a vacant seat `polls` times, then `next`, and then an error.
+fn resign(polls: usize, next: (u16, &'static str)) -> Finished {
+    let resigned = (200, r#"{"group": "db", "member": "pg1", "token": 1, "since_ms": 1}"#);
+    let answers = [vec![LEADS; 4], vec![resigned, LEADS], vec![VACANT; polls], vec![next, REFUSED]];
+    run_against(answers.concat(), &["resign", "db", "--to", "pg2"])
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn resign_waits_for_a_handover_of_more_than_ten_seconds() {
+    let finished = resign(210, (200, r#"{"leader": "pg2"}"#));
+    assert_eq!(finished.stdout.trim(), "pg2 leads db", "{}", finished.stderr);
+}
+
+#[test]
+fn resign_fails_as_soon_as_the_old_leader_is_elected_again() {
+    let finished = resign(1, LEADS);
+    assert_eq!(finished.code, Some(1), "{}", finished.stderr);
+    assert!(finished.stderr.contains("pg1 leads db instead of pg2"), "{}", finished.stderr);
 }
 
 #[test]

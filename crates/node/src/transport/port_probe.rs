@@ -5,11 +5,12 @@
 //! and port. While it is open, it receives that peer's datagrams, and hands them back to the node.
 //!
 //! The node's socket allows sharing only while the probe's socket binds. In that moment, another process that sets the
-//! same option could bind the port too.
+//! same option could bind the port too. gVisor reads the option only when a socket binds, so there the port always
+//! allows sharing. A second node is still refused, because it first binds without the option.
 
 use std::io;
-use std::net::{self, SocketAddr};
-use std::sync::Arc;
+use std::net::{self, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, LazyLock};
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
@@ -52,6 +53,29 @@ pub(super) fn is_refused(
     };
     async move { probe.await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) }
 }
+
+/// Binds the node's own socket to a free port, such that a probe can share that port.
+pub(super) fn bind_shareable(local: SocketAddr) -> io::Result<Socket> {
+    let bind = |is_shared: bool| {
+        let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
+        socket.set_reuse_address(is_shared)?;
+        configure_and_bind(&socket, local).map(|()| socket)
+    };
+    let exclusive = bind(false)?;
+    if !*READS_SHARING_ONLY_AT_BIND {
+        return Ok(exclusive);
+    }
+    drop(exclusive);
+    bind(true)
+}
+
+/// Whether this system claims to be Linux, but cannot share a port that is already bound.
+static READS_SHARING_ONLY_AT_BIND: LazyLock<bool> = LazyLock::new(|| {
+    cfg!(target_os = "linux")
+        && net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).is_ok_and(|trial| {
+            share_port(&trial).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+        })
+});
 
 /// A second socket at the address of `own`.
 fn share_port(own: &net::UdpSocket) -> io::Result<net::UdpSocket> {

@@ -205,10 +205,9 @@ pub(crate) fn on_all_families<T>(
 
 fn bind_both(address: SocketAddr) -> io::Result<(net::UdpSocket, TcpListener, SocketAddr)> {
     let (tcp, local) = listen(address)?;
-    let datagram = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    let datagram = port_probe::bind_shareable(local)?;
     // Best effort: a smaller buffer only drops more datagrams in a burst.
     let _ = datagram.set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
-    configure_and_bind(&datagram, local)?;
     Ok((datagram.into(), tcp, local))
 }
 

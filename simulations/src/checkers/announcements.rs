@@ -121,7 +121,9 @@ impl Announcements {
         let is_behind = |node| {
             self.isolated.get(&node) >= Some(&from) || harms.may_miss_news(truth, node, (from, to))
         };
-        truth.partitioned_throughout(from, to) || truth.troubled_throughout(from, to).any(is_behind)
+        (harms.has_blackout(from, from) && harms.has_blackout(to, to))
+            || truth.partitioned_throughout(from, to)
+            || truth.troubled_throughout(from, to).any(is_behind)
     }
 
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Check {

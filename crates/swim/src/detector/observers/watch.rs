@@ -70,6 +70,12 @@ impl Watch {
         let running = self.clock.period(now);
         self.next_period.filter(|next| running.abs_diff(*next) <= 1).unwrap_or(running)
     }
+
+    /// The member to ping in this period. Nodes agree on the period only modulo [`OBSERVERS`], so the turn must not
+    /// depend on more. Otherwise the turns of a small cluster would coincide, and leave periods without a ping.
+    fn subject(&self, period: i64) -> Option<MemberId> {
+        subject_of_period(&self.subjects, period.rem_euclid(OBSERVERS as i64))
+    }
 }
 
 /// At which point of a period a member is pinged, from 0 to 1. Ids are hashes.
@@ -94,7 +100,7 @@ impl FailureDetector {
         self.update_subjects(cx);
         let period = self.watch.period(cx.now);
         if cx.table.is_member() {
-            if let Some(subject) = subject_of_period(&self.watch.subjects, period) {
+            if let Some(subject) = self.watch.subject(period) {
                 self.ping_subject(cx, subject, Purpose::Watch);
             }
             self.check_streams(cx);
@@ -102,7 +108,7 @@ impl FailureDetector {
             self.check_inbound(cx);
         }
         self.follow_silences(cx, period);
-        let next = subject_of_period(&self.watch.subjects, period + 1).map_or(0.5, offset);
+        let next = self.watch.subject(period + 1).map_or(0.5, offset);
         let due = self.watch.clock.when(cx.now, period + 1, next);
         self.watch.next_period = Some(period + 1);
         cx.timers.set(Timer::Period, Some(due));

@@ -160,7 +160,12 @@ mod tests {
         drop(lock);
         assert!(Lock::take(&path).expect("a file").is_none(), "another process has it");
         drop(shared);
-        let lock = Lock::take(&path).expect("a file").expect("it is free");
+        // A child of another test shares the lock between its fork and its exec.
+        let lock = (0..60_000).find_map(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+            Lock::take(&path).expect("a file")
+        });
+        let lock = lock.expect("it is free");
         assert_eq!(read(&path), Some(Written { at: time(3), record }));
         lock.write(time(4), None).expect("it is open");
         assert_eq!(read(&path), None);

@@ -189,9 +189,12 @@ mod tests {
             let compare = || {
                 for (node, snapshot, changes) in &feeds {
                     let changes = changes.borrow();
-                    let members = (1..).map_while(|number| changes.get(number)).map(|change| {
-                        serde_json::from_str::<Value>(&change.json).unwrap()["member"].take()
-                    });
+                    let all = (1..).map_while(|number| changes.get(number));
+                    // Events about links also carry the member, and would hide a missing update.
+                    let members =
+                        all.filter(|it| ["updated", "left"].contains(&it.name)).map(|change| {
+                            serde_json::from_str::<Value>(&change.json).unwrap()["member"].take()
+                        });
                     let reported = mirror(snapshot.iter().cloned().chain(members));
                     assert_eq!(reported, mirror(listed(node)), "seed {seed}, {}", node.name());
                 }

@@ -11,8 +11,9 @@ use tempfile::NamedTempFile;
 
 use crate::eventually;
 use crate::http::request;
+use crate::parallel::cluster_name;
+use crate::process::signal;
 use crate::program::program;
-use crate::stop::await_stop;
 use crate::usage::Usage;
 
 /// An agent prints its addresses within this time, even on a busy machine.
@@ -34,18 +35,18 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent on free loopback ports, with a short protocol period.
+    /// Starts an agent on free loopback ports, with a short protocol period and the longest detection time for it.
     pub fn start(name: &str, seeds: &[&str]) -> Agent {
-        Agent::start_with(name, seeds, &["--period", "200ms"])
+        Agent::start_with(name, seeds, &["--period", "200ms", "--detection-time", "6s"])
     }
 
-    /// Starts an agent with additional flags. They replace the defaults: the cluster `end-to-end`
+    /// Starts an agent with additional flags. They replace the defaults: the test's [`cluster_name`]
     /// and free loopback ports.
     pub fn start_with(name: &str, seeds: &[&str], flags: &[&str]) -> Agent {
         let mut command = Command::new(program());
         command.args(["agent", "--name", name]);
         let defaults =
-            [("--bind", "127.0.0.1:0"), ("--http", "127.0.0.1:0"), ("--cluster", "end-to-end")];
+            [("--bind", "127.0.0.1:0"), ("--http", "127.0.0.1:0"), ("--cluster", &cluster_name())];
         for (flag, value) in defaults {
             if !flags.contains(&flag) {
                 command.args([flag, value]);
@@ -100,13 +101,8 @@ impl Agent {
     }
 
     /// Sends a signal by name, such as `STOP` or `CONT`. Waits until a `STOP` has taken effect.
-    pub fn signal(&self, signal: &str) {
-        let id = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-s", signal, &id]).status();
-        assert!(sent.expect("kill runs").success(), "no signal to {}", self.name);
-        if signal == "STOP" {
-            await_stop(self.child.id());
-        }
+    pub fn signal(&self, name: &str) {
+        assert!(signal(name, self.child.id()), "no signal to {}", self.name);
     }
 
     /// What the process holds now.

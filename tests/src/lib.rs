@@ -9,8 +9,9 @@ mod http;
 mod namespace;
 #[cfg(target_os = "linux")]
 pub mod networks;
+mod parallel;
+mod process;
 mod program;
-mod stop;
 mod usage;
 
 pub use agent::Agent;
@@ -21,8 +22,9 @@ pub use headcount_skip::skip;
 pub use host::Host;
 pub use http::{get_as, request};
 pub use namespace::{Namespace, in_namespace};
+pub use parallel::cluster_name;
+pub use process::{children, runs, signal, signal_all};
 pub use program::{example, program};
-pub use stop::await_stop;
 pub use usage::Usage;
 
 use std::time::{Duration, Instant};
@@ -30,6 +32,7 @@ use std::time::{Duration, Instant};
 /// Waits until `done`. Panics with `what` after 90 s, which is far longer than any wait takes on a
 /// slow machine.
 pub fn eventually(what: &str, mut done: impl FnMut() -> bool) {
+    parallel::await_turn();
     let started = Instant::now();
     while !done() {
         assert!(started.elapsed() < Duration::from_secs(90), "timed out waiting for: {what}");

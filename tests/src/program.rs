@@ -5,9 +5,12 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
+use crate::parallel::await_turn;
+
 /// Path of the program. Built with the profile of this test, unless `HEADCOUNT_PROGRAM` has the absolute path of one.
 pub fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    await_turn();
     PROGRAM.get_or_init(|| match std::env::var_os("HEADCOUNT_PROGRAM") {
         Some(path) => path.into(),
         None => build("headcount", &["--package", "headcount-cli", "--bin", "headcount"]),
@@ -16,6 +19,7 @@ pub fn program() -> &'static Path {
 
 /// Path of a package's example. Built with the profile of this test.
 pub fn example(package: &str, name: &str) -> PathBuf {
+    await_turn();
     build(&format!("examples/{name}"), &["--package", package, "--example", name])
 }
 

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use headcount_tests::{Agent, eventually, in_namespace, program};
+use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program};
 
 /// Answers each query for an IPv4 address with 127.0.0.1.
 fn serve_names(socket: &UdpSocket) {
@@ -36,7 +36,7 @@ fn agents_and_commands_wait_for_the_second_name_server() {
             command.spawn().expect("the program runs")
         };
         let of_node =
-            run(&["members", "--node", &by_name(&seed.gossip), "--cluster", "end-to-end"]);
+            run(&["members", "--node", &by_name(&seed.gossip), "--cluster", &cluster_name()]);
         let of_agent = run(&["members", "--agent", &by_name(&seed.http)]);
         let _joiner =
             Agent::start_with("b", &[&by_name(&seed.gossip)], &["--plain", "--period", "200ms"]);

@@ -23,7 +23,10 @@ async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn node(name: &str) -> Builder {
-    Node::builder("tests").name(name).bind("127.0.0.1:0").period(Duration::from_millis(200))
+    Node::builder(headcount_tests::cluster_name())
+        .name(name)
+        .bind("127.0.0.1:0")
+        .period(Duration::from_millis(200))
 }
 
 /// Starts an HTTP/2 server that answers with `name`. Returns its port.

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use headcount_tests::{Agent, eventually, program, request, skip};
+use headcount_tests::{Agent, cluster_name, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -415,7 +415,7 @@ fn forgetting_all_members_waits_for_free_bans_in_a_cluster_with_0_1_3() {
 /// An agent of an older release, without keys or files.
 fn plain_agent(older: &Path, flags: &[&str]) -> Agent {
     let mut command = Command::new(older);
-    command.args(["agent", "--name", "older", "--cluster", "end-to-end"]);
+    command.args(["agent", "--name", "older", "--cluster", &cluster_name()]);
     command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]).args(flags);
     Agent::spawn("older", command)
 }

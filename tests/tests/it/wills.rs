@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use headcount_tests::{Agent, eventually, in_namespace, program, request};
+use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program, request};
 use serde_json::{Value, json};
 
 /// The first agents of a cluster. One more can join, so that each gives its will to all others.
@@ -55,7 +55,7 @@ fn a_death_is_proven(flags: &[&str]) {
 
 /// An agent of the same cluster, with a command of its own.
 fn join(mut command: Command, name: &str, seed: &Agent) -> Agent {
-    command.args(["agent", "--name", name, "--cluster", "end-to-end", "--seed", &seed.gossip]);
+    command.args(["agent", "--name", name, "--cluster", &cluster_name(), "--seed", &seed.gossip]);
     command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
     Agent::spawn(name, command)
 }

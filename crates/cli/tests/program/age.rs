@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, assert_refused, eventually, headcount, spawn};
+use crate::support::{Agent, assert_refused, cluster_name, eventually, headcount, spawn};
 
 fn get(agent: &Agent, path: &str) -> Value {
     serde_json::from_str(&agent.request("GET", path, "").1).expect("JSON")
@@ -22,7 +22,7 @@ fn missing_for_hours(count: usize) -> (Agent, TempDir) {
         |it| json!({"name": format!("api-{it}"), "address": "127.0.0.1:1", "lost_ms": lost_ms});
     let members: Vec<Value> = (0..count).map(member).collect();
     let state = json!({
-        "version": 1, "cluster": "headcount", "name": "a", "generation": 1, "peers": [], "epoch": 0, "bans": [],
+        "version": 1, "cluster": cluster_name(), "name": "a", "generation": 1, "peers": [], "epoch": 0, "bans": [],
         "members": members,
     });
     let folder = tempfile::tempdir().expect("a folder");
@@ -112,7 +112,7 @@ fn the_latest_failure_is_listed_first() {
 
 #[test]
 fn a_member_is_forgotten_after_it_has_stopped_being_missing() {
-    let a = Agent::start("a", &["--tombstone-ttl", "2s", "--missing-ttl", "2s"]);
+    let a = Agent::start("a", &["--tombstone-ttl", "2s", "--missing-ttl", "3s"]);
     let b = Agent::start("b", &["--seed", &a.gossip]);
     eventually("b joins", || get(&a, "/v1/view")["live"] == 2);
     b.kill();

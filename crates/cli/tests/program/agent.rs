@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Agent, VIEW_FIELDS, eventually, headcount, keys};
+use crate::support::{Agent, VIEW_FIELDS, cluster_name, eventually, headcount, keys};
 
 fn cluster() -> [Agent; 3] {
     let a = Agent::start("a", &["--tag", "role=db", "--zone", "east"]);
@@ -48,8 +48,8 @@ fn agents_that_join_through_different_seeds_list_the_same_members() {
     let ended = headcount(&["members", "--agent", &agents[1].http]);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     let lines: Vec<&str> = ended.stdout.lines().collect();
-    let headline = "headcount  3 members  3 up  0 suspect  0 down  converged (2 peers compared)";
-    assert_eq!(lines[0], headline, "{}", ended.stdout);
+    let headline = "3 members  3 up  0 suspect  0 down  converged (2 peers compared)";
+    assert_eq!(lines[0], format!("{}  {headline}", cluster_name()), "{}", ended.stdout);
     let [own, a, c] = [lines[1], lines[2], lines[3]];
     assert!(own.starts_with("● b  up  ") && own.ends_with("this node"), "{own}");
     assert!(a.starts_with("● a  up  ") && a.ends_with("east") && c.starts_with("● c  up  "), "{a}");

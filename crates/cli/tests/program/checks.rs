@@ -62,9 +62,9 @@ impl Service {
     }
 }
 
-/// An agent that checks often, with the longest detection time that its period allows.
+/// An agent that checks often.
 fn agent(name: &str, more: &[&str]) -> Agent {
-    Agent::start(name, &[&["--detection-time", "3s", "--check-interval", "50ms"], more].concat())
+    Agent::start(name, &[&["--check-interval", "50ms"], more].concat())
 }
 
 fn get(agent: &Agent, path: &str) -> Value {

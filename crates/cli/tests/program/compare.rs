@@ -67,16 +67,15 @@ fn events_are_listed_and_followed() {
     follower.kill().expect("it runs");
     follower.wait().expect("a child");
 
-    let past = headcount(&["events", "--json", "--agent", &a.http]);
+    let past = || headcount(&["events", "--json", "--agent", &a.http]).stdout;
+    eventually("the failure is listed", || past().contains("b failed"));
     let past: Vec<Value> =
-        past.stdout.lines().map(|line| serde_json::from_str(line).expect("a document")).collect();
+        past().lines().map(|line| serde_json::from_str(line).expect("a document")).collect();
     assert_eq!(past[0]["text"], "b joined");
-    for event in &past {
-        if event["event"] == "failed" {
-            assert_eq!(keys(event), ["at_ms", "event", "member", "reason", "text"]);
-        } else {
-            assert_eq!(keys(event), ["at_ms", "event", "member", "text"]);
-        }
+    let (failures, others): (Vec<_>, Vec<_>) = past.iter().partition(|it| it["event"] == "failed");
+    assert_eq!(keys(failures[0]), ["at_ms", "event", "member", "reason", "text"]);
+    for event in others {
+        assert_eq!(keys(event), ["at_ms", "event", "member", "text"]);
     }
     let text = headcount(&["events", "--agent", &a.http]).stdout;
     assert!(text.lines().any(|line| line.ends_with("Z  b       joined")), "{text}");

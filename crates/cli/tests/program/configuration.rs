@@ -57,13 +57,14 @@ fn variables_of_kubernetes_have_no_effect_and_a_misspelt_one_is_logged() {
         ("HEADCOUNT_PORT_7946_TCP_PROTO", "tcp"),
         ("HEADCOUNT_PORT_7946_TCP_PORT", "7946"),
         ("HEADCOUNT_PORT_7946_TCP_ADDR", "10.0.0.1"),
+        ("HEADCOUNT_SEEDS", "a:1"),
     ];
     let agent = Agent::start_with(&variables, "pod", &[]);
-    assert!(!agent.log().contains("HEADCOUNT_"), "{}", agent.log());
-    let agent = Agent::start_with(&[("HEADCOUNT_SEEDS", "a:1")], "typo", &[]);
     eventually("a warning", || {
         agent.log().lines().any(|line| line.contains("WARN") && line.contains("HEADCOUNT_SEEDS"))
     });
+    let log = agent.log();
+    assert!(!log.contains("HEADCOUNT_SERVICE") && !log.contains("HEADCOUNT_PORT"), "{log}");
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn sighup_reads_the_file_again() {
     write(&changed);
     hang_up("SIGHUP: nothing changed");
     write(&format!("{changed}tag.x = {:?}", "v".repeat(300)));
-    agent.signal("HUP");
+    hang_up("keeps its tag");
     assert_eq!(own(&agent)["tags"]["role"], "db");
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::screen::Terminal;
-use crate::support::{Agent, eventually, headcount};
+use crate::support::{Agent, cluster_name, eventually, headcount};
 
 const GREEN: &str = "\x1b[32m";
 
@@ -92,12 +92,9 @@ fn a_node_outside_its_cluster_says_why() {
     let (seed, keys) = (Agent::start("a", &[]), tempfile::NamedTempFile::new().expect("a file"));
     fs::write(&keys, headcount(&["keygen"]).stdout).expect("written");
     let keys = keys.path().to_str().expect("UTF-8");
+    let cluster = format!("the cluster {:?}", cluster_name());
     let cases = [
-        (
-            vec!["--cluster", "other", "--seed", &seed.gossip],
-            "seed_foreign",
-            "the cluster \"headcount\"",
-        ),
+        (vec!["--cluster", "other", "--seed", &seed.gossip], "seed_foreign", cluster.as_str()),
         (vec!["--seed", &seed.http], "seed_foreign", "not its HTTP port"),
         (vec!["--key-file", keys, "--seed", &seed.http], "seed_foreign", "not its HTTP port"),
         (vec!["--seed", "127.0.0.1:1"], "seed_refused", "nothing listens there"),
@@ -187,7 +184,7 @@ fn a_failed_member_is_named_until_it_is_forgotten() {
 
 #[test]
 fn replaced_members_stop_counting_after_the_configured_time() {
-    let agent = Agent::start("a", &["--missing-ttl", "1s"]);
+    let agent = Agent::start("a", &["--missing-ttl", "3s"]);
     let other = Agent::start("b", &["--seed", &agent.gossip]);
     eventually("two members", || agent.view()["live"] == 2);
     other.kill();

@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 
 use crate::lead::Voter;
-use crate::support::{Agent, Running, eventually, headcount, spawn};
+use crate::support::{Agent, Running, eventually, headcount, signal_all, spawn};
 
 const CLAIM: &str = r#"{"term": 1, "lease_ms": 60000}"#;
 const WARNING: &str = "a leads g, and nobody takes over if it fails";
@@ -100,10 +100,9 @@ fn an_isolated_agent_does_not_vouch_for_another_leader() {
     let c = Agent::start("c", &["--seed", &a.gossip]);
     eventually("a leads", || a.send("POST", "/v1/leaders/g/claim", CLAIM).0 == 200);
     eventually("b knows all", || b.members().len() == 3 && printed(&b, "leaders").contains("g a "));
-    [a, &c].iter().for_each(|agent| agent.signal("STOP"));
+    assert!(signal_all("STOP", &[a.process.id(), c.process.id()]));
     eventually("b doubts it", || {
         let said = headcount(&["leaders", "--json", "--agent", &b.http]);
-        // A busy host may let b declare a dead before it notices its own isolation.
-        said.json()[0].is_null() || said.code == Some(1) && said.stderr.contains("out of date")
+        said.code == Some(1) && said.stderr.contains("out of date")
     });
 }

@@ -49,7 +49,7 @@ fn load_and_uptime_are_shown_for_the_node_and_its_peers() {
 
 #[test]
 fn an_agent_warns_while_its_detector_ignores_period_max() {
-    let agent = Agent::start("a", &["--period-max", "1s"]);
+    let agent = Agent::start("a", &["--period-max", "1s", "--detection-time", "1s"]);
     assert!(problem(&agent, "setting_ignored").contains("--period-max has no effect"));
     let set = ["set", "--detector", "lifeguard", "--detection-time", "1s", "--agent", &agent.http];
     assert_eq!(headcount(&set).code, Some(0));

@@ -15,9 +15,11 @@ use headcount_wire::{ClusterId, Frame, FrameMessage, Heartbeat, Hello, PROTOCOL,
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::support::{Agent, Finished, assert_refused, eventually, headcount, headcount_with};
+use crate::support::{
+    Agent, Finished, assert_refused, cluster_name, eventually, headcount, headcount_with,
+};
 
-/// Nodes of the cluster `shop` in this process, as a service embeds them.
+/// Nodes of the test's cluster in this process, as a service embeds them.
 pub(crate) struct Embedded {
     pub(crate) nodes: Vec<Node>,
     pub(crate) runtime: Runtime,
@@ -34,7 +36,7 @@ impl Embedded {
     }
 
     pub(crate) fn add(&mut self, name: &str, settings: impl Fn(Builder) -> Builder) {
-        let builder = Node::builder("shop").name(name).bind("127.0.0.1:0");
+        let builder = Node::builder(cluster_name()).name(name).bind("127.0.0.1:0");
         let builder = settings(builder.seeds(self.nodes.first().map(Node::address)));
         self.nodes.push(self.runtime.block_on(builder.start()).expect("it starts"));
     }
@@ -50,7 +52,7 @@ impl Embedded {
     /// Runs a command with `--node` and the address of the first node.
     pub(crate) fn run(&self, args: &[&str]) -> Finished {
         let address = self.nodes[0].address().to_string();
-        headcount(&[args, &["--node", &address, "--cluster", "shop"]].concat())
+        headcount(&[args, &["--node", &address, "--cluster", &cluster_name()]].concat())
     }
 }
 
@@ -85,10 +87,10 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     eventually("its health has changed", || cluster.run(&["health"]).code == Some(1));
     let before = tables();
 
-    let members = cluster.run(&["members"]);
-    assert_says(&members, 0, "shop  3 members  2 up  0 suspect  1 down");
+    let (members, name) = (cluster.run(&["members"]), cluster_name());
+    assert_says(&members, 0, &format!("{name}  3 members  2 up  0 suspect  1 down"));
     let node = cluster.nodes[0].address();
-    assert_says(&members, 0, &format!("headcount explain 'c; d' --node {node} --cluster shop\n"));
+    assert_says(&members, 0, &format!("headcount explain 'c; d' --node {node} --cluster {name}\n"));
     let down = cluster.run(&["members", "--status", "down", "--json"]).json();
     assert_eq!(down["members"].as_array().map(Vec::len), Some(1));
     assert_says(&cluster.run(&["health"]), 1, "2 of 3 members are up");
@@ -155,7 +157,7 @@ fn an_encrypted_tcp_only_cluster_needs_its_key_from_a_flag_or_a_variable() {
     let other = std::iter::repeat_with(|| keys::generate().expect("a key"));
     let wrong = other.into_iter().find(|other| other.id() != key.id()).expect("another id");
     let keys = KeyList { keys: vec![key.clone()], ..KeyList::default() };
-    let ticket = Ticket { cluster: "shop".to_owned(), seeds: Vec::new(), keys }.to_text();
+    let ticket = Ticket { cluster: cluster_name(), seeds: Vec::new(), keys }.to_text();
     let cluster = Embedded::start(&["a", "b"], |node| node.ticket(&ticket).tcp_only());
     let folder = tempfile::tempdir().expect("a folder");
     let file = |name: &str, text: &str| {
@@ -168,25 +170,26 @@ fn an_encrypted_tcp_only_cluster_needs_its_key_from_a_flag_or_a_variable() {
     let run = |variables: &[(&str, &str)], flags: &[&str]| {
         headcount_with(variables, &[&["diff", "a", "b", "--node", &address], flags].concat())
     };
-    let shop = ("HEADCOUNT_CLUSTER", "shop");
+    let name = cluster_name();
+    let named = ("HEADCOUNT_CLUSTER", name.as_str());
     for ended in [
         run(&[], &["--ticket-file", &ticket_file]),
         run(
             &[("HEADCOUNT_KEYS", &wrong.to_text())],
-            &["--key-file", &key_file, "--cluster", "shop"],
+            &["--key-file", &key_file, "--cluster", &name],
         ),
         run(&[("HEADCOUNT_TICKET", &ticket), ("HEADCOUNT_AGENT", "unix:/nowhere")], &[]),
         run(&[("HEADCOUNT_TICKET_FILE", &ticket_file)], &[]),
-        run(&[shop, ("HEADCOUNT_KEY_FILE", &key_file)], &[]),
-        run(&[shop, ("HEADCOUNT_KEYS", &key.to_text())], &[]),
+        run(&[named, ("HEADCOUNT_KEY_FILE", &key_file)], &[]),
+        run(&[named, ("HEADCOUNT_KEYS", &key.to_text())], &[]),
     ] {
         assert_says(&ended, 0, "a and b see the same members");
     }
     let stranger = run(&[], &[]);
-    assert!(stranger.code == Some(2) && !stranger.stderr.contains("shop"), "{}", stranger.stderr);
-    assert_says(&run(&[shop], &[]), 2, "and no key was given");
+    assert!(stranger.code == Some(2) && !stranger.stderr.contains(&name), "{}", stranger.stderr);
+    assert_says(&run(&[named], &[]), 2, "and no key was given");
     assert_says(
-        &run(&[shop, ("HEADCOUNT_KEYS", &wrong.to_text())], &[]),
+        &run(&[named, ("HEADCOUNT_KEYS", &wrong.to_text())], &[]),
         2,
         "wrong key: it has the key",
     );
@@ -202,7 +205,7 @@ fn an_encrypted_tcp_only_cluster_needs_its_key_from_a_flag_or_a_variable() {
 fn explain_says_nothing_about_the_checks_of_an_embedded_node_that_serves() {
     let embedded = Embedded::start(&["a"], |builder| builder);
     let seed = embedded.nodes[0].address().to_string();
-    let agent = Agent::start("b", &["--cluster", "shop", "--seed", &seed]);
+    let agent = Agent::start("b", &["--seed", &seed]);
     let explain = |more: &[&str]| {
         headcount(&[&["explain", "a", "--agent", &agent.http], more].concat()).stdout
     };
@@ -217,7 +220,11 @@ fn each_mistake_has_a_message_with_its_cause() {
     let node = agent.gossip.as_str();
     assert_says(&headcount(&["members", "--node", &closed]), 3, "nothing listens there");
     let foreign = headcount(&["members", "--node", node, "--cluster", "other"]);
-    assert_says(&foreign, 3, "its cluster is not called \"other\", but \"headcount\"");
+    assert_says(
+        &foreign,
+        3,
+        &format!("its cluster is not called \"other\", but {:?}", cluster_name()),
+    );
     let key = keys::generate().expect("a key").to_text();
     let keyed = headcount_with(&[("HEADCOUNT_KEYS", &key)], &["members", "--node", node]);
     assert_says(&keyed, 2, "it is not encrypted");
@@ -255,7 +262,7 @@ fn a_crowd_of_inspectors_is_served_and_takes_no_room_from_members() {
     let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (address, deadline) = (a.address().to_string(), crate::support::HANG_TIMEOUT);
     cluster.runtime.block_on(async {
-        let inspector = headcount::inspector::Inspector::new(&Node::builder("shop")).await;
+        let inspector = headcount::inspector::Inspector::new(&Node::builder(cluster_name())).await;
         let inspector = inspector.expect("no keys");
         let crowd = (0..100).map(|_| inspector.inspect(&address, deadline));
         let (answers, view) = tokio::join!(futures_util::future::join_all(crowd), b.view_of("a"));
@@ -328,7 +335,7 @@ fn a_table_of_1000_members_is_read_whole() {
     let chunks = chunks.map(|(index, it)| Frame::Chunk { updates: it.to_vec(), last: index == 3 });
     let mut stream = TcpStream::connect(cluster.nodes[0].address()).expect("it listens");
     for frame in [Frame::Hello(hello)].into_iter().chain(chunks) {
-        let bytes = FrameMessage::new(heartbeat, frame).encode(ClusterId::of("shop"));
+        let bytes = FrameMessage::new(heartbeat, frame).encode(ClusterId::of(&cluster_name()));
         stream.write_all(&bytes).expect("it reads");
     }
     eventually("it knows all", || cluster.nodes[0].members().len() == 1_000);

@@ -1,6 +1,6 @@
 //! The processes of `headcount lead`: the program, its guard, and others that want the same service.
 
-use std::fs::{create_dir, read_to_string};
+use std::fs::{create_dir, remove_file};
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -12,9 +12,7 @@ use crate::support::{Agent, Running, assert_refused, eventually, signal, spawn};
 /// The guard of a `headcount lead`.
 #[cfg(target_os = "linux")]
 fn guard(program: &Running) -> Option<u32> {
-    let id = program.id();
-    let children = read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
-    children.split_whitespace().next().and_then(|id| id.parse().ok())
+    crate::process::children(program.id()).first().copied()
 }
 
 fn leads(voter: &Voter) -> u64 {
@@ -35,13 +33,13 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
     eventually("the guard gives the seat back", || voter.token().is_none());
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
 #[test]
 fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
     leads_on_after("KILL");
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
 #[test]
 fn a_stalled_guard_is_replaced_and_its_service_goes_on_to_lead() {
     leads_on_after("STOP");
@@ -93,15 +91,17 @@ fn a_second_program_for_one_service_ends_before_it_runs_a_command() {
 #[test]
 fn the_next_program_waits_for_the_guard_of_a_killed_one() {
     let voter = Voter::start();
-    let demote =
-        "echo begins >> log; test ! -e promoted || sleep 1; rm -f promoted; echo ends >> log";
-    let options = ["--on-promote", "touch promoted; echo promoted >> log", "--on-demote", demote];
+    let demote = "echo begins >> log; while test -e slow; do sleep 0.1; done; echo ends >> log";
+    let options =
+        ["--on-promote", "echo promoted >> log", "--on-demote", demote, "--command-timeout", "1m"];
     let mut candidate = voter.candidate_with(&options);
     leads(&voter);
+    voter.write("slow", "");
     candidate.kill();
     eventually("the guard demotes it", || voter.written("log").ends_with("promoted\nbegins\n"));
     let mut next = voter.candidate_with(&options);
     next.says("waits for the watchdog of an earlier `headcount lead`");
+    remove_file(format!("{}/slow", voter.path())).expect("a file");
     eventually("it leads", || voter.written("log").matches("promoted").count() == 2);
     let one_after_the_other = "begins\nends\npromoted\nbegins\nends\nbegins\nends\npromoted\n";
     assert_eq!(voter.written("log"), one_after_the_other);

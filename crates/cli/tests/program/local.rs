@@ -80,6 +80,7 @@ fn five_nodes_converge_and_a_killed_one_returns() {
     assert_eq!(keys(member), fields);
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_demo_waits_for_fast_crash_detection_and_says_what_found_the_kill() {
     let demo = |more: &[&str]| {

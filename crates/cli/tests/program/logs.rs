@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, cluster_name, eventually};
 
 /// The lines of a log in JSON.
 fn lines(agent: &Agent) -> Vec<Value> {
@@ -46,7 +46,7 @@ fn a_log_has_sentences_with_stable_fields() {
     assert_eq!(joined["message"], format!("c joined at {}", c.gossip));
     assert_eq!(
         (&joined["span"]["node"], &joined["span"]["cluster"]),
-        (&"a".into(), &"headcount".into())
+        (&"a".into(), &cluster_name().into())
     );
     let failed = event(&a, "failed", "b").expect("it failed");
     assert_eq!(failed["level"], "WARN");
@@ -84,11 +84,10 @@ fn a_log_has_sentences_with_stable_fields() {
 /// The newcomer waits. It does not log again and again that it joins.
 #[test]
 fn a_process_with_a_taken_name_says_so_once() {
-    let a = Agent::start("a", &["--detection-time", "1s"]);
-    let b = Agent::start("b", &["--detection-time", "1s", "--seed", &a.gossip]);
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
     eventually("both are members", || a.members().len() == 2 && b.members().len() == 2);
-    let again =
-        Agent::start("b", &["--detection-time", "1s", "--seed", &a.gossip, "--log-format", "json"]);
+    let again = Agent::start("b", &["--seed", &a.gossip, "--log-format", "json"]);
     eventually("it waits", || event(&again, "displaced", "b").is_some());
     let probes = || {
         let metrics = b.request("GET", "/metrics", "").1;

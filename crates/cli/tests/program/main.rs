@@ -30,8 +30,14 @@ mod missing;
 mod mistakes;
 mod operations;
 mod orders;
+#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
+#[path = "../../../../tests/src/parallel.rs"]
+mod parallel;
 mod plot;
 mod plot_spread;
+#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
+#[path = "../../../../tests/src/process.rs"]
+mod process;
 mod replaced;
 mod restarts;
 mod screen;
@@ -45,9 +51,6 @@ mod sim_spellings;
 mod sim_views;
 mod socket;
 mod state;
-#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
-#[path = "../../../../tests/src/stop.rs"]
-mod stop;
 mod support;
 mod tickets;
 mod ui;

@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use crate::support::{Agent, eventually, headcount};
+use crate::support::{Agent, eventually, headcount, program, signal};
 
 /// A pseudo-terminal with the program in it.
 pub(crate) struct Terminal {
@@ -26,7 +26,7 @@ impl Terminal {
         let path = ptsname(&master, Vec::new()).expect("a path").into_string().expect("text");
         let end = File::options().read(true).write(true).open(path).expect("the other end");
         let copy = || end.try_clone().expect("a file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_headcount"));
+        let mut command = program();
         command.args(args).env_remove("NO_COLOR").env("TERM", "xterm").env(variable.0, variable.1);
         let program = command.stdin(copy()).stdout(copy()).stderr(copy()).spawn();
         Terminal { screen: master.into(), program: program.expect("the program is built") }
@@ -114,7 +114,8 @@ fn every_line_fits_the_terminal_with_and_without_colours() {
 
 #[test]
 fn what_cannot_be_undone_asks_on_a_terminal() {
-    let mut agent = Agent::start("a", &[]);
+    // An empty variable leaves the default name.
+    let mut agent = Agent::start_with(&[("HEADCOUNT_CLUSTER", "")], "a", &[]);
     let leave = |answer: &str| {
         let args = ["leave", "--agent", &agent.http];
         let mut terminal = Terminal::run(&args, 80, 24, ("NO_COLOR", "1"));
@@ -139,9 +140,7 @@ fn a_watched_table_follows_the_cluster_and_leaves_the_terminal_as_it_was() {
     assert!(terminal.read_until("1 member ").starts_with("\x1b[?1049h"));
     let _b = Agent::start("b", &["--seed", &a.gossip]);
     terminal.read_until("2 members");
-    let pid = terminal.program.id().to_string();
-    let sent = Command::new("kill").args(["-s", "INT", &pid]).status().expect("kill exists");
-    assert!(sent.success());
+    assert!(signal("INT", terminal.program.id()));
     let (rest, code) = terminal.finish();
     assert!(rest.ends_with("\x1b[?25h\x1b[?1049l") && code == Some(0), "{code:?}: {rest:?}");
 }
@@ -149,10 +148,8 @@ fn a_watched_table_follows_the_cluster_and_leaves_the_terminal_as_it_was() {
 #[test]
 fn without_a_terminal_a_watched_table_is_a_series_of_blocks() {
     let a = Agent::start("a", &[]);
-    let program = Command::new(env!("CARGO_BIN_EXE_headcount"))
-        .args(["members", "--watch", "--agent", &a.http])
-        .stdout(Stdio::piped())
-        .spawn();
+    let program =
+        program().args(["members", "--watch", "--agent", &a.http]).stdout(Stdio::piped()).spawn();
     let mut program = program.expect("the program is built");
     let lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     // On a busy host, the agent wakes up late, which is a problem.

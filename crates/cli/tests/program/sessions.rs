@@ -77,18 +77,29 @@ fn an_expired_session_fails_and_returns_with_a_new_generation() {
     });
     eventually("it is failed everywhere", || is(&a, "job", "failed") && is(&b, "job", "failed"));
     assert!(a.request("GET", "/metrics", "").1.contains("headcount_sessions_expired_total 1\n"));
-    eventually("the log has the failure", || b.log().contains("job failed"));
-    let shown = |command| headcount(&[command, "--agent", &b.http]).stdout;
-    // The process behind a session may still run. On a busy machine, the reason may be silence.
-    let is_refused = member(&b, "job").expect("seen")["accusation"]["reason"] == "refused";
-    for text in [b.log(), shown("events"), shown("doctor")] {
-        assert!(!text.contains("process is gone"), "{text}");
-        assert!(text.contains("its session expired") || !is_refused, "{text}");
-    }
     let (status, second) = put(&a, "job?ttl=1m", "");
     assert_eq!(status, 201, "{second}");
     eventually("it is back", || is(&a, "job", "alive") && is(&b, "job", "alive"));
     assert!(member(&b, "job").expect("seen")["generation"].as_u64() > generation);
+}
+
+/// The process behind a session may still run.
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_closed_ports_of_an_expired_session_are_not_called_a_dead_process() {
+    // A watcher that has stalled for 0.6 periods gives no proof, so the periods are long.
+    let a = Agent::start("a", &["--period", "3s"]);
+    assert_eq!(put(&a, "job?ttl=1h", "").0, 201);
+    eventually("fast crash detection is active", || {
+        a.request("GET", "/metrics", "").1.contains("\nheadcount_wills_taken_total 1\n")
+    });
+    assert_eq!(put(&a, "job?ttl=1s", "").0, 200);
+    let shown = |command| headcount(&[command, "--agent", &a.http]).stdout;
+    let texts = || [a.log(), shown("events"), shown("doctor")];
+    eventually("all give the reason", || {
+        texts().iter().all(|it| it.contains("its session expired"))
+    });
+    assert!(!texts().concat().contains("process is gone"));
 }
 
 #[test]
@@ -104,7 +115,7 @@ fn a_renewal_without_settings_keeps_the_node_and_the_ttl() {
 #[test]
 fn a_deleted_session_leaves() {
     let [a, b] = two_agents();
-    assert_eq!(put(&a, "job", "").0, 201);
+    assert_eq!(put(&a, "job?ttl=1h", "").0, 201);
     eventually("it is seen", || is(&a, "job", "alive") && is(&b, "job", "alive"));
     eventually("it knows both", || has_joined(&a, "job"));
     let (status, answer) = a.request("DELETE", "/v1/sessions/job", "");
@@ -117,8 +128,8 @@ fn a_deleted_session_leaves() {
 #[test]
 fn the_sessions_of_a_leaving_agent_leave_too() {
     let [mut a, b] = two_agents();
-    assert_eq!(put(&a, "job-1", "").0, 201);
-    assert_eq!(put(&a, "job-2", "").0, 201);
+    assert_eq!(put(&a, "job-1?ttl=1h", "").0, 201);
+    assert_eq!(put(&a, "job-2?ttl=1h", "").0, 201);
     eventually("they are seen", || is(&b, "job-1", "alive") && is(&b, "job-2", "alive"));
     eventually("they know both", || has_joined(&a, "job-1") && has_joined(&a, "job-2"));
     assert_eq!(headcount(&["leave", "--yes", "--agent", &a.http]).code, Some(0));
@@ -129,7 +140,7 @@ fn the_sessions_of_a_leaving_agent_leave_too() {
 #[test]
 fn an_invalid_session_request_is_refused_with_the_reason() {
     let [a, b] = two_agents();
-    assert_eq!(put(&b, "job", "").0, 201);
+    assert_eq!(put(&b, "job?ttl=1h", "").0, 201);
     eventually("it is seen", || is(&a, "job", "alive"));
     for (path, body, code, hint) in [
         ("a", "", 409, "is a live member at"),

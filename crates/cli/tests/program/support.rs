@@ -12,7 +12,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::stop::await_stop;
+use crate::parallel::await_turn;
+pub(crate) use crate::parallel::cluster_name;
+pub(crate) use crate::process::{runs, signal, signal_all};
 
 /// Deadline for everything. Far longer than any test needs, so that only a hang exceeds it.
 pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(300);
@@ -64,6 +66,7 @@ pub(crate) fn headcount_without_reader(args: &[&str]) -> Finished {
 
 /// The program, without the options in the environment of the tests.
 pub(crate) fn program() -> Command {
+    await_turn();
     let mut command = Command::new(env!("CARGO_BIN_EXE_headcount"));
     let variables = std::env::vars_os().map(|(name, _)| name);
     for name in variables.filter(|name| name.to_string_lossy().starts_with("HEADCOUNT_")) {
@@ -92,24 +95,6 @@ fn read_all(mut from: impl Read + Send + 'static) -> JoinHandle<String> {
         from.read_to_string(&mut text).expect("text");
         text
     })
-}
-
-/// Sends a signal by name to a process, and waits until a `STOP` has taken effect. Returns whether the process exists.
-pub(crate) fn signal(name: &str, process: u32) -> bool {
-    let mut kill = Command::new("kill");
-    let sent = kill.args(["-s", name, &process.to_string()]).stderr(Stdio::null()).status();
-    let exists = sent.expect("kill exists").success();
-    if exists && name == "STOP" {
-        await_stop(process);
-    }
-    exists
-}
-
-/// Whether a process exists and has not exited.
-pub(crate) fn runs(process: u32) -> bool {
-    // Nobody may have asked for the exit status of an orphan.
-    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    signal("0", process) && !status.contains(") Z")
 }
 
 /// A process that is killed when its test ends.
@@ -185,7 +170,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent on free loopback ports and waits until it listens.
+    /// Starts an agent on free loopback ports, in the test's cluster, and waits until it listens.
     pub(crate) fn start(name: &str, more: &[&str]) -> Agent {
         Agent::start_with(&[], name, more)
     }
@@ -212,7 +197,17 @@ impl Agent {
     ) -> Agent {
         let defaults =
             [["--bind", "127.0.0.1:0"], ["--http", "127.0.0.1:0"], ["--period", "100ms"]];
-        let child = program()
+        let mut command = program();
+        if !more.contains(&"--period") {
+            // The longest that the period allows, so that a busy host makes no live member fail.
+            command.env("HEADCOUNT_DETECTION_TIME", "3s");
+        }
+        // A ticket has a cluster name, and a key that keeps other tests out.
+        if !more.contains(&"--ticket-file") && variables.iter().all(|it| it.0 != "HEADCOUNT_TICKET")
+        {
+            command.env("HEADCOUNT_CLUSTER", cluster_name());
+        }
+        let child = command
             .args(["agent", "--name", name])
             .args(defaults.into_iter().filter(|[flag, _]| !more.contains(flag)).flatten())
             .args(more)
@@ -363,6 +358,7 @@ impl Drop for Log {
 
 /// Waits until `done`. Panics with `what` if this takes too long.
 pub(crate) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
+    await_turn();
     let begun = Instant::now();
     while !done() {
         assert!(begun.elapsed() < HANG_TIMEOUT, "timed out waiting for: {what}");

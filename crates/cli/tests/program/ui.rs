@@ -6,7 +6,9 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use crate::inspect::{Embedded, closed_port};
-use crate::support::{HANG_TIMEOUT, assert_refused, eventually, headcount, signal, spawn};
+use crate::support::{
+    HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, signal, spawn,
+};
 
 fn request(address: &str, host: &str, line: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -28,7 +30,7 @@ fn answer(mut stream: TcpStream) -> (String, String) {
 fn the_web_ui_follows_an_embedded_node_and_changes_nothing() {
     let cluster = Embedded::start(&["a", "b"], |node| node);
     let node = cluster.nodes[0].address().to_string();
-    let mut ui = spawn(&[], &["ui", "--node", &node, "--cluster", "shop"]);
+    let mut ui = spawn(&[], &["ui", "--node", &node, "--cluster", &cluster_name()]);
     let mut line = String::new();
     BufReader::new(ui.0.stdout.take().expect("piped")).read_line(&mut line).expect("text");
     let address =

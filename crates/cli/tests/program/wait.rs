@@ -50,7 +50,7 @@ fn a_live_member_that_does_not_answer_prevents_convergence() {
     let slow = |node: headcount::Builder| node.detection_time(Duration::from_secs(60));
     let cluster = Embedded::start(&["a"], slow);
     let seed = cluster.nodes[0].address().to_string();
-    let paused = Agent::start("b", &["--cluster", "shop", "--seed", &seed]);
+    let paused = Agent::start("b", &["--seed", &seed]);
     assert_eq!(
         cluster.run(&["wait", "--members", "2", "--converged", "--timeout", "4m"]).code,
         Some(0)

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use headcount_tests::{Agent, await_stop, eventually, program, skip};
+use headcount_tests::{Agent, children, eventually, program, signal_all, skip};
 use tempfile::TempDir;
 
 use crate::deploy::{check, deploy};
@@ -87,19 +87,8 @@ impl Host {
     }
 }
 
-fn children(process: u32) -> Vec<u32> {
-    let path = format!("/proc/{process}/task/{process}/children");
-    let children = fs::read_to_string(path).unwrap_or_default();
-    children.split_whitespace().map(|id| id.parse().expect("a process id")).collect()
-}
-
-fn try_signal(name: &str, processes: &[u32]) -> bool {
-    let ids = processes.iter().map(ToString::to_string);
-    Command::new("kill").args(["-s", name]).args(ids).output().is_ok_and(|it| it.status.success())
-}
-
 fn signal(name: &str, processes: &[u32]) {
-    assert!(try_signal(name, processes), "{processes:?} do not all run");
+    assert!(signal_all(name, processes), "{processes:?} do not all run");
 }
 
 /// A process that is told to stop when its test ends.
@@ -121,7 +110,7 @@ impl Drop for Running {
         if self.0.try_wait().is_ok_and(|status| status.is_none()) {
             let id = self.0.id();
             // A child may end before its signal comes.
-            try_signal("TERM", &[&[id][..], &children(id)].concat());
+            signal_all("TERM", &[&[id][..], &children(id)].concat());
             let _ = self.0.wait();
         }
     }
@@ -147,11 +136,10 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
         eventually("the service leads", || host.role() == "primary\n");
         // `systemctl kill` ends all processes at once.
         signal("STOP", &[lead.0.id()]);
-        await_stop(lead.0.id());
         let rest = children(lead.0.id());
         assert!(!rest.is_empty(), "it has a guard");
         // These first, so that the guard has no time. A command among them may just have ended.
-        try_signal("KILL", &rest);
+        signal_all("KILL", &rest);
         signal("KILL", &[lead.0.id()]);
         lead.ended();
         assert_eq!(host.role(), "primary\n", "nobody is left to demote it");

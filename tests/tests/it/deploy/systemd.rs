@@ -3,7 +3,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::Duration;
 
-use headcount_tests::{Agent, eventually, program, request};
+use headcount_tests::{Agent, cluster_name, eventually, program, request};
 
 use crate::deploy::{check, deploy};
 
@@ -87,7 +87,7 @@ fn assert_notifies(systemd: &UnixDatagram, address: &str) {
         String::from_utf8_lossy(&message[..length]).into_owned()
     };
     let mut command = Command::new(program());
-    command.args(["agent", "--name", "a", "--cluster", "end-to-end", "--period", "200ms"]);
+    command.args(["agent", "--name", "a", "--cluster", &cluster_name(), "--period", "200ms"]);
     command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--seed", "127.0.0.1:9"]);
     command.env("NOTIFY_SOCKET", address).env("WATCHDOG_USEC", "400000");
     let agent = Agent::spawn("a", command);

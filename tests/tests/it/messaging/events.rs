@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 
-use headcount_tests::{Agent, eventually, request};
+use headcount_tests::{Agent, eventually, request, signal};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -162,7 +162,7 @@ fn a_stuck_command_delays_no_other_subscriber_and_its_losses_are_counted() {
     assert_eq!(site.read("got"), "first");
 
     let first = site.read("id");
-    assert!(std::process::Command::new("kill").arg(first.trim()).status().unwrap().success());
+    assert!(signal("TERM", first.trim().parse().unwrap()));
     site.wait_for("stuck.log", "because more than 256 were waiting");
     eventually("the next command runs", || {
         site.read("id") != first && site.read("id").ends_with('\n')

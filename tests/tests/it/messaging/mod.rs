@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use headcount::Node;
-use headcount_tests::{Agent, eventually, program};
+use headcount_tests::{Agent, cluster_name, eventually, program, runs};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -80,7 +80,7 @@ impl Site {
     }
 
     fn node(&self, runtime: &Runtime, name: &str, bind: &str, seed: &Agent) -> Node {
-        let builder = Node::builder("end-to-end").name(name).bind(bind).seeds([&seed.gossip]);
+        let builder = Node::builder(cluster_name()).name(name).bind(bind).seeds([&seed.gossip]);
         let node =
             runtime.block_on(builder.key_file(self.path("keys")).start()).expect("it starts");
         eventually("the node has joined", || {
@@ -196,7 +196,5 @@ fn json_lines(text: &str) -> Vec<Value> {
 }
 
 fn has_ended(process: &str) -> bool {
-    let state =
-        Command::new("ps").args(["-o", "stat=", "-p", process.trim()]).output().expect("ps");
-    matches!(state.stdout.trim_ascii().first(), None | Some(b'Z'))
+    !runs(process.trim().parse().expect("a process id"))
 }

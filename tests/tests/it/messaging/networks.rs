@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use headcount_tests::{Agent, eventually, in_namespace, program};
+use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program};
 use tokio::runtime::Runtime;
 
 use super::{Site, await_members, finish};
@@ -47,11 +47,8 @@ fn a_released_member_relays_events() {
     in_namespace("a_released_member_relays_events", |net| {
         let site = Site::new();
         let mut relay = Command::new(released);
-        relay.args(
-            "agent --name relay --cluster end-to-end --bind 127.0.0.2:7946 --socket relay.sock"
-                .split(' '),
-        );
-        relay.args(["--key-file", "keys"]).current_dir(site.path(""));
+        relay.args("agent --name relay --bind 127.0.0.2:7946 --socket relay.sock".split(' '));
+        relay.args(["--cluster", &cluster_name(), "--key-file", "keys"]).current_dir(site.path(""));
         let relay = Agent::spawn("relay", relay);
         let a = site.agent("a", &[&relay], &["--bind", "127.0.0.3:7946"]);
         let _b = site.agent("b", &[&relay, &a], &["--bind", "127.0.0.4:7946"]);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, assert_refused, eventually, program, signal};
+use crate::support::{Agent, assert_refused, eventually, program, runs, signal};
 
 /// The names in one list of a document.
 fn names(document: &Value, list: &str) -> String {
@@ -82,10 +82,7 @@ fn a_failed_run_is_repeated_with_every_change_since_the_last_success() {
 fn a_command_is_killed_with_its_children_at_its_time_limit_and_when_the_watcher_stops() {
     let folder = Folder::new();
     let _a = folder.agent(&[]);
-    let has_ended = |process: &str| {
-        let state = Command::new("ps").args(["-o", "stat=", "-p", process]).output().expect("ps");
-        matches!(state.stdout.trim_ascii().first(), None | Some(b'Z'))
-    };
+    let has_ended = |process: &str| !runs(process.parse().expect("a process id"));
     let script = "sleep 600 & echo $! >>children; wait";
     let mut watcher = folder.watch("--command-timeout 300ms", script);
     eventually("it runs again", || folder.read("children").lines().count() >= 2);

@@ -1,9 +1,7 @@
 //! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
 
-use std::process::Command;
-
 use super::Folder;
-use crate::support::{Agent, eventually, headcount};
+use crate::support::{Agent, eventually, headcount, signal_all};
 
 const FLAGS: &str = "--serving --address-tag http --template nginx --write servers --coalesce 0s";
 
@@ -28,7 +26,7 @@ fn set_serving(agent: &Agent, state: &str) {
 #[test]
 fn members_with_a_failing_check_are_listed_while_none_serves() {
     let folder = Folder::new();
-    let a = folder.agent(&["--detection-time", "3s"]);
+    let a = folder.agent(&[]);
     let backends = [1, 2, 3].map(|port| backend(&a, port));
     let _watcher = folder.watch(FLAGS, "");
     lists(&folder, "123");
@@ -48,12 +46,12 @@ fn members_with_a_failing_check_are_listed_while_none_serves() {
 #[test]
 fn a_silent_majority_is_held_across_a_restart_of_the_watcher_until_it_is_forgotten() {
     let folder = Folder::new();
-    let a = folder.agent(&["--detection-time", "3s"]);
+    let a = folder.agent(&[]);
     let backends = [1, 2, 3, 4].map(|port| backend(&a, port));
     let watcher = folder.watch(FLAGS, "");
     lists(&folder, "1234");
-    let processes = backends[..3].iter().map(|agent| agent.process.id().to_string());
-    assert!(Command::new("kill").arg("-STOP").args(processes).status().expect("kill").success());
+    let processes = backends.each_ref().map(|agent| agent.process.id());
+    assert!(signal_all("STOP", &processes[..3]));
     eventually("three have failed", || {
         a.members().iter().filter(|it| it.1 == "failed").count() == 3
     });

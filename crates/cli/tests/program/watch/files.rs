@@ -1,11 +1,9 @@
 //! When the file is written, and when it is kept.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, eventually, signal};
+use crate::support::{Agent, eventually, signal, signal_all};
 
 const FLAGS: &str = "--template list.j2 --write list --coalesce 0s";
 const PORTS: &str =
@@ -59,8 +57,8 @@ fn the_file_stays_while_the_agent_is_isolated_absent_or_not_joined() {
     eventually("all are listed", || folder.read("list") == all);
 
     // Both at the same moment, so that neither can confirm a failure of the other.
-    let processes = others.each_ref().map(|agent| agent.process.id().to_string());
-    assert!(Command::new("kill").arg("-STOP").args(processes).status().expect("kill").success());
+    let processes = others.each_ref().map(|agent| agent.process.id());
+    assert!(signal_all("STOP", &processes));
     let stays_while = |problem: &str| {
         let is_logged =
             || folder.read("watch.log").lines().last().is_some_and(|it| it.contains(problem));

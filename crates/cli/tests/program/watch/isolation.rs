@@ -1,14 +1,12 @@
 //! What handlers are told while their agent is isolated.
 
-use std::process::Command;
-
 use super::Folder;
-use crate::support::{Agent, eventually};
+use crate::support::{Agent, eventually, signal_all};
 
 #[test]
 fn an_isolated_watcher_reports_unreachable_members_only_on_request() {
     let folder = Folder::new();
-    let a = folder.agent(&["--detection-time", "3s"]);
+    let a = folder.agent(&[]);
     let peers = ["b", "c"].map(|name| Agent::start(name, &["--seed", &a.gossip]));
     let handler = |file: &str| format!(r#"cut -f 1 | sed "s/^/$SERF_EVENT /" >>{file}"#);
     let _default = folder.watch("--format serf --coalesce 0s", &handler("default"));
@@ -20,8 +18,8 @@ fn an_isolated_watcher_reports_unreachable_members_only_on_request() {
         folder.wait_for(file, "member-join c");
     }
 
-    let processes = peers.iter().map(|agent| agent.process.id().to_string());
-    assert!(Command::new("kill").arg("-STOP").args(processes).status().expect("kill").success());
+    let processes = peers.each_ref().map(|agent| agent.process.id());
+    assert!(signal_all("STOP", &processes));
     folder.wait_for("runs", "member-failed b");
     folder.wait_for("runs", "member-failed c");
     folder.document("watch.out", |it| it["members"][1]["status"] == "failed");

@@ -181,8 +181,7 @@ fn nginx_follows_its_services_through_drains_restarts_and_failures() {
     site.run(3, "drain --persist");
     site.wait_until_served_by(&[1, 2]);
     eventually("the workers with the old list have finished", || {
-        let workers = Command::new("pgrep").args(["-P", &proxy.0.id().to_string()]).output();
-        String::from_utf8_lossy(&workers.expect("pgrep runs").stdout).lines().count() == 1
+        crate::process::children(proxy.0.id()).len() == 1
     });
     let drained_at = site.answers().len();
     drop(service3);

@@ -70,11 +70,21 @@ fn the_version_flag_and_the_metrics_name_the_same_build() {
     let line = print("--version");
     let commit = line.strip_prefix(&format!("headcount {version} (")).expect("the version first");
     let commit = commit.strip_suffix(")\n").expect("one line");
-    let has_history = std::fs::exists(concat!(env!("CARGO_MANIFEST_DIR"), "/../.git"));
-    assert!(commit != "unknown" || !has_history.expect("a readable folder"), "{line}");
 
     let agent = Agent::start("a", &[]);
     let (_, metrics) = request(&agent.http, "GET", "/metrics", "");
     let sample = format!("headcount_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1");
     assert!(metrics.lines().any(|line| line == sample), "{metrics}");
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_build_from_a_clone_names_its_commit() {
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "--show-prefix"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    if !git.output().is_ok_and(|it| it.stdout == b"tests/\n") {
+        return headcount_tests::skip("git, and a clone that it trusts");
+    }
+    let output = Command::new(program()).arg("--version").output().expect("the program runs");
+    assert!(output.status.success() && !output.stdout.ends_with(b"(unknown)\n"), "{output:?}");
 }

@@ -5,6 +5,7 @@ use std::process::Command;
 use headcount_tests::example;
 use serde_json::Value;
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn fewer_requests_fail_than_with_a_static_list() {
     let run = Command::new(example("headcount-tower", "balanced_service"))

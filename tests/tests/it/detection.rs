@@ -5,8 +5,8 @@
 //!
 //! ```console
 //! $ cargo build --release
-//! $ HEADCOUNT_AGENTS=50 HEADCOUNT_TRIES=30 cargo test --release -p headcount-tests --test it detection \
-//!       -- --nocapture --test-threads 1
+//! $ HEADCOUNT_AGENTS=50 HEADCOUNT_TRIES=30 cargo test --release -p headcount-tests --features system-tests \
+//!       --test it detection -- --nocapture --test-threads 1
 //! ```
 
 use std::io::{BufRead, BufReader, Write};

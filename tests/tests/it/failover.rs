@@ -3,10 +3,13 @@
 //! the last fault there must be one. A paused group must name its primary, or nobody if it has none.
 //!
 //! ```sh
-//! HEADCOUNT_FAILOVER=300 cargo test -p headcount-tests --test it failover -- --nocapture
+//! HEADCOUNT_FAILOVER=300 cargo test -p headcount-tests --features system-tests --test it failover -- --nocapture
 //! ```
 //!
 //! runs 300 trials of about 10 s. `HEADCOUNT_FAILOVER_SEED` is the seed of the first trial, by default 1.
+//!
+//! Nothing is promised on a machine that is too slow to start a fence in time. A trial that has two primaries only at
+//! such moments is inconclusive: it is printed, and another trial takes its place.
 
 #![allow(clippy::print_stdout, reason = "what is measured is printed")]
 
@@ -21,7 +24,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use headcount_tests::{Agent, program};
+use headcount_tests::{Agent, children, cluster_name, program, signal};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -200,11 +203,12 @@ impl Host {
     }
 
     fn start_agent(&mut self, seeds: Vec<String>) {
-        let (name, folder) = (self.name, self.folder.clone());
+        let (name, folder, cluster) = (self.name, self.folder.clone(), cluster_name());
         self.starting = Some(thread::spawn(move || {
             let path = |file: &str| folder.join(file).display().to_string();
             let (socket, arbiter) = (path("agent.sock"), path("arbiter"));
             let mut flags = vec!["--period", "200ms", "--socket", &socket, "--arbiter", &arbiter];
+            flags.extend(["--cluster", &cluster]);
             flags.extend(NAMES.iter().flat_map(|name| ["--voter", name]));
             let seeds: Vec<&str> = seeds.iter().map(String::as_str).collect();
             Agent::start_with(name, &seeds, &flags)
@@ -239,20 +243,14 @@ impl Host {
 
     /// The guard of `headcount lead`.
     fn guard(&self) -> Option<u32> {
-        let id = self.lead.as_ref()?.id();
-        let children = match cfg!(target_os = "linux") {
-            true => fs::read(format!("/proc/{id}/task/{id}/children")).ok()?,
-            false => Command::new("pgrep").args(["-P", &id.to_string()]).output().ok()?.stdout,
-        };
-        let children = String::from_utf8(children).ok()?;
-        children.split_whitespace().next()?.parse().ok()
+        children(self.lead.as_ref()?.id()).first().copied()
     }
 
     fn signal(&self, name: &str, process: Process) {
         match process {
             Process::Agent => self.agent.iter().for_each(|agent| agent.signal(name)),
-            Process::Lead => self.lead.iter().for_each(|lead| signal(name, lead.id())),
-            Process::Guard => self.guard().into_iter().for_each(|id| signal(name, id)),
+            Process::Lead => self.lead.iter().for_each(|lead| _ = signal(name, lead.id())),
+            Process::Guard => self.guard().into_iter().for_each(|id| _ = signal(name, id)),
         }
     }
 
@@ -285,17 +283,12 @@ impl Host {
     }
 }
 
-fn signal(name: &str, process: u32) {
-    // It may have ended.
-    let _ = Command::new("kill").args(["-s", name, &process.to_string()]).output();
-}
-
 /// What a trial has shown.
 #[derive(Debug, Default)]
 struct Outcome {
     steps_with_two: u64,
     /// The same while the machine was too busy.
-    excused: u64,
+    slow_steps_with_two: u64,
     /// From the last fault until a service was the primary for good. `None`: not in time.
     recovery: Option<u64>,
     faults: Vec<String>,
@@ -370,7 +363,11 @@ impl Trials {
         // One service may be demoted while the files are read, so they are read twice.
         if self.primaries() > 1 && self.primaries() > 1 {
             let is_slow = self.pace.is_slow();
-            *(if is_slow { &mut outcome.excused } else { &mut outcome.steps_with_two }) += 1;
+            *(if is_slow {
+                &mut outcome.slow_steps_with_two
+            } else {
+                &mut outcome.steps_with_two
+            }) += 1;
         }
     }
 
@@ -383,7 +380,7 @@ impl Trials {
         let are_all_up = self.hosts.iter().all(|host| host.agent.is_some());
         let host = &mut self.hosts[at];
         let (lead, guard) = (host.lead.as_ref().map(Child::id), host.guard());
-        let kill = |process: Option<u32>| process.into_iter().for_each(|id| signal("KILL", id));
+        let kill = |process: Option<u32>| process.into_iter().for_each(|id| _ = signal("KILL", id));
         let what = match kind {
             // Nothing is promised while both `headcount lead` and its guard are out of action.
             0..=6 if host.stall.is_some() => "nothing, because a process is stalled".to_owned(),
@@ -527,28 +524,34 @@ fn setting(name: &str) -> Option<u64> {
 
 #[test]
 fn a_service_has_one_primary_whatever_fails() {
-    let seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(1);
-    let count =
-        setting("HEADCOUNT_FAILOVER").unwrap_or(if cfg!(feature = "system-tests") { 6 } else { 3 });
+    let first_seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(1);
+    let count = setting("HEADCOUNT_FAILOVER").unwrap_or(6);
     let mut trials = Trials::start();
     let (mut failed, mut recoveries) = (Vec::new(), Vec::new());
-    for seed in (seed..).take(count.try_into().expect("a number of trials")) {
+    let (mut conclusive, mut inconclusive) = (0, 0);
+    while conclusive < count && inconclusive <= count {
+        let seed = first_seed + conclusive + inconclusive;
         let outcome = trials.run(seed);
-        println!(
-            "seed {seed}: {:?}, two: {}, excused: {}",
-            outcome.recovery, outcome.steps_with_two, outcome.excused
-        );
+        println!("seed {seed}: {:?}, two: {}", outcome.recovery, outcome.steps_with_two);
         if outcome.steps_with_two > 0 || outcome.recovery.is_none() {
             println!("{outcome:#?}\n{}", trials.logs());
             failed.push(format!("HEADCOUNT_FAILOVER=1 HEADCOUNT_FAILOVER_SEED={seed}"));
+        } else if outcome.slow_steps_with_two > 0 {
+            // Unlike `eprintln!`, this is also shown if the test passes.
+            writeln!(io::stderr(), "failover seed {seed} is inconclusive: {outcome:?}")
+                .expect("written");
+            inconclusive += 1;
+            continue;
         }
+        conclusive += 1;
         recoveries.extend(outcome.recovery);
     }
     recoveries.sort_unstable();
     let median = recoveries.get(recoveries.len() / 2);
     println!(
-        "{count} trials, steps of {STEP:?} to a primary: median {median:?}, worst {:?}",
+        "{conclusive} trials, steps of {STEP:?} to a primary: median {median:?}, worst {:?}",
         recoveries.last()
     );
     assert!(failed.is_empty(), "{failed:#?}");
+    assert_eq!(conclusive, count, "{inconclusive} trials had two primaries on a slow machine");
 }

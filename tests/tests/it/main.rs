@@ -13,6 +13,7 @@ mod churn;
 mod default_socket;
 mod dependencies;
 mod deploy;
+#[cfg(feature = "system-tests")]
 mod detection;
 #[cfg(feature = "system-tests")]
 mod diagnosis;
@@ -20,6 +21,7 @@ mod diagnosis;
 mod distance;
 #[cfg(feature = "system-tests")]
 mod encryption;
+#[cfg(feature = "system-tests")]
 mod failover;
 #[cfg(feature = "system-tests")]
 mod fencing;

@@ -1,12 +1,13 @@
 use std::time::Duration;
 
+use headcount::testing::freeze;
 use headcount::{Serving, Status};
 use headcount_tower::{Rendezvous, ServingMembers, address_in_tag, at_port};
 use tower::discover::Change;
 
 use crate::harness::{available_changes, next, node, replica, start, wait_until, with_timeout};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn members_are_inserted_while_they_serve() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
@@ -22,7 +23,7 @@ async fn members_are_inserted_while_they_serve() {
     assert_eq!(next(&mut members).await, "-b");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_members_with_all_tags_and_an_endpoint_are_used() {
     let client = start(node("client"), &[]).await;
     let members = ServingMembers::builder(&client).tag("role", "api").tag("version", "2");
@@ -41,7 +42,7 @@ async fn only_members_with_all_tags_and_an_endpoint_are_used() {
     assert_eq!(next(&mut members).await, "+a 1");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_is_replaced_when_its_endpoint_changes_but_not_for_other_tags() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
@@ -55,24 +56,19 @@ async fn a_member_is_replaced_when_its_endpoint_changes_but_not_for_other_tags()
     assert_eq!(next(&mut members).await, "+a 2");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_suspect_member_stays_and_a_failed_one_is_removed_until_it_restarts() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
     // Without another member, the client would consider itself isolated.
     let _other = start(node("other"), &[&client]).await;
     wait_until(|| client.members().live_len() == 2).await;
-    // The port drops datagrams instead of refusing them, so the member is suspected before it
-    // fails.
     let a = start(replica("a", 1), &[&client]).await;
     let change = with_timeout(members.next()).await;
     let Some(Change::Insert(_, inserted)) = change else { panic!("not inserted: {change:?}") };
     assert!(!inserted.is_suspect());
-    let address = a.address();
-    a.shutdown().await;
-    // A port that refuses would show that the process is gone.
-    let udp = std::net::UdpSocket::bind(address).expect("the port is free");
-    let silent = (udp, std::net::TcpListener::bind(address).expect("the port is free"));
+    // A frozen member is suspected before it fails. A closed port would show that the process is gone.
+    let frozen = freeze(&a).await;
     let change = {
         let next = with_timeout(members.next());
         tokio::pin!(next);
@@ -88,29 +84,25 @@ async fn a_suspect_member_stays_and_a_failed_one_is_removed_until_it_restarts() 
     };
     assert!(matches!(&change, (Some(Change::Remove(name)), true) if name.as_str() == "a"));
     assert_eq!(client.member("a").map(|a| a.status()), Some(Status::Failed));
-    drop(silent);
+    drop((a, frozen));
     let _a = start(replica("a", 1), &[&client]).await;
     assert_eq!(next(&mut members).await, "+a 1");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_isolated_node_removes_all_other_members() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
     let a = start(replica("a", 1), &[&client]).await;
     assert_eq!(next(&mut members).await, "+a 1");
-    let address = a.address();
-    a.shutdown().await;
-    // A port that refuses would show that the process is gone.
-    let udp = std::net::UdpSocket::bind(address).expect("the port is free");
-    let silent = (udp, std::net::TcpListener::bind(address).expect("the port is free"));
+    // A closed port would show that the process is gone.
+    let _frozen = freeze(&a).await;
     assert_eq!(next(&mut members).await, "-a");
     let seen = client.member("a").expect("shown");
     assert!(seen.is_live() && seen.is_unreachable(), "{seen}");
-    drop(silent);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_last_members_stay_when_the_node_stops() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(at_port(80));
@@ -122,7 +114,7 @@ async fn the_last_members_stay_when_the_node_stops() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rendezvous_mapping_follows_the_same_changes() {
     let client = start(node("client"), &[]).await;
     let mut members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));

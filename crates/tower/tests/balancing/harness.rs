@@ -1,9 +1,12 @@
-//! Starts nodes and reads their changes.
+//! Starts nodes in memory, for tests in virtual time, and reads their changes.
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
+use headcount::testing::Network;
 use headcount::{Builder, Node};
 use headcount_tower::{Replica, ServingMembers};
 use tower::discover::Change;
@@ -11,21 +14,24 @@ use tower::discover::Change;
 /// A wait that takes this long fails the test. No other result depends on it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A builder for a node on a free loopback port, with the tag `http` for `port`.
+/// A builder for a node with the tag `http` for `port`.
 pub(crate) fn replica(name: &str, port: u16) -> Builder {
     node(name).tag("http", format!(":{port}"))
 }
 
-/// A builder for a node on a free loopback port.
+/// A builder for a node without tags.
 pub(crate) fn node(name: &str) -> Builder {
     let period = Duration::from_millis(200);
-    Node::builder("tests").name(name).bind("127.0.0.1:0").period(period)
+    Node::builder("tests").name(name).period(period)
 }
 
-/// Starts a node that joins through `seeds`.
+/// Starts a node that joins through `seeds`. No address is used twice, so the clusters of parallel tests never meet.
 pub(crate) async fn start(builder: Builder, seeds: &[&Node]) -> Node {
+    static NETWORK: LazyLock<Network> = LazyLock::new(|| Network::new(0));
+    static PORTS: AtomicU16 = AtomicU16::new(1);
+    let memory = NETWORK.bind(([127, 0, 0, 1], PORTS.fetch_add(1, Ordering::Relaxed)).into());
     let seeds: Vec<SocketAddr> = seeds.iter().map(|seed| seed.address()).collect();
-    builder.seeds(seeds).start().await.expect("it starts")
+    builder.seeds(seeds).start_on(memory).await.expect("it starts")
 }
 
 /// Waits until `condition` is true.

@@ -62,7 +62,7 @@ fn scripted_service(_: &Replica<SocketAddr>) -> ScriptedService {
     ScriptedService
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_slow_and_pending_requests_raise_the_cost() {
     let client = start(replica("client", 1), &[]).await;
     let members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
@@ -81,7 +81,6 @@ async fn failed_slow_and_pending_requests_raise_the_cost() {
     assert!(failed > slow, "{failed:?} {slow:?}");
 }
 
-/// Time is paused, so that all members answer pings at once.
 #[tokio::test(start_paused = true)]
 async fn the_load_reported_by_a_member_counts() {
     let client = start(node("client"), &[]).await;
@@ -105,13 +104,16 @@ async fn the_load_reported_by_a_member_counts() {
     assert!((costs["busy"] / costs["idle"] - 10.0).abs() < 1e-6, "{costs:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stalled_member_soon_gets_no_more_requests() {
     let client = start(node("client"), &[]).await;
     let _good = start(replica("good", 1), &[&client]).await;
     let _other = start(replica("other", 2), &[&client]).await;
     let _stuck = start(replica("stuck", 3), &[&client]).await;
-    wait_until(|| client.members().live_len() == 4).await;
+    // With equal round trips, each member gets a first request.
+    let contacts = client.contacts();
+    wait_until(|| contacts.all().iter().filter(|(_, it)| it.round_trip.is_some()).count() == 3)
+        .await;
     let members = ServingMembers::builder(&client).endpoint(address_in_tag("http"));
     let stuck = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&stuck);
@@ -135,5 +137,5 @@ async fn a_stalled_member_soon_gets_no_more_requests() {
         tokio::task::yield_now().await;
     }
     let got = stuck.load(Ordering::Relaxed);
-    assert!(got <= 3, "{got} of 300");
+    assert!((1..=3).contains(&got), "{got} of 300");
 }

@@ -3,7 +3,7 @@ use headcount_tower::{ServingMembers, address_in_tag};
 
 use crate::harness::{available_changes, next, node, replica, start, wait_until};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_preferred_zone_is_used_while_enough_of_its_members_serve() {
     let client = start(node("client").zone("east"), &[]).await;
     let members = ServingMembers::builder(&client).prefer_zone("east", 2);
@@ -23,7 +23,7 @@ async fn the_preferred_zone_is_used_while_enough_of_its_members_serve() {
     assert_eq!(next(&mut members).await, "-far");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_zone_excludes_members_of_other_zones() {
     let client = start(node("client"), &[]).await;
     let mut members =

@@ -171,7 +171,7 @@ impl Arbiter for Careless {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 #[should_panic(expected = "1 was granted during the lease of 0")]
 async fn an_arbiter_that_grants_a_seat_twice_is_noticed() {
     let (arbiter, referee) = (Careless(AtomicU64::new(0)), Referee::default());

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Decision, Desk, GrantedSeat, Token};
 use headcount_state::Time;
+use tokio::time::Instant;
 
 #[derive(Debug)]
 pub(crate) struct Memory(Mutex<State>);

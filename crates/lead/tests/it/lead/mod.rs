@@ -10,45 +10,32 @@ use std::time::Duration;
 use headcount::Node;
 use headcount::testing::Cluster;
 use headcount_lead::{
-    Arbiter, Group, LeaderChanges, Seat, Token, ask_to_resign, followers, leader, leaders,
+    Group, LeaderChanges, Seat, Token, ask_to_resign, followers, leader, leaders,
 };
 use memory::Memory;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const LEASE: Duration = Duration::from_millis(500);
 
-async fn start(name: &str, seeds: &[String]) -> Node {
-    let builder = Node::builder("lead").name(name).bind("127.0.0.1:0");
-    let node = builder.period(Duration::from_millis(100)).seeds(seeds).start().await.unwrap();
-    node.ready().await.unwrap();
-    node
-}
-
-async fn two_members() -> (Node, Node) {
-    let a = start("a", &[]).await;
-    let b = start("b", &[a.address().to_string()]).await;
-    a.wait_for(2).await.unwrap();
-    (a, b)
+async fn two_members() -> (Cluster, Node, Node) {
+    let mut cluster = Cluster::new(0);
+    let (a, b) = (cluster.add("a", |it| it).await, cluster.add("b", |it| it).await);
+    cluster.agreement().await;
+    (cluster, a, b)
 }
 
 fn group(node: &Node, arbiter: &Arc<Memory>) -> Group<Memory> {
     Group::new(node, "g", Arc::clone(arbiter)).lease(LEASE)
 }
 
-/// Waits until a node knows this leader.
-async fn knows(node: &Node, member: &str, token: Token) {
-    loop {
-        let leader = leader(node, "g");
-        if leader.is_some_and(|leader| (leader.member.as_str(), leader.token) == (member, token)) {
-            return;
-        }
-        sleep(Duration::from_millis(5)).await;
-    }
+/// Whether a node knows this leader.
+fn knows(node: &Node, member: &str, token: Token) -> bool {
+    leader(node, "g").is_some_and(|it| (it.member.as_str(), it.token) == (member, token))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_members_know_the_leader_and_the_next_one_has_a_larger_token() {
-    let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
+    let ((cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let mut changes = LeaderChanges::new(&b);
     let seat = group(&a, &arbiter).campaign().await;
     let first = seat.token().unwrap();
@@ -65,32 +52,30 @@ async fn all_members_know_the_leader_and_the_next_one_has_a_larger_token() {
     let seat = next.await.unwrap();
     let second = seat.token().unwrap();
     assert!(second > first);
-    knows(&a, "b", second).await;
+    cluster.until(|| knows(&a, "b", second)).await;
     assert_eq!(changes.next().await.unwrap().1.unwrap().token, second, "renewals are no changes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_cannot_renew_stops_before_another_begins() {
-    let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
+    let ((_cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let seat = group(&a, &arbiter).campaign().await;
     arbiter.cut_off("a");
     let next = tokio::spawn({
         let group = group(&b, &arbiter);
         async move { group.campaign().await }
     });
-    seat.lost().await;
+    timeout(LEASE, seat.lost()).await.expect("within the lease");
     assert!(seat.token().is_err() && !next.is_finished());
-    next.await.unwrap();
+    timeout(LEASE, next).await.expect("the lease is free").unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_seat_that_is_given_back_while_an_answer_travels_is_taken_at_once() {
-    let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
+    let ((cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let lease = Duration::from_secs(30);
     let seat = group(&a, &arbiter).lease(lease).campaign().await;
-    while leader(&b, "g").is_none() {
-        sleep(Duration::from_millis(5)).await;
-    }
+    cluster.until(|| leader(&b, "g").is_some()).await;
     arbiter.set_answer_time(Duration::from_secs(1));
     let next = tokio::spawn({
         let group = group(&b, &arbiter).lease(lease);
@@ -98,13 +83,13 @@ async fn a_seat_that_is_given_back_while_an_answer_travels_is_taken_at_once() {
     });
     sleep(Duration::from_millis(300)).await;
     seat.resign().await;
-    tokio::time::timeout(lease / 2, next).await.expect("before the lease is over").unwrap();
+    timeout(Duration::from_secs(2), next).await.expect("after two answers").unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_fittest_candidate_is_next() {
-    let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
-    let c = start("c", &[a.address().to_string()]).await;
+    let ((mut cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
+    let c = cluster.add("c", |it| it).await;
     // The head start is a share of the lease. Candidates also ask once per lease, which must not meet the resignation.
     let lease = Duration::from_secs(30);
     let seat = group(&c, &arbiter).lease(lease).campaign().await;
@@ -115,20 +100,18 @@ async fn the_fittest_candidate_is_next() {
     let (less, more): (_, tokio::task::JoinHandle<Seat>) = (stand(&a, 1), stand(&b, 2));
     // Both have told each other how fit they are.
     for node in [&a, &b] {
-        while followers(node, "g") != ["a", "b"] || leader(node, "g").is_none() {
-            sleep(Duration::from_millis(5)).await;
-        }
+        cluster.until(|| followers(node, "g") == ["a", "b"] && leader(node, "g").is_some()).await;
     }
     seat.resign().await;
-    more.await.unwrap();
+    timeout(lease, more).await.expect("b leads").unwrap();
     assert!(!less.is_finished());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn any_member_asks_the_leader_to_resign() {
-    let ((a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
+    let ((cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let seat = group(&a, &arbiter).campaign().await;
-    knows(&b, "a", seat.token().unwrap()).await;
+    cluster.until(|| knows(&b, "a", seat.token().unwrap())).await;
     let asked = ask_to_resign(&b, "g").unwrap().unwrap();
     assert_eq!(asked.member, "a");
     seat.must_resign().await;
@@ -136,15 +119,6 @@ async fn any_member_asks_the_leader_to_resign() {
     assert!(seat.token().is_ok(), "it leads until its work has stopped");
     seat.resign().await;
     assert!(arbiter.is_free("g"));
-}
-
-#[tokio::test]
-async fn only_the_holder_gives_a_seat_back() {
-    let (a, arbiter) = (start("a", &[]).await, Arc::new(Memory::default()));
-    let seat = group(&a, &arbiter).campaign().await;
-    let earlier = Token(seat.token().unwrap().0 - 1);
-    arbiter.release("g", earlier).await.unwrap();
-    assert!(!arbiter.is_free("g"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -45,7 +45,7 @@ async fn failures(cluster: &Cluster, names: &[String], rounds: usize) -> Vec<usi
 async fn connections_to_cut_members_leave_the_slots_to_the_healthy_ones() {
     let (cluster, names) = cluster_of(25).await;
     cluster.cut(&names[..17], &names[17..]);
-    assert_eq!(failures(&cluster, &names, 150).await[..16], [0; 16]);
+    assert_eq!(failures(&cluster, &names, 150).await, [&[0; 16][..], &[150; 8]].concat());
     assert_eq!(cluster.node("n0").stats().calls.overloaded, 0);
 }
 
@@ -56,7 +56,7 @@ async fn calls_to_stuck_handlers_leave_the_slots_to_the_healthy_members() {
     for name in &names[17..] {
         cluster.node(name).serve("echo", |_| std::future::pending());
     }
-    assert_eq!(failures(&cluster, &names, 100).await[..16], [0; 16]);
+    assert_eq!(failures(&cluster, &names, 100).await, [&[0; 16][..], &[100; 8]].concat());
     assert_eq!(cluster.node("n0").stats().calls.overloaded, 0);
 }
 

@@ -13,7 +13,7 @@ use headcount_store::{MapName, Message, SharedEntry, Update};
 use headcount_wire::{ClusterId, Request, RequestHeader, STAYS_OPEN_BIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Counts the streams that a node opens.
 struct Counted(Memory, Arc<AtomicUsize>);
@@ -193,7 +193,9 @@ async fn an_older_caller_gets_its_answer_or_a_closed_connection() {
             .await
             .expect("sent");
         let mut reply = Vec::new();
-        stream.read_to_end(&mut reply).await.expect("it closes");
+        // The connection stays open after an answer, which has five bytes.
+        let read = timeout(Duration::from_millis(10), stream.take(5).read_to_end(&mut reply)).await;
+        read.expect("before the stream times out").expect("an answer or the end");
         assert_eq!(reply, expected);
     }
 }

@@ -48,7 +48,7 @@ async fn a_silent_peer_delays_a_leave_by_one_period_and_only_for_a_recent_key() 
         cluster.freeze("n2").await;
         cluster.node("n0").store().set("position", value).expect("short");
         let (leave, time) = timed_leave(&cluster).await;
-        assert!(time < delay + PERIOD / 10, "{value}: {time:?}");
+        assert!((delay..delay + PERIOD / 10).contains(&time), "{value}: {time:?}");
         assert_eq!(leave.writes_delivered, delay.is_zero());
     }
 }

@@ -87,7 +87,7 @@ async fn a_stuck_handler_and_endless_calls_do_not_hold_up_a_leave_without_a_dead
     sleep(SECOND).await;
     let start = Instant::now();
     assert!(node.leave(Duration::MAX).await.complete);
-    assert!(start.elapsed() < 21 * SECOND, "{:?}", start.elapsed());
+    assert_eq!(start.elapsed().as_secs(), 20, "one call timeout before the departure, one after");
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,11 +12,12 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use crate::node::harness::{LONG_PERIOD, closed_port, loopback_builder};
+
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn builder(name: &str) -> Builder {
-    let cluster = thread::current().name().unwrap_or("tests").to_owned();
-    Node::builder(cluster).name(name).bind("127.0.0.1:0").dedicated_thread()
+    loopback_builder(name).period(LONG_PERIOD).dedicated_thread()
 }
 
 fn one_worker() -> Runtime {
@@ -56,8 +57,27 @@ fn thread_life(node: &Node) -> Weak<()> {
     life
 }
 
+/// A stopping node waits at most a second for its thread. Only the tests of real timing rely on that being enough.
+async fn assert_thread_ended(life: &Weak<()>) {
+    if cfg!(feature = "system-tests") {
+        assert_eq!(life.strong_count(), 0);
+    }
+    until(|| life.strong_count() == 0).await;
+}
+
 #[test]
 fn the_protocol_answers_while_a_handler_blocks_the_only_worker() {
+    assert_serves_while_blocked(LONG_PERIOD, Duration::ZERO);
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_node_stays_a_member_while_a_handler_blocks_for_longer_than_the_detection_time() {
+    assert_serves_while_blocked(Duration::from_secs(1), Duration::from_secs(7));
+}
+
+fn assert_serves_while_blocked(period: Duration, blocked_for: Duration) {
+    let builder = |name| builder(name).period(period);
     let (own, other) = (one_worker(), one_worker());
     let busy = own.block_on(builder("busy").start()).expect("it starts");
     let peer = other.block_on(builder("peer").seeds([busy.address()]).start()).expect("it starts");
@@ -71,8 +91,7 @@ fn the_protocol_answers_while_a_handler_blocks_the_only_worker() {
     });
     let meanwhile = async {
         let thread = timeout(TEST_TIMEOUT, entries.recv()).await.expect("in time").flatten();
-        // Longer than the detection time.
-        sleep(Duration::from_secs(7)).await;
+        sleep(blocked_for).await;
         let is_serving = peer.member("busy").is_some_and(|it| it.is_serving());
         let answers = peer.view_of("busy").await.is_ok();
         barrier.wait();
@@ -100,7 +119,7 @@ async fn a_shutdown_cancels_handlers_and_ends_the_thread() {
     let stop = async {
         until(|| handlers.strong_count() == 2).await;
         node.shutdown().await;
-        assert_eq!(life.strong_count(), 0);
+        assert_thread_ended(&life).await;
     };
     assert!(tokio::join!(peer.call("a", "endless", ""), stop).0.is_err());
     until(|| handlers.strong_count() == 0).await;
@@ -117,10 +136,10 @@ async fn dropping_the_last_handle_ends_the_thread() {
 #[test]
 fn the_end_of_the_runtime_stops_the_node_and_ends_the_thread() {
     let runtime = one_worker();
-    let node = runtime.block_on(builder("a").start()).expect("it starts");
+    let node = runtime.block_on(builder("a").bind(closed_port()).start()).expect("it starts");
     let life = thread_life(&node);
     drop(runtime);
-    assert_eq!(life.strong_count(), 0);
+    one_worker().block_on(assert_thread_ended(&life));
     assert!(!node.condition().running);
     assert!(UdpSocket::bind(node.bound()).is_ok() && TcpListener::bind(node.bound()).is_ok());
 }

@@ -1,61 +1,56 @@
-//! The tests of membership, on each transport. They are compiled once.
+//! The tests of membership, on each transport. They are compiled once. In memory, they run in virtual time.
 
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-use headcount::testing::Network;
 use headcount::{Builder, Node, NodeError};
 
-use crate::node::{api, events, health, membership, quorum, views};
+use crate::node::harness::{LONG_PERIOD, PERIOD};
+use crate::node::{api, events, health, in_memory, membership, quorum, views};
 
+/// The transports on sockets come with the protocol period of their nodes.
 #[derive(Clone, Copy)]
-enum Transport {
-    UdpAndTcp,
-    TcpOnly,
+pub(crate) enum Transport {
+    UdpAndTcp(Duration),
+    TcpOnly(Duration),
     Memory,
 }
 
 tokio::task_local! {
-    static TRANSPORT: Transport;
+    pub(crate) static TRANSPORT: Transport;
 }
-
-static NETWORK: LazyLock<Network> = LazyLock::new(|| Network::new(0));
-
-/// The addresses in memory begin at 127.1.0.0.
-static HOSTS: AtomicU32 = AtomicU32::new(0x7f01_0000);
 
 /// Starts a node on the transport of the calling test. All other tests use the default.
 pub(crate) async fn start(builder: Builder) -> Result<Node, NodeError> {
-    match TRANSPORT.try_with(|transport| *transport).unwrap_or(Transport::UdpAndTcp) {
-        Transport::UdpAndTcp => builder.start().await,
-        Transport::TcpOnly => builder.tcp_only().start().await,
-        Transport::Memory => {
-            let host = Ipv4Addr::from_bits(HOSTS.fetch_add(1, Ordering::Relaxed));
-            builder.start_on(NETWORK.bind(SocketAddr::from((host, 7_946)))).await
-        }
+    match TRANSPORT.try_with(|transport| *transport) {
+        Ok(Transport::UdpAndTcp(period)) => builder.period(period).start().await,
+        Ok(Transport::TcpOnly(period)) => builder.period(period).tcp_only().start().await,
+        Ok(Transport::Memory) => builder.start_on(in_memory::bind()).await,
+        Err(_) => builder.start().await,
     }
 }
 
 fn run(transport: Transport, test: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(TRANSPORT.scope(transport, test));
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().start_paused(matches!(transport, Transport::Memory));
+    runtime.build().expect("a runtime").block_on(TRANSPORT.scope(transport, test));
 }
 
 macro_rules! on_each_transport {
-    ($($module:ident: $($test:ident),+;)+) => {
+    (sockets: $tier:meta, $period:ident; $($module:ident: $($test:ident),+;)+) => {
         $($(mod $test {
             use super::{Transport, $module, run};
 
+            #[$tier]
             #[test]
             fn over_udp_and_tcp() {
-                run(Transport::UdpAndTcp, $module::$test());
+                run(Transport::UdpAndTcp(super::$period), $module::$test());
             }
 
+            #[$tier]
             #[test]
             fn over_tcp_only() {
-                run(Transport::TcpOnly, $module::$test());
+                run(Transport::TcpOnly(super::$period), $module::$test());
             }
 
             #[test]
@@ -66,11 +61,33 @@ macro_rules! on_each_transport {
     };
 }
 
+// These tests wait for no timer of the protocol.
 on_each_transport! {
-    api: events_are_a_stream, a_watch_shows_the_present_members_and_closes_with_the_node, one_waits_for_a_number_of_members, tags_are_set_and_removed_one_by_one;
-    events: an_event_stream_begins_with_a_snapshot, a_slow_reader_receives_a_gap_and_does_not_slow_the_protocol, every_call_is_safe_inside_an_event_loop, an_event_stream_ends_when_the_node_stops;
+    sockets: cfg(test), LONG_PERIOD;
+    api: events_are_a_stream, a_watch_shows_the_present_members_and_closes_with_the_node,
+        one_waits_for_a_number_of_members;
+    events: an_event_stream_begins_with_a_snapshot, every_call_is_safe_inside_an_event_loop,
+        an_event_stream_ends_when_the_node_stops;
+    membership: a_leaving_node_is_acknowledged_and_shown_as_left, the_only_member_leaves_without_waiting,
+        tags_and_serving_state_spread_without_affecting_liveness, oversized_tags_are_refused_and_change_nothing;
+    quorum: the_error_for_invalid_voters_or_sizes_names_the_remedy;
+}
+
+// These tests wait for timers, and assert only what eventually holds.
+on_each_transport! {
+    sockets: cfg(test), PERIOD;
+    api: tags_are_set_and_removed_one_by_one;
+    membership: three_nodes_see_each_other_and_agree, a_restarted_node_replaces_its_failed_member_at_a_new_address;
+    quorum: a_leaving_node_loses_its_quorum_at_once;
+}
+
+// On sockets, these tests fail if the machine stalls for several periods, or if closed ports do not refuse.
+on_each_transport! {
+    sockets: cfg(feature = "system-tests"), PERIOD;
+    events: a_slow_reader_receives_a_gap_and_does_not_slow_the_protocol;
     health: the_new_health_is_visible_when_its_event_arrives;
-    membership: three_nodes_see_each_other_and_agree, a_restarted_node_replaces_its_failed_member_at_a_new_address, a_leaving_node_is_acknowledged_and_shown_as_left, the_only_member_leaves_without_waiting, tags_and_serving_state_spread_without_affecting_liveness, oversized_tags_are_refused_and_change_nothing;
-    quorum: a_majority_is_reported_and_ends_when_voters_stop, a_blocked_runtime_does_not_extend_a_lease, a_leaving_node_loses_its_quorum_at_once, without_voters_or_expected_size_no_majority_is_asserted, the_error_for_invalid_voters_or_sizes_names_the_remedy;
-    views: a_member_tells_what_it_sees_and_how_good_its_links_are, a_dead_or_unknown_member_gives_an_error_that_says_why;
+    quorum: a_majority_is_reported_and_ends_when_voters_stop, a_blocked_runtime_does_not_extend_a_lease,
+        without_voters_or_expected_size_no_majority_is_asserted;
+    views: a_member_tells_what_it_sees_and_how_good_its_links_are,
+        a_dead_or_unknown_member_gives_an_error_that_says_why;
 }

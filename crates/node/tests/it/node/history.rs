@@ -1,11 +1,12 @@
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use headcount::Node;
 use headcount::analytics::{Presence, Reliability};
 
-use super::harness::{cluster_name, loopback_builder, start, wait_until};
+use super::harness::{cluster_name, loopback_builder, wait_until};
+use super::in_memory::{start, started};
 
 fn reliability(node: &Node, name: &str) -> Option<Reliability> {
     node.reliability().members.into_iter().find(|member| member.name.as_str() == name)
@@ -16,10 +17,18 @@ fn presence(node: &Node, name: &str) -> Option<Presence> {
 }
 
 async fn start_observer(path: &Path) -> Node {
-    loopback_builder("observer").history_file(path).start().await.expect("it starts")
+    started(loopback_builder("observer").history_file(path)).await
 }
 
-#[tokio::test]
+/// Stops the observer for long enough to leave a gap in its history. The next observer begins at the host's wall clock,
+/// which must first catch up with virtual time.
+async fn stop_observer(observer: Node) {
+    observer.shutdown().await;
+    let restart = UNIX_EPOCH + Duration::from_millis(observer.reliability().at_ms + 10);
+    std::thread::sleep(restart.duration_since(SystemTime::now()).unwrap_or_default());
+}
+
+#[tokio::test(start_paused = true)]
 async fn events_of_other_members_are_recorded_even_without_a_file() {
     let observer = start("observer", &[]).await;
     let other = start("other", &[&observer]).await;
@@ -34,7 +43,7 @@ async fn events_of_other_members_are_recorded_even_without_a_file() {
     assert_eq!(events, ["joined", "left"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_history_survives_the_restart_of_its_observer() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("history");
@@ -47,9 +56,7 @@ async fn a_history_survives_the_restart_of_its_observer() {
     wait_until(|| presence(&observer, "failing") == Some(Presence::Down)).await;
     let before = reliability(&observer, "failing").expect("recorded");
     assert_eq!((before.totals.failures, before.totals.recoveries), (1, 0));
-    observer.shutdown().await;
-    // The history has a resolution of one millisecond. A shorter gap would not be recorded.
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    stop_observer(observer).await;
 
     let observer = start_observer(&path).await;
     let report = observer.reliability();
@@ -70,7 +77,7 @@ async fn a_history_survives_the_restart_of_its_observer() {
     assert_eq!(after.totals.restarts, 1, "another process of the name");
     assert_eq!(after.totals.mttr().samples, 0, "its outage was not seen as a whole");
     assert_eq!(reliability(&observer, "steady").map(|steady| steady.totals.restarts), Some(0));
-    observer.shutdown().await;
+    stop_observer(observer).await;
     drop(again);
 
     // Restart again, with the file written by two processes. The time between them counts for no
@@ -82,7 +89,7 @@ async fn a_history_survives_the_restart_of_its_observer() {
     assert!(report.watched < Duration::from_millis(all_ms));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unusable_history_file_fails_the_start() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("history");
@@ -96,7 +103,7 @@ async fn an_unusable_history_file_fails_the_start() {
     assert!(error.contains(&format!("belongs to the cluster {:?}", cluster_name())), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_stop_is_recorded_when_the_last_handle_is_dropped() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("history");

@@ -1,54 +1,37 @@
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headcount::discovery::Discovery;
 use headcount::join::{SeedError, SeedOutcome};
 use headcount::testing::Network;
+use headcount::transport::Transport;
 use headcount::{Node, NodeError};
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::harness::{PERIOD, loopback_builder, start, started, wait_until, with_timeout};
+use super::harness::{
+    PERIOD, closed_port, loopback_builder, start_on_sockets, wait_until, with_timeout,
+};
+use super::in_memory::{self, start, started};
 
-/// An address where nothing listens. Each call returns its own loopback address, because a free
-/// port on a shared address might be given to another test.
-fn closed_port() -> SocketAddr {
-    static CALLS: AtomicU8 = AtomicU8::new(1);
-    let [.., high, low] = std::process::id().to_be_bytes();
-    let call = CALLS.fetch_add(1, Ordering::Relaxed);
-    match cfg!(target_os = "linux") {
-        true => SocketAddr::from(([127, high | 0x80, low, call], 7_946)),
-        // Other systems have only one loopback address.
-        false => SocketAddr::from(([127, 0, 0, 1], 21_600 + u16::from(call))),
-    }
-}
-
-/// Seeds that accept connections and never send anything.
-async fn black_holes(count: usize) -> Vec<TcpListener> {
-    let mut holes = Vec::new();
-    for _ in 0..count {
-        holes.push(TcpListener::bind("127.0.0.1:0").await.expect("a free port"));
-    }
-    holes
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_join_does_not_wait_for_dead_seeds_and_reports_each_seed() {
     let good = start("a", &[]).await;
     let node = start("b", &[]).await;
-    let holes = black_holes(20).await;
-    let closed = closed_port();
+    // These seeds accept connections and never send anything.
+    let holes: Vec<_> = (0..20).map(|_| in_memory::bind()).collect();
+    let closed = in_memory::bind().local();
+    // The empty label makes the lookup fail without a name server.
     let mut seeds: Vec<String> = holes
         .iter()
-        .map(|hole| hole.local_addr().expect("bound").to_string())
-        .chain([closed.to_string(), "no-such-host.invalid:1".to_owned()])
+        .map(|hole| hole.local().to_string())
+        .chain([closed.to_string(), "no-such-host..invalid:1".to_owned()])
         .collect();
     seeds.push(good.address().to_string());
 
-    // The deadline is longer than any test, so the join returns because a seed answered.
-    let report = with_timeout(node.join(&seeds, Duration::from_secs(3_600))).await;
+    let report = timeout(PERIOD, node.join(&seeds, Duration::from_secs(3_600))).await;
+    let report = report.expect("it returns before any seed times out");
     assert!(report.joined());
     assert_eq!(report.seeds.len(), seeds.len(), "one report for each seed");
     for seed in &report.seeds {
@@ -68,7 +51,7 @@ async fn a_join_does_not_wait_for_dead_seeds_and_reports_each_seed() {
 
 #[tokio::test]
 async fn a_failed_join_names_the_reason() {
-    let node = start("a", &[]).await;
+    let node = start_on_sockets("a", &[]).await;
     let closed = closed_port();
     let report = with_timeout(node.join([closed], Duration::from_secs(3_600))).await;
     assert!(!report.joined());
@@ -76,13 +59,14 @@ async fn a_failed_join_names_the_reason() {
     assert!(report.seeds[0].to_string().contains("start the seed"), "{}", report.seeds[0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_join_ends_at_its_deadline_or_when_dropped() {
     let node = start("a", &[]).await;
-    let hole = black_holes(1).await.remove(0);
-    let seed = [hole.local_addr().expect("bound")];
+    let hole = in_memory::bind();
+    let (seed, began) = ([hole.local()], Instant::now());
     let report = with_timeout(node.join(seed, Duration::from_millis(50))).await;
     assert_eq!(report.seeds[0].outcome, SeedOutcome::Pending);
+    assert_eq!(began.elapsed(), Duration::from_millis(50));
 
     let endless = node.join(seed, Duration::from_secs(3_600));
     assert!(tokio::time::timeout(Duration::from_millis(50), endless).await.is_err());
@@ -131,12 +115,14 @@ async fn a_node_whose_only_seed_is_itself_begins_the_cluster() {
     assert!(again.is_ready(), "also with an IPv4-mapped address");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn joining_fails_at_once_on_a_leaving_node() {
     let seed = start("a", &[]).await;
     let node = start("b", &[]).await;
     node.leave(Duration::from_secs(20)).await;
+    let began = Instant::now();
     let report = with_timeout(node.join([seed.address()], Duration::from_secs(3_600))).await;
+    assert!(began.elapsed() < PERIOD / 10, "{:?}", began.elapsed());
     assert!(!report.joined());
     assert!(report.seeds[0].to_string().contains("this node is leaving"), "{}", report.seeds[0]);
 }
@@ -165,32 +151,32 @@ async fn a_failed_start_names_the_setting_and_binds_nothing() {
 
 #[tokio::test]
 async fn the_error_for_a_port_in_use_names_the_address() {
-    let first = start("a", &[]).await;
+    let first = start_on_sockets("a", &[]).await;
     let error = loopback_builder("b").bind(first.bound()).start().await.expect_err("taken");
     assert!(matches!(error, NodeError::Bind { address, .. } if address == first.bound()));
     assert!(first.condition().running);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_finds_its_cluster_without_seeds() {
     let folder = tempfile::tempdir().expect("a folder");
     let state = |name: &str| loopback_builder(name).state_file(folder.path().join(name));
-    let first = state("a").start().await.expect("it starts");
-    let second = state("b").seeds([first.address()]).start().await.expect("it starts");
+    let first = started(state("a")).await;
+    let second = started(state("b").seeds([first.address()])).await;
     wait_until(|| first.members().live_len() == 2 && second.members().live_len() == 2).await;
     first.evict("c", Duration::from_secs(3_600), "slow").await.expect("there is room");
     wait_until(|| !second.bans().is_empty()).await;
     let life = first.own().expect("a member").life();
     first.shutdown().await;
     assert!(folder.path().join("a").exists(), "it is written before the node has stopped");
-    let again = state("a").start().await.expect("it starts");
+    let again = started(state("a")).await;
     assert!(again.own().expect("a member").life().generation > life.generation);
     wait_until(|| again.members().live_len() == 2).await;
     again.shutdown().await;
     second.shutdown().await;
 
     // All others are gone: it begins a cluster, and still knows the ban.
-    let alone = state("b").start().await.expect("it starts");
+    let alone = started(state("b")).await;
     assert!(!alone.is_ready(), "it looks for the others first");
     with_timeout(alone.ready()).await.expect("it runs");
     assert_eq!(alone.bans()[0].reason, "slow");
@@ -249,7 +235,7 @@ impl Discovery for Late {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_waits_for_seeds_that_are_found_later() {
     let seeds = Arc::default();
     let node = started(loopback_builder("a").discover(Late(Arc::clone(&seeds)))).await;
@@ -264,7 +250,7 @@ async fn a_node_waits_for_seeds_that_are_found_later() {
     assert_eq!(node.members().live_len(), 2, "a seed that is no longer listed stays a member");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_cluster_is_ready_when_all_expected_members_have_met() {
     let expecting = |name: &str, seeds: Vec<SocketAddr>| {
         started(loopback_builder(name).seeds(seeds).bootstrap_expect(3))

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use headcount::join::{JoinReport, SeedError, SeedOutcome};
 use headcount::keys::{Key, KeyId, KeyList, Ticket};
-use headcount::{Builder, Node, NodeError, Status};
+use headcount::{Node, NodeError, Status};
 
-use super::harness::{cluster_name, loopback_builder, start, wait_until, with_timeout};
+use super::harness::{self, LONG_PERIOD, cluster_name, loopback_builder, wait_until, with_timeout};
+use super::in_memory::{self, start, started};
 
 fn key(byte: u8) -> Key {
     Key::from_bytes([byte; Key::BYTES])
@@ -15,10 +16,6 @@ fn key(byte: u8) -> Key {
 
 fn text(byte: u8) -> String {
     key(byte).to_text()
-}
-
-async fn started(builder: Builder) -> Node {
-    builder.start().await.expect("it starts")
 }
 
 async fn sealed(name: &str, keys: &str, seed: Option<&Node>) -> Node {
@@ -37,7 +34,7 @@ fn no_common_key(report: &JoinReport) -> String {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn members_with_one_key_see_each_other_and_strangers_see_nothing() {
     let a = sealed("a", &text(1), None).await;
     let b = sealed("b", &text(1), Some(&a)).await;
@@ -61,7 +58,7 @@ async fn members_with_one_key_see_each_other_and_strangers_see_nothing() {
     wait_until(|| a.stats().seal.streams_without_key >= 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_crash_is_noticed_in_a_sealed_cluster() {
     let a = sealed("a", &text(1), None).await;
     let b = sealed("b", &text(1), Some(&a)).await;
@@ -77,7 +74,7 @@ fn write(path: &Path, lines: &[&str]) {
     std::fs::rename(new, path).expect("it is replaced");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_keys_of_a_running_cluster_change_without_a_failure() {
     let folder = tempfile::tempdir().expect("a folder");
     let files: Vec<_> = ["a", "b", "c"].map(|name| folder.path().join(name)).into();
@@ -104,29 +101,31 @@ async fn the_keys_of_a_running_cluster_change_without_a_failure() {
     }
     // Longer than it takes to notice a member that is not heard.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    while let Ok(Some(event)) = tokio::time::timeout(Duration::ZERO, events.next()).await {
+    while let Some(event) = events.try_next() {
         assert!(!matches!(event.name(), "suspected" | "failed"), "{event}");
     }
     assert!(nodes.iter().all(|node| node.members().live_len() == 3));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_a_newer_key_joins_members_that_lack_it() {
     let a = sealed("a", &text(1), None).await;
     let b = sealed("b", &[text(2), text(1)].join(","), Some(&a)).await;
     with_timeout(b.ready()).await.expect("it joins with the older key");
     wait_until(|| a.members().live_len() == 2).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!((a.members().live_len(), b.members().live_len()), (2, 2));
+    // An isolated node would still count its peer as live.
+    assert_eq!([&a, &b].map(|node| node.members().serving().count()), [2, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ticket_is_all_that_a_node_needs() {
-    let a = sealed("a", &text(1), None).await;
+    let builder = |name| loopback_builder(name).period(LONG_PERIOD);
+    let a = harness::started(builder("a").keys(text(1))).await;
     let keys = KeyList { keys: vec![key(1)], ..KeyList::default() };
     let seeds = vec![a.address().to_string()];
     let ticket = Ticket { cluster: cluster_name(), seeds, keys };
-    let b = started(loopback_builder("b").ticket(ticket.to_text())).await;
+    let b = harness::started(builder("b").ticket(ticket.to_text())).await;
     with_timeout(b.ready()).await.expect("it joins");
     let elsewhere = Node::builder("other").bind("127.0.0.1:0").ticket(ticket.to_text()).start();
     let error = elsewhere.await.expect_err("another cluster").to_string();
@@ -138,11 +137,12 @@ async fn a_node_that_other_hosts_reach_needs_a_decision() {
     let builder = || Node::builder(cluster_name()).name("a").bind("0.0.0.0:0");
     let error = builder().start().await.expect_err("nobody decided");
     assert!(matches!(error, NodeError::NoKey { .. }), "{error}");
-    let elsewhere = loopback_builder("a").seeds(["192.0.2.1:7946"]).start().await;
+    let elsewhere =
+        loopback_builder("a").seeds(["192.0.2.1:7946"]).start_on(in_memory::bind()).await;
     assert!(matches!(elsewhere, Err(NodeError::NoKey { .. })), "the seed is on another host");
-    let plain = started(builder().plain()).await;
+    let plain = harness::started(builder().plain()).await;
     assert_eq!(plain.own().expect("a member").keys().as_slice(), [KeyId::PLAIN]);
-    started(builder().keys(text(1))).await;
+    harness::started(builder().keys(text(1))).await;
     let both = builder().plain().keys(text(1)).start().await.expect_err("which one?");
     assert!(both.to_string().contains("add the line `plain`"), "{both}");
     let damaged = loopback_builder("a").ticket("hc1_AAAA").start().await.expect_err("damaged");

@@ -2,13 +2,14 @@ use std::time::Duration;
 
 use headcount::health::Standing;
 use headcount::member::Reason;
+use headcount::testing::freeze;
 use headcount::{Event, Node, NodeError, Serving, Status};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::harness::{
-    PERIOD, cluster, cluster_name, loopback_builder, start, wait_for_status, wait_until,
-    with_timeout,
+    PERIOD, loopback_builder, start_on_sockets, wait_for_status, wait_until, with_timeout,
 };
+use super::in_memory::{cluster, start, started};
 
 async fn wait_until_free(address: std::net::SocketAddr) {
     with_timeout(async {
@@ -21,7 +22,7 @@ async fn wait_until_free(address: std::net::SocketAddr) {
 
 #[tokio::test]
 async fn dropping_the_last_handle_stops_the_node_and_frees_its_port() {
-    let node = start("a", &[]).await;
+    let node = start_on_sockets("a", &[]).await;
     let (address, clone) = (node.bound(), node.clone());
     let mut events = node.events();
     drop(node);
@@ -33,8 +34,9 @@ async fn dropping_the_last_handle_stops_the_node_and_frees_its_port() {
 
 #[tokio::test]
 async fn after_a_shutdown_the_port_is_free_and_calls_return_stopped() {
-    let nodes = cluster(&["a", "b"]).await;
-    let node = &nodes[1];
+    let seed = start_on_sockets("a", &[]).await;
+    let node = start_on_sockets("b", &[&seed]).await;
+    wait_until(|| node.is_ready() && node.members().live_len() == 2).await;
     with_timeout(node.shutdown()).await;
     UdpSocket::bind(node.bound()).await.expect("free at once");
     TcpListener::bind(node.bound()).await.expect("free at once");
@@ -42,14 +44,26 @@ async fn after_a_shutdown_the_port_is_free_and_calls_return_stopped() {
     assert!(!condition.running && !condition.is_healthy() && !condition.ready);
     assert!(matches!(node.set_serving(Serving::Draining).await, Err(NodeError::Stopped)));
     assert!(matches!(node.ready().await, Err(NodeError::Stopped)));
-    assert!(!node.join([nodes[0].address()], Duration::from_secs(3_600)).await.joined());
+    assert!(!node.join([seed.address()], Duration::from_secs(3_600)).await.joined());
     assert!(!node.leave(Duration::from_secs(3_600)).await.complete);
     with_timeout(node.shutdown()).await;
     assert_eq!(node.members().live_len(), 2, "the last view stays readable");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_right_after_the_join_is_known_by_the_refused_port() {
+    assert_early_crashes_are_refused(cluster).await;
+}
+
+#[cfg(feature = "system-tests")]
+#[tokio::test]
+async fn a_crash_right_after_the_join_is_known_by_the_refused_socket() {
+    assert_early_crashes_are_refused(super::harness::cluster).await;
+}
+
+async fn assert_early_crashes_are_refused(
+    cluster: impl AsyncFn(&'static [&'static str]) -> Vec<Node>,
+) {
     for (survivor, crashed, name) in [(0, 1, "b"), (1, 0, "a")] {
         let nodes = cluster(&["a", "b"]).await;
         with_timeout(nodes[crashed].shutdown()).await;
@@ -59,21 +73,24 @@ async fn a_crash_right_after_the_join_is_known_by_the_refused_port() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_blocked_runtime_is_shown_as_stalled() {
     let node = start("a", &[]).await;
     wait_until(|| node.condition().is_healthy()).await;
-    // Blocks the only thread and so the driver.
-    let handle = node.clone();
-    std::thread::sleep(PERIOD * 4);
-    let condition = handle.condition();
+    let frozen = freeze(&node).await;
+    tokio::time::sleep(PERIOD * 4).await;
+    let condition = node.condition();
     assert!(condition.running && condition.stalled && !condition.is_healthy());
     assert!(condition.last_tick >= PERIOD * 3);
+    drop(frozen);
     wait_until(|| node.condition().is_healthy()).await;
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test]
 async fn a_repeatedly_blocked_node_does_not_suspect_its_peers() {
+    use super::harness::{cluster, cluster_name, start};
+
     // The peers run on a separate thread, like other processes.
     let mut elsewhere = tokio::runtime::Builder::new_multi_thread();
     let elsewhere = elsewhere.worker_threads(1).thread_name(cluster_name()).enable_all();
@@ -97,7 +114,7 @@ async fn a_repeatedly_blocked_node_does_not_suspect_its_peers() {
 
 #[tokio::test]
 async fn stopped_returns_once_the_node_has_stopped() {
-    let node = start("a", &[]).await;
+    let node = start_on_sockets("a", &[]).await;
     let waiting = {
         let node = node.clone();
         tokio::spawn(async move { node.stopped().await })
@@ -110,7 +127,7 @@ async fn stopped_returns_once_the_node_has_stopped() {
     with_timeout(node.stopped()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stops_without_leaving_is_shown_as_failed() {
     let nodes = cluster(&["a", "b", "c"]).await;
     let mut events = nodes[0].events();
@@ -125,16 +142,14 @@ async fn a_node_that_stops_without_leaving_is_shown_as_failed() {
     assert_eq!(status("c"), Some(Status::Failed));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn attributes_set_in_the_builder_are_visible_to_others() {
-    let first = loopback_builder("a")
+    let builder = loopback_builder("a")
         .zone("rack-1")
         .tags([("role", "api"), ("version", "7")])
         .serving(Serving::Starting)
-        .load(40)
-        .start()
-        .await
-        .expect("it starts");
+        .load(40);
+    let first = started(builder).await;
     let second = start("b", &[&first]).await;
     wait_until(|| second.member("a").is_some()).await;
     let seen = second.member("a").expect("shown");
@@ -143,7 +158,7 @@ async fn attributes_set_in_the_builder_are_visible_to_others() {
     assert_eq!(second.members().serving().count(), 1, "a starting member gets no work");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_loser_of_a_name_conflict_returns_when_the_winner_stops() {
     let seed = start("a", &[]).await;
     let twins = [start("b", &[&seed]).await, start("b", &[&seed]).await];

@@ -27,11 +27,12 @@ pub(crate) async fn a_restarted_node_replaces_its_failed_member_at_a_new_address
     killed.shutdown().await;
     for node in &nodes[..2] {
         wait_for_status(node, "c", Status::Failed).await;
-        assert_eq!(node.members().live_len(), 2);
+        wait_until(|| node.members().live_len() == 2).await;
     }
 
     // Occupies the old port, unless another test has taken it already.
-    let _squatter = loopback_builder("squatter").bind(before.address()).start().await;
+    let _squatter =
+        crate::transports::start(loopback_builder("squatter").bind(before.address())).await;
     let successor = start("c", &[watcher]).await;
     assert_ne!(successor.address(), before.address());
     for node in &nodes[..2] {

@@ -1,4 +1,4 @@
-//! Tests of nodes on real loopback sockets. `transports` lists those that run on other transports too.
+//! Tests of nodes on loopback sockets or in memory. `transports` lists those that run on each transport.
 
 pub(crate) mod api;
 pub(crate) mod events;
@@ -7,6 +7,7 @@ pub(crate) mod harness;
 pub(crate) mod health;
 mod history;
 mod hostile;
+pub(crate) mod in_memory;
 mod joining;
 mod keys;
 mod lifecycle;

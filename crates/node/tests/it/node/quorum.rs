@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use headcount::Event;
 use headcount::quorum::{Basis, QuorumVerdict};
+use headcount::testing::freeze;
 
 use super::harness::{PERIOD, cluster, loopback_builder, started, wait_until, with_timeout};
 
@@ -34,10 +35,11 @@ pub(crate) async fn a_blocked_runtime_does_not_extend_a_lease() {
     let a = started(loopback_builder("a").expected_size(2)).await;
     let b = started(loopback_builder("b").expected_size(2).seeds([a.address()])).await;
     wait_until(|| a.quorum().is_majority() && b.quorum().is_majority()).await;
+    let frozen = (freeze(&a).await, freeze(&b).await);
     let quorum = a.quorum();
-    // Blocks the only thread and so both drivers.
-    std::thread::sleep(DETECTION_TIME);
+    tokio::time::sleep(DETECTION_TIME).await;
     assert!(!quorum.is_majority() && !a.quorum().is_majority() && !b.quorum().is_majority());
+    drop(frozen);
     wait_until(|| a.quorum().is_majority() && b.quorum().is_majority()).await;
 }
 

@@ -7,7 +7,9 @@ use headcount::store::{Batch, Change, EntryChange, Published};
 use headcount::testing::Cluster;
 use headcount::{Name, Node};
 
-use super::harness::{cluster, start, with_timeout};
+use super::harness::{self, LONG_PERIOD, with_timeout};
+use super::in_memory::{cluster, start};
+use crate::transports::{TRANSPORT, Transport};
 
 /// Waits until `node` reads this value. `None`: no value.
 async fn reads(node: &Node, member: &str, key: &str, value: Option<&str>) {
@@ -22,7 +24,8 @@ async fn reads(node: &Node, member: &str, key: &str, value: Option<&str>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_read_what_one_writes() {
-    let nodes = cluster(&["a", "b", "c", "d"]).await;
+    let sockets = Transport::UdpAndTcp(LONG_PERIOD);
+    let nodes = TRANSPORT.scope(sockets, harness::cluster(&["a", "b", "c", "d"])).await;
     nodes[0].store().set("role", "leader").expect("short");
     let large = "x".repeat(60_000);
     nodes[1].store().set("large", large.clone()).expect("allowed");
@@ -41,7 +44,7 @@ async fn all_members_read_what_one_writes() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_newcomer_gets_all_keys_and_a_restarted_member_has_none() {
     let nodes = cluster(&["a", "b"]).await;
     for index in 0..500 {
@@ -59,7 +62,7 @@ async fn a_newcomer_gets_all_keys_and_a_restarted_member_has_none() {
     assert_eq!(late.store().prefix("").len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_reader_sees_a_batch_at_once_and_keys_that_expire() {
     let nodes = cluster(&["a", "b"]).await;
     let mut changes = nodes[1].store().watch("job/");
@@ -86,7 +89,7 @@ async fn a_reader_sees_a_batch_at_once_and_keys_that_expire() {
     assert!(nodes[0].store().set("", "x").is_err());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_newcomer_is_complete_once_it_has_what_others_have() {
     let nodes = cluster(&["a", "b", "c"]).await;
     with_timeout(nodes[0].store().complete()).await.expect("it runs");
@@ -110,7 +113,7 @@ async fn a_write_reports_the_members_that_have_not_confirmed_it() {
     assert_eq!(missing.iter().map(Name::as_str).collect::<Vec<_>>(), ["n2"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn entries_of_a_shared_map_outlive_their_writer() {
     let nodes = cluster(&["a", "b", "c"]).await;
     let maps = nodes.iter().map(|node| node.store().map("silences", None)).collect::<Vec<_>>();
@@ -130,7 +133,7 @@ async fn entries_of_a_shared_map_outlive_their_writer() {
     assert_eq!(maps[1].entries(), []);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn all_subscribers_get_a_message() {
     let nodes = cluster(&["a", "b", "c"]).await;
     let mut readers: Vec<_> = nodes.iter().map(|node| node.store().subscribe("deploy")).collect();

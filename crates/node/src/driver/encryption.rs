@@ -159,17 +159,102 @@ fn report(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use headcount_seal::RETIRED_FOR;
+
     use super::*;
+    use crate::driver::publisher::tests::engine;
     use crate::testing::Network;
+
+    fn address() -> SocketAddr {
+        ([127, 0, 0, 1], 1).into()
+    }
+
+    fn keys(byte: u8) -> KeyList {
+        KeyList { keys: vec![Key::from_bytes([byte; Key::BYTES])], ..KeyList::default() }
+    }
+
+    fn sealing(keys: &KeyList) -> (Sealing, ReportedProblems) {
+        let problems = ReportedProblems::default();
+        (Sealing::new(ClusterId::of("test"), keys, MemberId::of("a"), &problems), problems)
+    }
+
+    /// Successive pings of one process that has these keys.
+    fn pings<const N: usize>(keys: &KeyList) -> [Vec<u8>; N] {
+        let (mut engine, mut sealer) = (engine(), sealing(keys).0.sealer);
+        engine.set_seeds(vec![address()]);
+        std::array::from_fn(|_| {
+            engine.ping_seed(Time::ZERO, address());
+            let ping = engine.poll_transmit(Time::ZERO).unwrap().bytes;
+            sealer.seal(engine.table().own_life().instance, &ping).unwrap().to_vec()
+        })
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_datagram_that_cannot_be_sealed_is_a_send_error_and_a_problem() {
-        let (problems, address) = (ReportedProblems::default(), ([127, 0, 0, 1], 1).into());
-        let keys = KeyList { keys: vec![Key::from_bytes([1; Key::BYTES])], ..KeyList::default() };
-        let mut sealing = Sealing::new(ClusterId::of("c"), &keys, MemberId::of("a"), &problems);
+        let ((mut sealing, problems), address) = (sealing(&keys(1)), address());
         let mut endpoint = Endpoint::new(Network::new(0).bind(address), &problems);
         sealing.send(&mut endpoint, Instance::from_u64(1).unwrap(), address, b"no heartbeat");
         assert_eq!(endpoint.stats.send_errors, 1);
         assert_eq!(problems.list()[0].kind, "cannot_encrypt");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_datagrams_are_counted_by_cause_and_are_a_problem_unless_junk_or_replayed() {
+        let ([first, second], [plain], [other]) =
+            (pings(&keys(1)), pings(&KeyList::plain()), pings(&keys(2)));
+        for (datagram, expected, is_problem) in [
+            (&b"junk"[..], [2, 0, 0, 0], false),
+            (&plain, [2, 0, 0, 0], true),
+            (&other, [0, 2, 0, 0], true),
+            (&second[..second.len() - 1], [0, 0, 2, 0], true),
+            (&first, [0, 0, 0, 2], false),
+        ] {
+            let (mut sealing, problems) = sealing(&keys(1));
+            assert!(sealing.open(address(), &first).is_some());
+            for _ in 0..2 {
+                assert_eq!(sealing.open(address(), datagram), None);
+                tokio::time::advance(Duration::from_secs(2)).await;
+            }
+            let it = sealing.stats();
+            let counts =
+                [it.refused_plain, it.refused_key, it.refused_altered, it.refused_replayed];
+            assert_eq!((counts, !problems.list().is_empty()), (expected, is_problem));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_reported_bytes_include_the_overhead_of_encryption() {
+        let ([sealed], [plain]) = (pings(&keys(1)), pings(&KeyList::plain()));
+        let (mut sealing, problems) = sealing(&keys(1));
+        let mut endpoint = Endpoint::new(Network::new(0).bind(address()), &problems);
+        sealing.open(address(), &sealed);
+        sealing.send(&mut endpoint, Instance::from_u64(1).unwrap(), address(), &plain);
+        let stats = crate::driver::report(&engine(), endpoint.stats, &sealing, Time::ZERO).stats;
+        let overhead = (sealed.len() - plain.len()) as u64;
+        assert_eq!([stats.protocol.bytes_sent, stats.protocol.bytes_received], [overhead; 2]);
+    }
+
+    #[test]
+    fn a_removed_key_opens_datagrams_only_during_its_grace_period() {
+        let (mut sealing, [first, second, third]) = (sealing(&keys(1)).0, pings(&keys(1)));
+        sealing.open(address(), &first);
+        sealing.replace(Time::ZERO, &keys(2));
+        assert_eq!(sealing.key_fingerprints, keys(2).fingerprints());
+        for (after, ping, opens) in [(RETIRED_FOR / 2, second, true), (RETIRED_FOR, third, false)] {
+            sealing.choose_key(Time::ZERO + after, engine().table());
+            assert_eq!(sealing.sealer.key(), keys(2).ids().preferred());
+            assert_eq!(sealing.open(address(), &ping).is_some(), opens);
+        }
+    }
+
+    #[test]
+    fn a_revoked_key_is_a_problem_while_it_is_listed() {
+        let revoked = vec![keys(1).ids().preferred()];
+        let (mut sealing, problems) = sealing(&KeyList { revoked: revoked.clone(), ..keys(1) });
+        assert_eq!(problems.list()[0].kind, "revoked_key");
+        sealing.replace(Time::ZERO, &KeyList { revoked, ..keys(2) });
+        assert_eq!(problems.list(), []);
     }
 }

@@ -163,6 +163,7 @@ impl ErrorBackoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::Network;
     use crate::transport::Udp;
 
     fn at(text: &str) -> SocketAddr {
@@ -194,11 +195,22 @@ mod tests {
         assert_eq!(start.elapsed(), Duration::ZERO);
         backoff.record(&error, None);
         backoff.pause().await;
-        assert!(start.elapsed() >= ERROR_PAUSE);
+        assert_eq!(start.elapsed(), ERROR_PAUSE);
         tokio::time::advance(Duration::from_secs(1)).await;
         backoff.record(&error, None);
         assert!(problems.list()[0].text.contains("cannot receive"));
         backoff.reset();
         assert_eq!(backoff.paused_until, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn errors_between_successes_cause_no_pause() {
+        let transport = Network::new(0).bind(at("127.0.0.1:1"));
+        let mut endpoint = Endpoint::new(transport, &ReportedProblems::default());
+        for _ in 0..CONSECUTIVE_ERRORS_MAX {
+            endpoint.accept_succeeded();
+            endpoint.accept_failed(&io::ErrorKind::ConnectionAborted.into());
+        }
+        assert_eq!(endpoint.accept_errors.paused_until, None);
     }
 }

@@ -261,12 +261,13 @@ fn plural(event: &Event) -> Option<&'static str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::io::{self, Write};
     use std::sync::{Arc, Mutex};
 
-    use headcount_state::Time;
-    use headcount_swim::Member;
+    use headcount_health::QuorumCount;
+    use headcount_state::{Reason, Time};
+    use headcount_swim::{ClusterHealth, HealthLevel, Member};
 
     use super::*;
     use crate::driver::publisher::tests::engine_of;
@@ -285,7 +286,9 @@ mod tests {
         }
     }
 
-    fn logged(work: impl FnOnce(&mut EventLog, Instant)) -> Vec<String> {
+    pub(crate) fn logged(work: impl FnOnce(&mut EventLog, Instant)) -> Vec<String> {
+        // With only one subscriber, `tracing` disables a log statement that another test's thread reaches first.
+        let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let lines = Lines::default();
         let writer = lines.clone();
         let log = tracing_subscriber::fmt()
@@ -333,7 +336,7 @@ mod tests {
                 let now = now + Duration::from_millis(100) * tenth;
                 log.flush_due(now);
                 log.log(now, &joined);
-                assert!(log.due().is_some_and(|due| due <= now + QUIET));
+                assert!(log.due().is_some_and(|due| now < due && due <= now + QUIET));
             }
         });
         assert_eq!(lines.len(), 3, "the first, one after {LONGEST:?}, and the next: {lines:?}");
@@ -352,5 +355,118 @@ mod tests {
         };
         let kinds: Vec<String> = lines.iter().filter_map(kind).collect();
         assert_eq!(kinds, ["joined", "joined", "isolated"]);
+    }
+
+    /// The lines about `count` members with the same event.
+    fn burst(count: usize, event: fn(Member) -> Event) -> Vec<String> {
+        logged(|log, now| {
+            (0..count).for_each(|index| log.log(now, &event(member(&format!("m{index}")))));
+            log.flush();
+        })
+    }
+
+    #[test]
+    fn more_than_three_further_members_with_the_same_event_share_a_line() {
+        use Event::*;
+        assert_eq!(burst(4, Joined).len(), 4);
+        for event in [
+            Joined,
+            Updated,
+            Suspected,
+            Refuted,
+            Failed,
+            Recovered,
+            Restarted,
+            RecoveryEnded,
+            Unreachable,
+            Reachable,
+            ReachabilityChanged,
+            Left,
+            Steady,
+            DatagramsPass,
+            |member| Degrading { member, warning: 50 },
+            |member| DatagramsLost { member, outgoing: true },
+            |member| StillHeard { member, from: [127, 0, 0, 1].into() },
+        ] {
+            let lines = burst(5, event);
+            assert!(lines.len() == 2 && lines[1].contains("m3 and 1 other "), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn the_events_of_one_member_keep_their_order() {
+        let lines = logged(|log, now| {
+            log.log(now, &Event::Joined(member("a")));
+            log.log(now, &Event::Joined(member("b")));
+            log.log(now, &Event::Left(member("b")));
+        });
+        assert!(lines[1].contains("b joined") && lines[2].contains("b left"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_quiet_node_logs_no_member_and_a_tcp_only_node_does_not_mention_udp() {
+        let cases = [(false, false, &[true; 2][..]), (false, true, &[false; 2]), (true, true, &[])];
+        for (quiet, tcp_only, mentions_udp) in cases {
+            let lines = logged(|log, now| {
+                *log = EventLog::new(quiet, tcp_only);
+                log.log(now, &Event::DatagramsLost { member: member("a"), outgoing: true });
+                log.log(now, &Event::DatagramsPass(member("a")));
+            });
+            assert_eq!(
+                Vec::from_iter(lines.iter().map(|it| it.contains("UDP"))),
+                mentions_udp,
+                "{lines:?}"
+            );
+        }
+    }
+
+    fn quorum(basis: Basis, verdict: QuorumVerdict, excess: usize) -> Event {
+        Event::QuorumChanged {
+            verdict,
+            quorum: QuorumCount { basis, excess, ..QuorumCount::default() },
+        }
+    }
+
+    #[test]
+    fn an_event_that_begins_a_problem_is_a_warning_that_names_it() {
+        let address = member("a").address();
+        for (event, kind) in [
+            (Event::CutOff { lost: 2, of: 5 }, "failed"),
+            (Event::NameWanted { member: member("a"), by: address.ip() }, "name_conflict"),
+            (Event::StillHeard { member: member("a"), from: address.ip() }, "failed_but_heard"),
+            (Event::Displaced(member("a")), "displaced"),
+            (Event::DatagramsLost { member: member("a"), outgoing: true }, "no_datagrams"),
+            (Event::Isolated, "isolated"),
+            (Event::NotReached { address }, "not_reached"),
+            (Event::LargeDatagramsLost { bytes: 1_400 }, "mtu"),
+            (Event::ClockDiffers { by: LONGEST, behind: true }, "clock"),
+            (Event::BackingOff { reason: Reason::Silent, wait: LONGEST }, "backing_off"),
+            (Event::Evicted, "evicted"),
+            (quorum(Basis::Voters, QuorumVerdict::Minority, 0), "no_quorum"),
+            (quorum(Basis::ExpectedSize, QuorumVerdict::Majority, 1), "no_quorum"),
+            (Event::NearlyFull { what: "records", len: 7, bound: 10 }, "table_full"),
+        ] {
+            let line = logged(|log, now| log.log(now, &event)).concat();
+            assert!(
+                line.starts_with("WARN") && line.ends_with(&format!("problem={kind}")),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn bad_news_is_a_warning_and_an_advisory_quorum_is_logged_at_debug_level() {
+        let health =
+            ClusterHealth { level: HealthLevel::Degraded, ..engine_of("a").cluster_health() };
+        for (event, expected) in [
+            (Event::NameTaken { member: member("a"), from: member("a").address() }, Level::WARN),
+            (Event::HealthChanged { from: HealthLevel::Healthy, health }, Level::WARN),
+            (Event::HealthChanged { from: HealthLevel::Degraded, health }, Level::INFO),
+            (Event::HealthChanged { from: HealthLevel::Critical, health }, Level::INFO),
+            (quorum(Basis::Voters, QuorumVerdict::Majority, 0), Level::INFO),
+            (quorum(Basis::Learned, QuorumVerdict::Minority, 0), Level::DEBUG),
+        ] {
+            assert_eq!(level(&event), expected, "{event}");
+        }
     }
 }

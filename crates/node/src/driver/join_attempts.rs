@@ -393,6 +393,10 @@ mod tests {
     use std::iter::empty;
 
     use super::*;
+    use crate::driver::event_log::tests::logged;
+    use crate::driver::publisher::tests::engine;
+    use crate::problem::ReportedProblems;
+    use headcount_state::Time;
     use tokio::sync::mpsc::unbounded_channel;
 
     fn at(text: &str) -> SocketAddr {
@@ -403,10 +407,10 @@ mod tests {
         JoinAttempts::new(at("0.0.0.0:7"), at("10.0.0.1:7"), Duration::from_secs(5), 0)
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_seed_that_stalls_after_a_frame_holds_the_search_only_briefly() {
+    fn searching(seeds: u16) -> JoinAttempts {
         let mut attempts = join_attempts();
-        let all: Vec<SocketAddr> = (1..=99).map(|port| at(&format!("10.0.0.2:{port}"))).collect();
+        let all: Vec<SocketAddr> =
+            (1..=seeds).map(|port| at(&format!("10.0.0.2:{port}"))).collect();
         let (fresh, configured) = (all.clone(), all.clone());
         attempts.update_search(ResolvedSeeds {
             all,
@@ -415,8 +419,18 @@ mod tests {
             unresolved: Vec::new(),
             complete: true,
         });
+        attempts
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_seed_that_stalls_after_a_frame_holds_the_search_only_briefly() {
+        let mut attempts = searching(99);
         let first = attempts.begin_next(Instant::now(), empty(), empty()).joins;
-        attempts.open.values_mut().for_each(|attempt| attempt.last_frame = Some(Instant::now()));
+        let to = *first.first().unwrap();
+        let id = engine().stream_accepted(Time::ZERO, to).unwrap();
+        attempts.dialling(StreamOpen { id, to });
+        attempts.answered(id);
+        assert!(attempts.open[&to].last_frame.is_some());
         let after = |millis| Instant::now() + Duration::from_millis(millis);
         let later = [250, 500]
             .map(|millis| attempts.begin_next(after(millis), empty(), empty()).joins.len());
@@ -470,12 +484,14 @@ mod tests {
         join_attempts.check_seeds(&[]);
         join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
         assert!(!join_attempts.problems.only_self);
-        while join_attempts.retries_after_reaching_self(balancer) {}
+        let retries = (0..20).filter(|_| join_attempts.retries_after_reaching_self(balancer));
+        assert_eq!(retries.count(), 7);
         join_attempts.end(balancer, &Err(SeedError::Myself));
         join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer, other]);
         assert!(!join_attempts.problems.only_self);
         assert!(join_attempts.begin(balancer, None), "another member may answer there next time");
-        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
+        let mut check = || logged(|_, _| join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]));
+        assert_eq!([check().len(), check().len()], [1, 0]);
         assert!(join_attempts.problems.only_self);
     }
 
@@ -489,5 +505,93 @@ mod tests {
         tokio::time::advance(Duration::from_secs(5)).await;
         join_attempts.expire(Instant::now());
         assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Unreachable(_))))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_search_keeps_at_most_256_attempts_open() {
+        let mut attempts = searching(600);
+        for second in 0..6 {
+            attempts.begin_next(Instant::now() + Duration::from_secs(second), empty(), empty());
+        }
+        assert_eq!(attempts.open.len(), 256);
+    }
+
+    #[test]
+    fn at_most_1024_failing_seeds_are_remembered_while_they_are_seeds() {
+        let (mut attempts, seed) =
+            (join_attempts(), |port| SocketAddr::from(([10, 0, 0, 2], port)));
+        let error = |text: &str| SeedError::Unreachable(text.to_owned());
+        for port in 0..1_030 {
+            attempts.end(seed(port), &Err(error("old")));
+            assert_eq!(attempts.retries_after_reaching_self(seed(port)), port < 1_024);
+        }
+        assert_eq!(attempts.problems.failing.len(), 1_024);
+        assert!(attempts.retries_after_reaching_self(seed(0)));
+        attempts.end(seed(0), &Err(error("new")));
+        attempts.retain_problems(&[seed(0)]);
+        assert_eq!(attempts.problems.failing, [(seed(0), error("new"))].into());
+    }
+
+    #[test]
+    fn only_changes_of_a_seed_are_logged_and_a_failure_is_a_warning_only_before_the_join() {
+        let (mut attempts, down) =
+            (join_attempts(), Err(SeedError::Unreachable("down".to_owned())));
+        for (result, level) in
+            [(&down, "WARN"), (&Ok(2), "INFO"), (&down, "INFO"), (&Ok(2), "INFO")]
+        {
+            let mut end = || logged(|_, _| attempts.end(at("10.0.0.2:7"), result)).concat();
+            assert!(end().starts_with(level), "{result:?}");
+            assert_eq!(end(), "");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_knows_a_peer_waits_for_the_table_of_a_connected_seed_until_the_timeout() {
+        let mut attempts = join_attempts();
+        attempts.begin(at("10.0.0.2:7"), None);
+        attempts.connected(at("10.0.0.2:7"));
+        for second in 0..=5 {
+            attempts.sees_members(2);
+            assert_eq!(attempts.has_joined(), second == 5);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+    }
+
+    #[test]
+    fn too_few_members_are_a_problem_from_the_join_until_all_were_seen_once() {
+        let mut attempts = join_attempts();
+        attempts.expect_members(3);
+        for (live, too_few) in [(1, None), (2, Some((2, 3))), (3, None), (2, None)] {
+            attempts.sees_members(live);
+            assert_eq!(attempts.problems.too_few, too_few);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_begins_a_cluster_once_it_is_its_only_seed_and_old_peers_have_had_their_time() {
+        let (mut attempts, second) = (join_attempts(), Duration::from_secs(1));
+        attempts.set_only_seed(Some(at("10.0.0.2:7")));
+        attempts.look_for_old_peers(second * 5, ReportedProblems::default().reporter());
+        for (address, after_s, has_begun) in
+            [("10.0.0.3:7", 9, false), ("10.0.0.2:7", 4, false), ("10.0.0.2:7", 5, true)]
+        {
+            attempts.set_advertised(at(address));
+            attempts.begin_alone(Instant::now() + second * after_s);
+            assert_eq!(attempts.has_joined(), has_begun);
+        }
+    }
+
+    #[test]
+    fn an_empty_list_of_seeds_is_a_problem_only_if_all_names_resolve_and_the_node_has_not_joined() {
+        let is_problem = |seeds: &[SocketAddr], prepare: fn(&mut JoinAttempts)| {
+            let mut attempts = join_attempts();
+            prepare(&mut attempts);
+            attempts.check_seeds(seeds);
+            attempts.problems.none_listed
+        };
+        assert!(is_problem(&[], |_| {}));
+        assert!(!is_problem(&[at("10.0.0.2:7")], |_| {}));
+        assert!(!is_problem(&[], |it| it.set_unresolved(vec![Problem::custom("dns", "no answer")])));
+        assert!(!is_problem(&[], |it| it.sees_members(2)));
     }
 }

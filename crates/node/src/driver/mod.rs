@@ -656,3 +656,6 @@ pub(crate) fn report(
 fn too_many_streams() -> StreamEnd {
     StreamEnd::Failed("too many streams are open".to_owned())
 }
+
+#[cfg(test)]
+mod tests;

@@ -189,7 +189,7 @@ mod model;
 pub(crate) mod tests {
     use super::*;
     use headcount_state::{Instance, KeyIds, Life, Name, OwnAttributes, Serving, Tags};
-    use headcount_swim::{Config, Identity};
+    use headcount_swim::{Config, Identity, StreamStep};
     use headcount_wire::ClusterId;
 
     use crate::clock::{Clock, WallClock};
@@ -201,20 +201,43 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn engine_of(name: &str) -> Engine {
-        engine_with(name, 1)
+        engine_with(name, 1, 7, Time::ZERO)
     }
 
-    fn engine_with(name: &str, instance: u64) -> Engine {
+    /// The engine of "a", which the members p0, p1 and so on have joined at `now`.
+    pub(crate) fn engine_with_peers(peers: u16, now: Time) -> Engine {
+        let mut seed = engine_with("a", 1, 7, now);
+        for number in 0..peers {
+            let mut peer = engine_with(&format!("p{number}"), 2, 100 + number, now);
+            let [to, from] = [&seed, &peer].map(|it| it.table().own_attributes().address);
+            peer.join(now, to);
+            let mut one = (peer.poll_stream().unwrap().id, &mut peer);
+            let mut other = (seed.stream_accepted(now, from).unwrap(), &mut seed);
+            loop {
+                match one.1.stream_next(now, one.0) {
+                    StreamStep::Send(bytes) => other.1.stream_frame(now, other.0, &bytes[4..]),
+                    StreamStep::Receive => std::mem::swap(&mut one, &mut other),
+                    StreamStep::Close => break,
+                }
+            }
+            while let Some(transmit) = peer.poll_transmit(now) {
+                seed.receive(now, from, &transmit.bytes);
+            }
+        }
+        seed
+    }
+
+    fn engine_with(name: &str, instance: u64, port: u16, now: Time) -> Engine {
         let own = Identity {
             name: Name::new(name).expect("a name"),
-            address: "127.0.0.1:7".parse().expect("an address"),
+            address: ([127, 0, 0, 1], port).into(),
             life: Life { generation: 1, instance: Instance::from_u64(instance).expect("not zero") },
             tags: Tags::new(),
             zone: String::new(),
             serving: Serving::Starting,
             keys: KeyIds::PLAIN,
         };
-        Engine::new(Config::new(ClusterId::of("test")), own, 0, Time::ZERO).expect("in range")
+        Engine::new(Config::new(ClusterId::of("test")), own, 0, now).expect("in range")
     }
 
     pub(super) fn publisher(engine: &mut Engine) -> (Publisher, Events) {
@@ -274,8 +297,30 @@ pub(crate) mod tests {
     async fn a_process_knows_itself_under_another_instance() {
         let (mut publisher, _events) = publisher(&mut engine());
         publisher.snapshots.review();
-        publisher.publish_changes(&mut engine_with("a", 2), Time::ZERO);
+        publisher.publish_changes(&mut engine_with("a", 2, 7, Time::ZERO), Time::ZERO);
         let own = publisher.shared.own("a").expect("this process");
         assert_eq!(own.life().instance.as_u64(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn contacts_are_published_once_a_period() {
+        let mut engine = engine();
+        let (mut publisher, _events) = publisher(&mut engine);
+        let shared = Arc::clone(&publisher.shared);
+        for (millis, is_new) in [(0, true), (999, false), (1_000, true)] {
+            let before = shared.contacts.load_full();
+            publisher.publish_report(&engine, Time::from_millis(millis), **shared.report.load());
+            assert_eq!(!Arc::ptr_eq(&before, &shared.contacts.load()), is_new, "{millis}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn at_most_256_ended_lives_are_kept_for_the_next_start() {
+        let mut engine = engine();
+        let (ids, life) = ((1..300).filter_map(MemberId::from_u64), engine.table().own_life());
+        engine.restore_ended_lives(Time::ZERO, ids.map(|id| (id, life)));
+        let (publisher, _events) = publisher(&mut engine);
+        publisher.publish_persistent(&engine, Time::ZERO, &[]);
+        assert_eq!(publisher.shared.persistent.load_full().unwrap().ended.len(), 256);
     }
 }

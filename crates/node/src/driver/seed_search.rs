@@ -234,4 +234,31 @@ mod tests {
             (&ports(7..8)[..], 296, None)
         );
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_that_ends_is_replaced_and_only_a_finished_search_begins_anew() {
+        let (mut search, now) = begin(0, &seeds(5, 5, true));
+        let wave = |search: &mut SeedSearch, number: u32, count| {
+            let now = now + WAVE_INTERVAL * number;
+            search.update(now, &seeds(count, count, true));
+            search.take(now, 100, false, empty(), empty()).joins.len()
+        };
+        assert_eq!(wave(&mut search, 0, 5), 3);
+        search.attempt_ended(ports(0..1)[0], false);
+        assert_eq!(wave(&mut search, 0, 5), 1);
+        assert_eq!(wave(&mut search, 1, 5), 5, "the search widens");
+        assert_eq!(wave(&mut search, 1, 7), 7, "the wave has room for 12");
+        assert_eq!(wave(&mut search, 2, 7), 3);
+    }
+
+    #[test]
+    fn a_wave_has_at_most_128_pings_and_no_address_is_pinged_twice() {
+        let (mut search, now) = begin(0, &seeds(200, 100, true));
+        ports(0..3).into_iter().for_each(|alias| search.attempt_ended(alias, true));
+        for (wave, pings) in [(0, 128), (0, 0), (1, 72)] {
+            search.update(now, &seeds(200, 100, true));
+            let next = search.take(now + WAVE_INTERVAL * wave, 100, false, empty(), empty());
+            assert_eq!((next.pings.len(), next.joins.len()), (pings, 0));
+        }
+    }
 }

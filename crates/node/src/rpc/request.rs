@@ -171,3 +171,16 @@ pub(crate) fn describe(end: StreamEnd) -> String {
         StreamEnd::NoCommonKey(problem) | StreamEnd::Failed(problem) => problem,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_follow_the_period_within_their_bounds() {
+        for (period_ms, expected_s) in [(100, (1, 5)), (1_000, (3, 10)), (2_000, (5, 20))] {
+            let limits = StreamLimits::for_period(Duration::from_millis(period_ms));
+            assert_eq!((limits.dial.as_secs(), limits.total.as_secs()), expected_s);
+        }
+    }
+}

@@ -29,7 +29,7 @@ pub(crate) struct Dialled {
     pub(crate) outcome: Outcome,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// No connection opened, for this reason.
     NotOpened(String),
@@ -158,5 +158,80 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
             ),
             "lower the MTU of the hosts' interfaces, or let ICMP \"packet too big\" messages pass",
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::publisher::tests::engine_with_peers;
+    use crate::problem::ReportedProblems;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const CLOSED: Outcome = Outcome::NotOpened(String::new());
+    const STALLED: Outcome = Outcome::Stalled;
+
+    /// The problem `quiet_s` after these streams to each peer, which are given with their first and last second. The
+    /// peers answer until second 100.
+    async fn problem_after(
+        peers: u16,
+        streams: &[(u32, u32, Outcome)],
+        quiet_s: u32,
+    ) -> Option<Problem> {
+        let (clock, start, problems) =
+            (Clock::start(), Instant::now(), ReportedProblems::default());
+        let engine = engine_with_peers(peers, clock.now() + SECOND * 100);
+        let mut faults = StreamFaults::new(SECOND * 10, problems.reporter());
+        for (began_s, ended_s, outcome) in streams {
+            tokio::time::sleep_until(start + SECOND * *ended_s).await;
+            for member in engine.members() {
+                let (to, began) = (member.address(), start + SECOND * *began_s);
+                faults.record(Dialled { to, began, outcome: outcome.clone() }, &engine, clock);
+            }
+        }
+        faults.report(Instant::now() + SECOND * quiet_s, &engine);
+        problems.list().pop()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn successive_failures_of_one_kind_are_a_problem_after_15_periods_if_the_member_answers()
+    {
+        for (streams, expected) in [
+            ([(0, 3, CLOSED), (3, 15, CLOSED)], Some("no_streams")),
+            ([(0, 3, STALLED), (9, 15, STALLED)], Some("mtu")),
+            ([(0, 3, CLOSED), (9, 14, CLOSED)], None),
+            ([(0, 3, CLOSED), (9, 15, STALLED)], None),
+            ([(0, 20, CLOSED), (1, 21, CLOSED)], None),
+            ([(90, 93, CLOSED), (101, 105, CLOSED)], Some("no_streams")),
+            ([(90, 93, CLOSED), (102, 105, CLOSED)], None),
+        ] {
+            let kind = problem_after(1, &streams, 0).await.map(|it| it.kind);
+            assert_eq!(kind.as_deref(), expected, "{streams:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_problem_ends_with_a_stream_that_disproves_it_or_after_three_quiet_timeouts() {
+        for (failure, largest_bytes, quiet_s, lasts) in [
+            (CLOSED, 0, 0, false),
+            (STALLED, 1_501, 0, false),
+            (STALLED, 1_500, 29, true),
+            (STALLED, 1_500, 30, false),
+        ] {
+            let opened = Outcome::Opened { largest_bytes };
+            let streams = [(0, 3, failure.clone()), (9, 15, failure), (15, 15, opened)];
+            assert_eq!(problem_after(1, &streams, quiet_s).await.is_some(), lasts, "{streams:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_problem_counts_the_faults_of_up_to_64_members() {
+        for (peers, expected) in
+            [(1, "15 s: "), (2, " 1 other member "), (65, " 63 other members ")]
+        {
+            let problem =
+                problem_after(peers, &[(0, 3, STALLED), (9, 15, STALLED)], 0).await.unwrap();
+            assert!(problem.text.contains(expected), "{problem}");
+        }
     }
 }

@@ -274,3 +274,6 @@ where
     request::write_reply(connection, CALL_FAILURE_BIT, &refusal).await?;
     Ok(Next::Close)
 }
+
+#[cfg(test)]
+mod tests;

@@ -404,8 +404,7 @@ mod tests {
     use headcount_seal::{KeyList, Keyring, Sealer};
     use headcount_state::{MemberId, Time};
     use headcount_wire::ClusterId;
-    use tokio::io::AsyncReadExt;
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
     use self::unauthenticated::UNPROVEN_MAX;
     use crate::driver::publisher::tests::engine;
@@ -415,37 +414,40 @@ mod tests {
         engine().stream_accepted(Time::ZERO, peer).expect("there is room")
     }
 
-    fn plain_keys() -> StreamKeys {
+    pub(super) fn plain_keys() -> StreamKeys {
         let keyring = Keyring::new(ClusterId::of("tests"), &KeyList::plain());
         StreamKeys::of(&Sealer::new(keyring, MemberId::of("a")))
+    }
+
+    /// A plain connection, and the peer's end of it.
+    pub(super) async fn connection() -> (Connection<DuplexStream>, DuplexStream) {
+        let (own, peer) = duplex(64 << 10);
+        (Connection::open(&plain_keys(), [async { Ok(own) }]).await.unwrap(), peer)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_peer_is_dropped_after_the_dial_timeout_or_when_many_others_come() {
         let limits = StreamLimits::for_period(Duration::from_secs(1));
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound");
+        let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
         let mut streams = Streams::new(limits, &Kept::default());
         let mut silent = Vec::new();
-        for _ in 0..=UNPROVEN_MAX {
-            silent.push(TcpStream::connect(address).await.expect("accepted"));
-            let (stream, from) = listener.accept().await.expect("a connection");
-            streams.accept(from, std::future::ready(Ok(stream)), plain_keys());
-            tokio::task::yield_now().await;
+        for number in 0..=128 {
+            let (own, peer) = duplex(1);
+            silent.push(peer);
+            assert_eq!(streams.accept(from, async { Ok(own) }, plain_keys()), number == 128);
         }
-        let closed = silent[0].read(&mut [0]).await;
-        assert!(matches!(closed, Ok(0)), "the oldest made room: {closed:?}");
-        let start = Instant::now();
+        assert_eq!(silent[0].read(&mut [0]).await.unwrap(), 0);
+        assert_eq!(start.elapsed(), Duration::ZERO, "the oldest made room");
         for _ in 0..UNPROVEN_MAX {
             assert!(matches!(streams.next().await, Some(StreamInput::Rejected { .. })));
+            assert_eq!(start.elapsed(), limits.dial);
         }
-        assert!(start.elapsed() <= limits.dial, "{:?}", start.elapsed());
     }
 
     #[tokio::test(start_paused = true)]
     async fn silent_peers_delay_further_connections_only_once() {
         let limits = StreamLimits::for_period(Duration::from_secs(1));
-        let mut streams = Streams::<TcpStream>::new(limits, &Kept::default());
+        let mut streams = Streams::<DuplexStream>::new(limits, &Kept::default());
         let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
         for _ in 0..UNPROVEN_MAX * 4 {
             if let Some(until) = streams.full_until() {
@@ -454,13 +456,18 @@ mod tests {
             streams.accept(from, std::future::pending(), plain_keys());
         }
         assert_eq!(start.elapsed(), Duration::from_secs(1));
+        tokio::time::sleep(limits.total).await;
+        for _ in 0..UNPROVEN_MAX {
+            assert!(!streams.accept(from, std::future::pending(), plain_keys()));
+        }
+        assert!(streams.full_until().is_some(), "after the flood, a burst waits again");
     }
 
     #[tokio::test]
     async fn the_driver_learns_of_a_panicked_stream_task() {
         let (to_driver, mut inputs) = mpsc::unbounded_channel();
         let (id, mut tasks) = (stream_id(), JoinSet::new());
-        let task = StreamTask::<TcpStream>::new(id, to_driver);
+        let task = StreamTask::<DuplexStream>::new(id, to_driver);
         let dying = async move {
             let _task = task;
             panic!("on purpose");
@@ -468,5 +475,38 @@ mod tests {
         assert!(spawn(&mut tasks, STREAMS_MAX, dying));
         let told = inputs.recv().await;
         assert!(matches!(told, Some(StreamInput::Ended { id: ended, .. }) if ended == id));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_stops_ends_at_its_timeout_and_reports_how_far_it_got() {
+        let frame = |length: u32| [&length.to_be_bytes()[..], &vec![0; length as usize]].concat();
+        let prefix = |length: u32| length.to_be_bytes().to_vec();
+        let (secs, opened) =
+            (Duration::from_secs, |largest_bytes| Outcome::Opened { largest_bytes });
+        for (sent, first_s, end_s, reason, outcome) in [
+            (prefix(65_537), 3, 0, "another protocol", opened(0)),
+            (prefix(65_536), 3, 3, SENT_NOTHING, opened(0)),
+            (Vec::new(), 10, 10, SENT_NOTHING, Outcome::Stalled),
+            (Vec::new(), 11, 10, SENT_NOTHING, Outcome::Stalled),
+            (frame(100), 3, 10, NOT_FINISHED, Outcome::Stalled),
+            (frame(2_000), 3, 10, TOO_SLOW, opened(2_004)),
+        ] {
+            let ((own, mut peer), start) = (connection().await, Instant::now());
+            let (to_driver, mut inputs) = mpsc::unbounded_channel();
+            peer.write_all(&sent).await.unwrap();
+            let task = StreamTask::new(stream_id(), to_driver);
+            let task = tokio::spawn(task.run(own, secs(first_s), secs(10)));
+            let end = loop {
+                match inputs.recv().await.unwrap() {
+                    StreamInput::Next { reply, .. } | StreamInput::Frame { reply, .. } => {
+                        reply.send(StreamStep::Receive).unwrap();
+                    }
+                    StreamInput::Ended { end, .. } => break request::describe(end),
+                    other => panic!("{other:?}"),
+                }
+            };
+            assert!(end.starts_with(reason), "{end}");
+            assert_eq!((start.elapsed(), task.await.unwrap()), (secs(end_s), outcome), "{end}");
+        }
     }
 }

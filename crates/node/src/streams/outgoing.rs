@@ -214,3 +214,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
         }));
     }
 }
+
+#[cfg(test)]
+mod tests;

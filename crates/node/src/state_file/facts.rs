@@ -205,3 +205,33 @@ impl SavedParameters {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaves_and_returns_keep_their_versions_and_age_while_they_are_stored() {
+        let life = Life { generation: 2, instance: Instance::from_u64(3).unwrap() };
+        let updates = |age_s| {
+            [("a", Status::Left), ("b", Status::Alive)].map(|(name, status)| {
+                let (id, version) = (MemberId::of(name), Version::new(life, 4, status));
+                let update = Update::claim(Claim { id, version, over: None });
+                Update { age: Duration::from_secs(age_s), ..update }
+            })
+        };
+        let facts = Facts { members: updates(5).into(), ..Facts::default() };
+        let ordinary = SavedList::of(&facts, Time::from_millis(20_000), 100_000);
+        assert_eq!(ordinary.facts(102_000).members, updates(7));
+        assert_eq!(
+            SavedFacts { ordinary, ..SavedFacts::default() }.left(),
+            [MemberId::of("a")].into()
+        );
+    }
+
+    #[test]
+    fn a_ban_that_peers_would_refuse_is_not_restored() {
+        let ban = |reason: &str| SavedBan { name: "a".into(), until_ms: 1, reason: reason.into() };
+        assert!(ban("broken").ban().is_some() && ban("\u{1b}").ban().is_none());
+    }
+}

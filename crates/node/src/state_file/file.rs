@@ -84,7 +84,7 @@ impl StateFile {
                         address: *address,
                         lost_ms: 0,
                         zone: String::new(),
-claim: String::new(),
+                        claim: String::new(),
                     };
                     saved.known = saved.peers.iter().map(peer).collect();
                 }
@@ -175,7 +175,10 @@ fn write_draft(saved: &Saved, path: &Path) -> io::Result<NamedTempFile> {
 
 /// A crash leaves the old or the new file whole. Returns the new one with its lock.
 fn replace(saved: &Saved, path: &Path) -> io::Result<File> {
-    let draft = write_draft(saved, path)?;
+    commit(write_draft(saved, path)?, path)
+}
+
+fn commit(draft: NamedTempFile, path: &Path) -> io::Result<File> {
     draft.as_file().sync_all()?;
     let _ = draft.as_file().try_lock_shared();
     let file = draft.persist(path)?;
@@ -230,14 +233,17 @@ mod tests {
         let life = json!({ "member": max, "generation": ms, "instance": max });
         let left = vec![format!("{max} {ms} {claim}"); 16_384];
         let list = json!({ "bans": vec![&ban; 1_024], "older_bans": vec![&ban; 64], "left": left });
+        let replacement = json!({ "failed": life, "successor": max });
         let file = json!({
             "version": 1, "cluster": text(255), "name": text(255), "generation": ms, "epoch": u32::MAX,
             "peers": vec![address; 128], "known": vec![&peer; 128], "bans": vec![&ban; 64], "ended": vec![life; 256],
-            "members": vec![&peer; super::super::MEMBERS_MAX], "facts": { "ordinary": list },
+            "facts": { "ordinary": list },
+            "replacements": vec![replacement; super::super::REPLACEMENTS_MAX],
         });
-        let saved: Saved = serde_json::from_value(file).expect("a state file");
+        let mut saved: Saved = serde_json::from_value(file).expect("a state file");
+        saved.members = Some(vec![saved.known[0].clone(); super::super::MEMBERS_MAX]);
         let bytes = serde_json::to_vec_pretty(&saved).expect("JSON").len() as u64;
-        assert!(bytes < FILE_BYTES_MAX, "{bytes}");
+        assert!((FILE_BYTES_MAX / 2..FILE_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 
     #[tokio::test]
@@ -258,5 +264,46 @@ mod tests {
             read(&path, "c", "b").await,
             Ok(Saved { name: "b".to_owned(), inherited: true, ..saved })
         );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_draft_that_cannot_be_synced_does_not_replace_the_file() {
+        let [path, draft] = [(); 2].map(|()| NamedTempFile::new().unwrap().into_temp_path());
+        std::fs::write(&path, "old").unwrap();
+        // Syncing a pipe fails.
+        let pipe = File::from(std::os::fd::OwnedFd::from(io::pipe().unwrap().1));
+        assert!(commit(NamedTempFile::from_parts(pipe, draft), &path).is_err());
+        assert_eq!(std::fs::read(&path).unwrap(), b"old");
+    }
+
+    #[tokio::test]
+    async fn only_a_blank_file_or_the_beginning_of_a_state_file_may_be_overwritten() {
+        let file = NamedTempFile::new().unwrap();
+        for (text, is_taken) in [
+            ("\0\0 \n", true),
+            ("{ \"version\": 12\0\0", true),
+            ("1234\n", false),
+            ("{\"port\": 1}", false),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(read(file.path(), "c", "a").await.is_ok(), is_taken, "{text:?}");
+        }
+        file.as_file().set_len(FILE_BYTES_MAX + 1).unwrap();
+        for path in [file.path(), tempfile::tempdir().unwrap().path()] {
+            let error = read(path, "c", "a").await.unwrap_err();
+            assert!(error.contains("cannot be read: it is not a state file"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn peers_without_names_are_read_unless_the_file_has_another_version() {
+        let path = NamedTempFile::new().unwrap().into_temp_path();
+        let fresh = read(&path, "c", "a").await.unwrap();
+        for (version, known) in [(VERSION, 1), (VERSION + 1, 0)] {
+            let peers = vec![([127, 0, 0, 1], 1).into()];
+            replace(&Saved { version, peers, ..fresh.clone() }, &path).unwrap();
+            assert_eq!(read(&path, "c", "a").await.unwrap().known.len(), known);
+        }
     }
 }

@@ -310,3 +310,6 @@ async fn request_state(commands: &mpsc::WeakSender<Command>) -> Option<()> {
     commands.upgrade()?.send(Command::PublishPersistent(reply)).await.ok()?;
     answer.await.ok()
 }
+
+#[cfg(test)]
+mod tests;

@@ -141,6 +141,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_name_resolves_while_the_clock_is_paused() {
         let found = lookup("localhost:7").await.expect("it resolves");
+        assert!(!found.is_empty());
         assert!(found.iter().all(|it| it.ip().is_loopback() && it.port() == 7), "{found:?}");
     }
 }

@@ -221,7 +221,11 @@ mod tests {
             has_peers.store(false, Ordering::Relaxed);
         };
         tokio::join!(source.ask_when_due(SECOND, || has_peers.load(Ordering::Relaxed)), lose_peers);
-        assert!(begun.elapsed() <= SECOND * 17, "the loss of all peers ends a long pause");
+        let pause = begun.elapsed();
+        assert!(
+            (SECOND * 12..=SECOND * 17).contains(&pause),
+            "the loss of all peers ends a long pause"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -408,7 +408,7 @@ mod tests {
         let slots = Slots::new(192);
         let levels = (0..=DEPTH_MAX).map(|depth| fill(&slots, |it| lane(it, it, depth)));
         let levels: Vec<_> = levels.collect();
-        assert!(levels[1..].iter().all(|level| level.len() == SLOTS_PER_DEPTH));
+        assert_eq!(Vec::from_iter(levels[1..].iter().map(Vec::len)), [4; 8]);
     }
 
     #[test]

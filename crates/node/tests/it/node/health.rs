@@ -1,5 +1,9 @@
+use std::time::Duration;
+
 use headcount::Event;
 use headcount::health::{HealthLevel, MissingCause};
+use headcount::testing::Cluster;
+use tokio::time::sleep;
 
 use super::harness::{cluster, with_timeout};
 
@@ -22,4 +26,30 @@ pub(crate) async fn the_new_health_is_visible_when_its_event_arrives() {
     assert_eq!((health.present, health.missing), (2, 1));
     assert_eq!(health.cause, Some(MissingCause::Failed));
     assert_eq!(current, health);
+}
+
+/// The level improves later than the member list, so the event alone must cause a report.
+#[tokio::test(start_paused = true)]
+async fn a_better_health_is_visible_when_its_event_arrives() {
+    let mut cluster = Cluster::start(3).await;
+    let (node, busy) = (cluster.node("n0").clone(), cluster.node("n0").clone());
+    // An idle node makes its periodic report in the same step as the event.
+    tokio::spawn(async move {
+        while busy.set_load(None).await.is_ok() {
+            sleep(Duration::from_millis(70)).await;
+        }
+    });
+    let mut events = node.events();
+    let mut next_level = async || loop {
+        if let Event::HealthChanged { health, .. } = events.next().await.expect("it runs") {
+            assert_eq!(node.health().level, health.level);
+            return health.level;
+        }
+    };
+    for _ in 0..2 {
+        cluster.kill("n2").await;
+        assert_eq!(with_timeout(next_level()).await, HealthLevel::Critical);
+        cluster.add("n2", |builder| builder).await;
+        assert_eq!(with_timeout(next_level()).await, HealthLevel::Healthy);
+    }
 }

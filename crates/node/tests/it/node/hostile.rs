@@ -2,8 +2,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount::Node;
+use headcount::testing::Network;
+use headcount::transport::Transport;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::Instant;
 
 use super::harness::{PERIOD, cluster, wait_until, with_timeout};
 
@@ -47,16 +50,21 @@ async fn malformed_streams_are_counted_and_closed() {
     assert_eq!(nodes[0].members().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn idle_connections_do_not_prevent_new_members_from_joining() {
-    let nodes = cluster(&["a", "b"]).await;
+    let (network, start) = (Network::new(0), Instant::now());
+    let [a, b, stranger] = [1, 2, 3].map(|port| network.bind(([127, 0, 0, 1], port).into()));
+    let seed = Node::builder("idle").name("a").start_on(a).await.expect("it starts");
     let mut idle = Vec::new();
     for _ in 0..200 {
-        idle.push(TcpStream::connect(nodes[0].address()).await.expect("accepted"));
+        idle.push(stranger.connect(seed.address()).await.expect("accepted"));
     }
-    let third = super::harness::start("c", &[&nodes[0]]).await;
-    with_timeout(third.ready()).await.expect("it runs");
-    wait_until(|| nodes[1].members().live_len() == 3).await;
+    let node = Node::builder("idle").name("b").seeds([seed.address()]).start_on(b).await;
+    with_timeout(node.expect("it starts").ready()).await.expect("it runs");
+    for oldest in &mut idle[..200 - 128] {
+        assert_eq!(oldest.read(&mut [0]).await.expect("closed"), 0);
+    }
+    assert_eq!(start.elapsed().as_secs(), 1, "after the grace time, and before their timeout");
 }
 
 #[tokio::test]

@@ -138,21 +138,21 @@ async fn a_stranger_evicts_nobody() {
     }
     for node in &nodes {
         wait_until(|| node.stats().protocol.claims_refused > 0).await;
-        assert_ne!(node.member("c").expect("shown").status(), Status::Evicted);
+        assert_ne!(node.member("c").expect("shown").status(), Status::Left);
     }
     // No ban follows, so the member takes a new generation, which any other copy of the claim cannot end.
     wait_for_return(&nodes, "c", before.generation).await;
     assert_eq!(own(&nodes[2]).life().instance, before.instance);
 }
 
-/// Starts the nodes a, b and c on hosts 1 to 3 of the network, and waits until they see each other.
-async fn cluster_on(network: &Network) -> Vec<Node> {
+/// Starts nodes on the hosts 1, 2 and so on of the network, and waits until they see each other.
+async fn cluster_on(network: &Network, names: &[&str]) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
-    for (name, host) in [("a", 1), ("b", 2), ("c", 3)] {
+    for (&name, host) in names.iter().zip(1..) {
         let builder = loopback_builder(name).seeds(nodes.first().map(Node::address));
         nodes.push(builder.start_on(bind(network, host)).await.expect("it starts"));
     }
-    wait_until(|| nodes.iter().all(|node| node.members().live_len() == 3)).await;
+    wait_until(|| nodes.iter().all(|node| node.members().live_len() == names.len())).await;
     nodes
 }
 
@@ -164,7 +164,7 @@ fn bind(network: &Network, host: u8) -> impl Transport + use<> {
 #[tokio::test(start_paused = true)]
 async fn invented_members_do_not_hide_a_death() {
     let network = Network::new(0);
-    let mut nodes = cluster_on(&network).await;
+    let mut nodes = cluster_on(&network, &["a", "b", "c"]).await;
     let mut stranger = bind(&network, 4);
     for group in 0..200 {
         let invented = |number: usize| {
@@ -257,7 +257,7 @@ async fn heartbeats_of_a_stranger_do_not_keep_a_dead_member_alive() {
 async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     const PLANTED: usize = 10;
     let network = Network::new(0);
-    let nodes = cluster_on(&network).await;
+    let nodes = cluster_on(&network, &["a", "b", "c"]).await;
     let (mut stranger, mut third_party) = (bind(&network, 4), bind(&network, 5));
     let planted = |number: usize| {
         let name = format!("planted-{number}");
@@ -285,15 +285,20 @@ async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     };
     let _ = tokio::time::timeout(30 * PERIOD, counting).await;
     assert!(nodes.iter().all(|node| node.members().live_len() == 3));
+    assert!(nodes.iter().all(|node| node.members().len() == 3 + PLANTED), "the claims were merged");
     // Pings until they are failed, questions and gossip; then one ping a period to any of them.
-    assert!(datagrams <= nodes.len() * (PLANTED * 15 + 30), "{datagrams} datagrams");
+    assert!(
+        (PLANTED..=nodes.len() * (PLANTED * 15 + 30)).contains(&datagrams),
+        "{datagrams} datagrams"
+    );
     assert!(streams <= nodes.len() * PLANTED * 2, "{streams} streams");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stranger_gets_little_more_than_it_sends() {
-    let nodes = cluster(&["a", "b", "c", "d", "e", "f"]).await;
-    let stranger = Stranger::new().await;
+    let network = Network::new(0);
+    let nodes = cluster_on(&network, &["a", "b", "c", "d", "e", "f"]).await;
+    let mut stranger = bind(&network, 7);
     let heartbeat = Fields::default().fixed64(1, 7).fixed32(2, 1).fixed64(5, 1);
     let queries = [
         (2, Fields::default().fixed32(1, 1)), // a ping to any process
@@ -309,16 +314,16 @@ async fn a_stranger_gets_little_more_than_it_sends() {
             let frame = Fields::default().message(1, &heartbeat).message(*field, query);
             let frame = frame.frame(&cluster_name());
             sent += frame.len();
-            stranger.socket.send_to(&frame, nodes[0].address()).await.expect("sent");
+            stranger.send(nodes[0].address(), &frame).expect("sent");
         }
-        let answers = async {
-            loop {
-                received += stranger.socket.recv(&mut buffer).await.expect("received");
-            }
-        };
-        let _ = tokio::time::timeout(PERIOD / 20, answers).await;
+        tokio::time::sleep(PERIOD / 20).await;
+        while let Ok((length, _)) = stranger.receive(&mut buffer) {
+            received += length;
+        }
     }
-    assert!(received <= 2 * sent, "{received} bytes for {sent}");
+    assert_eq!(nodes[0].stats().protocol.malformed_rejected, 0);
+    // At least the first kind of query is answered.
+    assert!((sent / queries.len()..=2 * sent).contains(&received), "{received} bytes for {sent}");
 }
 
 #[tokio::test]

@@ -210,11 +210,11 @@ impl Saved {
         });
         // After a graceful leave, this node cannot know whether its peers fail or leave too. But if they were all
         // silent, they may have failed already.
-        let own = members.get(&self.name).filter(|own| own.status() == Status::Left);
-        let has_left = own.is_some_and(|own| had_contact_at_leave(own, members, shared));
+        let has_left = members.get(&self.name).is_some_and(|own| own.status() == Status::Left)
+            && shared.departed_acks() > 0;
         let live = members
             .others()
-            .filter(|it| it.is_live() && !has_left && !members.is_session(it))
+            .filter(|it| !has_left && !members.is_session(it))
             .map(|it| SavedPeer::new(it, 0));
         self.members = Some(missing.chain(live).take(MEMBERS_MAX).collect());
     }
@@ -227,11 +227,8 @@ impl Saved {
         missing_ttl: Duration,
     ) {
         let peer = SavedPeer::new;
-        let live: Vec<&Member> =
-            members.others().filter(|it| it.is_live() && !members.is_session(it)).collect();
-        let failed = members.others().filter(|member| member.status() == Status::Failed);
-        let mut lost: BTreeMap<SocketAddr, SavedPeer> =
-            failed.map(|member| (member.address(), peer(member, now_ms))).collect();
+        let live: Vec<&Member> = members.others().filter(|it| !members.is_session(it)).collect();
+        let mut lost = BTreeMap::new();
         for known in std::mem::take(&mut self.known) {
             let lost_ms = if known.lost_ms == 0 { now_ms } else { known.lost_ms };
             lost.insert(known.address, SavedPeer { lost_ms, ..known });
@@ -258,16 +255,6 @@ impl Saved {
         self.known.extend(lost);
         self.peers = self.known.iter().map(|peer| peer.address).collect();
     }
-}
-
-/// Whether a peer has acknowledged this node's leave, or has left at about the same time.
-fn had_contact_at_leave(own: &Member, members: &Members, shared: &Shared) -> bool {
-    let detection_time = shared.report.load().parameters.detection_time;
-    let has_left_too = |peer: &Member| {
-        peer.status() == Status::Left && own.since().since(peer.since()) < detection_time
-    };
-    shared.departed_acks() > 0
-        || members.others().any(|it| has_left_too(it) && !members.is_session(it))
 }
 
 /// Keeps the file up to date until the node has stopped.

@@ -202,3 +202,89 @@ pub(crate) fn own_record(table: &Table) -> Option<Record<'_>> {
     let displaced = matches!(table.standing(), Standing::Displaced { .. });
     table.get(table.own_id()).filter(|_| !displaced)
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_health::PeerHeartbeat;
+    use headcount_state::Claim;
+
+    use super::*;
+    use crate::shared::fixture::{
+        START, address, after, attributes, claim, due_ms, id, life, opened, set_status,
+        shared_state,
+    };
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_quarter_of_the_streams_is_kept_for_peers_heard_within_the_detection_time() {
+        let mut shared = shared_state(3);
+        let heard = PeerHeartbeat {
+            at: START,
+            life: life(1),
+            seq: 1,
+            load: None,
+            uptime: None,
+            warning: 0,
+            view: 0,
+        };
+        shared.heartbeats.record(id(1), heard);
+        let limit = |(peer, ms)| shared.at(after(ms)).stream_limit(id(peer), 48);
+        assert_eq!([(1, 4_999), (1, 5_000), (2, 0)].map(limit), [48, 36, 36]);
+    }
+
+    #[test]
+    fn jitter_is_up_to_a_quarter_and_a_periodic_timer_may_be_an_eighth_late() {
+        let mut shared = shared_state(1);
+        let cx = &mut shared.at(START);
+        let drawn: Vec<_> = (0..1_000).map(|_| cx.jittered(SECOND).as_millis() / 10).collect();
+        assert_eq!((drawn.iter().min(), drawn.iter().max()), (Some(&75), Some(&124)));
+        cx.repeat_after(Timer::Exchange, SECOND);
+        assert_eq!(due_ms(&mut shared, Timer::Exchange), Some(1_125));
+    }
+
+    #[test]
+    fn a_ping_to_a_member_that_is_probably_dead_carries_only_urgent_gossip() {
+        let mut shared = shared_state(3);
+        set_status(&mut shared, 2, Status::Suspect);
+        let is_urgent_only = [(1, Purpose::Watch), (1, Purpose::Verify), (2, Purpose::Watch)].map(
+            |(peer, purpose)| {
+                shared.at(START).ping(id(peer), purpose, SECOND, SECOND);
+                shared.outbox.pop().unwrap().is_urgent_only
+            },
+        );
+        assert_eq!(is_urgent_only, [false, true, true]);
+    }
+
+    #[test]
+    fn a_name_is_defended_only_against_another_process_elsewhere_that_does_not_know_the_owner() {
+        let mut shared = shared_state(2);
+        let cx = shared.at(START);
+        let update = |process, status, port, over| Update {
+            attributes: Some(attributes(1, port).into()),
+            ..Update::claim(Claim { id: id(1), over, ..claim(process, status) })
+        };
+        let has_owner = |update| cx.owner_of_name(&update).is_some();
+        assert!(has_owner(update(7, Status::Alive, 2, None)));
+        assert!(!has_owner(update(1, Status::Alive, 2, None)));
+        assert!(!has_owner(update(7, Status::Left, 2, None)));
+        assert!(!has_owner(update(7, Status::Alive, 1, None)));
+        assert!(!has_owner(update(7, Status::Alive, 2, Some(life(1).instance))));
+        let stays =
+            |(process, status)| cx.owner_despite_leave(&update(process, status, 2, None)).is_some();
+        assert_eq!(
+            [(7, Status::Left), (1, Status::Left), (7, Status::Failed)].map(stays),
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn one_exchange_at_a_time_is_opened_with_each_peer() {
+        let mut shared = shared_state(3);
+        for peer in [1, 1, 2] {
+            shared.at(START).open_exchange(id(peer), address(peer));
+        }
+        assert_eq!(opened(&mut shared), [address(1), address(2)]);
+        assert_eq!(shared.stats.exchanges_stream, 2);
+    }
+}

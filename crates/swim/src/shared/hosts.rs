@@ -75,3 +75,41 @@ impl SessionCount {
         self.missing = sessions().filter(|id| lost.lost_at(*id).is_some()).count();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::{Limits, Status, Trust, Update};
+
+    use super::*;
+    use crate::shared::fixture::{START, address, attributes, claim, id};
+
+    /// Members 0 and 1 are agents. 2 and 3 are their sessions, and 4 names an unknown agent.
+    fn table_of(own: usize) -> Table {
+        let tagged = |place: usize| {
+            let agent = [None, None, Some("n0"), Some("n1"), Some("n9")][place];
+            let tags = agent.into_iter().map(|it| ("session".to_owned(), it.to_owned())).collect();
+            Attributes { tags, ..attributes(place, 1) }
+        };
+        let mut table = Table::new(tagged(own), Limits::default(), START);
+        for place in 0..5 {
+            let alive = Update::claim(claim(place, Status::Alive));
+            table.merge(
+                START,
+                &Update { attributes: Some(tagged(place).into()), ..alive },
+                Trust::Accept,
+            );
+        }
+        table
+    }
+
+    #[test]
+    fn an_agent_and_its_sessions_are_one_host() {
+        for table in [0, 2].map(table_of) {
+            assert!(
+                (0..5).filter(|place| other_hosts(&table).any(|it| it == id(*place))).eq([1, 4])
+            );
+            let agents = [1, 2, 3, 4].map(|place| foreign_agent_of(&table, id(place)));
+            assert_eq!(agents, [None, None, Some((id(1), address(1))), None]);
+        }
+    }
+}

@@ -177,6 +177,8 @@ impl LifeCycle for LostMembers {
 mod tests {
     use super::*;
     use crate::config::LOST_TTL;
+    use crate::member::Observed;
+    use crate::shared::fixture::{after, claim, member, shared_state};
 
     const QUIET: Duration = Duration::from_secs(3);
 
@@ -242,5 +244,30 @@ mod tests {
         assert!(lost.since(Time::ZERO).contains(&id("twice")));
         assert!(lost.since(Time::ZERO).is_sorted());
         assert_eq!(lost.since(Time::from_millis(3)).len(), LOST_MAX - 1);
+    }
+
+    #[test]
+    fn a_reported_loss_replaces_only_the_loss_of_an_earlier_life() {
+        let (shared, mut lost) = (shared_state(2), LostMembers::default());
+        let earlier = member(&shared, 1);
+        let mut record = shared.table.get(earlier.id()).unwrap();
+        record.claim.version = claim(2, Status::Failed).version;
+        let later = Member::new(record, Observed::default());
+        record.since = after(1);
+        let repeated = Member::new(record, Observed::default());
+        for (reported, kept) in
+            [(&earlier, &earlier), (&later, &later), (&earlier, &later), (&repeated, &later)]
+        {
+            lost.inherit(reported.clone());
+            assert_eq!(lost.shared(kept.id()).as_deref(), Some(kept));
+        }
+    }
+
+    #[test]
+    fn lost_members_are_listed_from_a_cursor() {
+        let (mut lost, ids) =
+            (LostMembers::default(), [1, 2, 3].map(|it| MemberId::from_u64(it).unwrap()));
+        ids.into_iter().for_each(|id| lost.add(Time::ZERO, id));
+        assert!(lost.after(None).eq(ids) && lost.after(Some(ids[1])).eq([ids[2]]));
     }
 }

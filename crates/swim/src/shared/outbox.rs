@@ -135,3 +135,21 @@ impl Outbox {
         self.waiting.drain(..).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::address;
+
+    #[test]
+    fn datagrams_beyond_8192_are_dropped_and_counted() {
+        let (mut outbox, mut stats) = (Outbox::default(), Stats::default());
+        let outgoing = Outgoing::new(address(1), None, GOSSIP);
+        (0..8_194).for_each(|_| outbox.push(outgoing.clone(), &mut stats));
+        assert_eq!((stats.outbox_peak, stats.outbox_dropped), (8_192, 2));
+        outbox.push_next(Outgoing::new(address(2), None, GOSSIP));
+        assert_eq!(outbox.pop().unwrap().to, address(2), "a continuation goes first");
+        outbox.clear();
+        assert!(outbox.pop().is_none());
+    }
+}

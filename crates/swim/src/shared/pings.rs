@@ -396,16 +396,30 @@ mod tests {
         let asker = RelayFor { id: MemberId::of("a"), address: ping("a").address, nonce: 7 };
         let relayed = Ping { purpose: Purpose::Relay(asker, false), ..ping("x") };
         let accepted = (0..PINGS_MAX as u32).filter(|nonce| pings.insert(*nonce, relayed)).count();
-        assert_eq!(accepted, RELAYED_MAX);
-        assert!(pings.insert(u32::MAX, ping("x")));
+        assert_eq!(accepted, 1_024);
+        assert!(!pings.insert(0, ping("x")), "the nonce is in use");
+        assert_eq!((2_000..4_000).filter(|nonce| pings.insert(*nonce, ping("x"))).count(), 1_024);
+        pings.clear();
+        assert_eq!(pings.len(), 0);
     }
 
     #[test]
     fn an_excused_ping_is_never_late_and_its_ack_still_counts() {
         let mut pings = PendingPings::default();
         pings.insert(1, ping("x"));
+        pings.insert(2, Ping { purpose: Purpose::Lease, ..ping("x") });
         pings.excuse_observations(Time::from_millis(5));
+        assert_eq!(pings.pop_late(Time::from_millis(11)).unwrap().0, 2, "not an observation");
         assert!(pings.pop_late(Time::from_millis(11)).is_none());
         assert!(pings.take(1).is_some());
+    }
+
+    #[test]
+    fn a_late_ping_that_is_sent_again_gets_a_new_timeout() {
+        let (mut pings, at) = (PendingPings::default(), Time::from_millis);
+        pings.insert(1, ping("x"));
+        pings.pop_late(at(10));
+        pings.sent_again(1, at(12), 5 * MS);
+        assert_eq!([16, 17].map(|ms| pings.pop_late(at(ms)).is_some()), [false, true]);
     }
 }

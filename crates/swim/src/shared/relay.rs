@@ -59,3 +59,51 @@ fn nack_delay(config: &Config) -> Duration {
     let left = config.period.saturating_sub(config.probe_timeout);
     config.probe_timeout.min(left).mul_f64(0.8)
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::Status;
+
+    use super::*;
+    use crate::lifecycle::LifeCycle;
+    use crate::shared::SharedState;
+    use crate::shared::fixture::{
+        START, address, after, bodies, id, life, set_status, shared_state,
+    };
+
+    fn relay(shared: &mut SharedState, sender: usize, target: usize, want_nack: bool) {
+        let sender = RelayFor { id: id(sender), address: address(sender), nonce: 7 };
+        shared.at(START).relay_ping(sender, Target::of(id(target), life(target)), want_nack);
+    }
+
+    #[test]
+    fn pings_are_relayed_between_live_peers_or_back_to_the_sender() {
+        let mut shared = shared_state(4);
+        set_status(&mut shared, 3, Status::Failed);
+        let mut sent = |sender, target, want_nack| {
+            relay(&mut shared, sender, target, want_nack);
+            bodies(&mut shared)
+        };
+        assert!(matches!(sent(1, 2, true)[..], [Body::Ping { .. }]));
+        assert!(matches!(sent(3, 3, true)[..], [Body::Ping { .. }]));
+        assert_eq!(sent(3, 2, true), []);
+        for target in [0, 3, 9] {
+            assert_eq!(sent(1, target, true), [Body::Nack { nonce: 7 }]);
+            assert_eq!(sent(1, target, false), []);
+        }
+    }
+
+    #[test]
+    fn a_nack_is_due_at_80_percent_of_the_probe_timeout() {
+        let mut shared = shared_state(3);
+        relay(&mut shared, 1, 2, true);
+        assert_eq!(shared.pings.due(), Some(after(400)));
+    }
+
+    #[test]
+    fn requests_beyond_1024_pending_pings_are_dropped_and_counted() {
+        let mut shared = shared_state(3);
+        (0..1_026).for_each(|_| relay(&mut shared, 1, 2, false));
+        assert_eq!((bodies(&mut shared).len(), shared.stats.relays_dropped), (1_024, 2));
+    }
+}

@@ -156,8 +156,10 @@ impl Context<'_> {
 
 #[cfg(test)]
 mod tests {
+    use headcount_state::Status;
+
     use super::*;
-    use crate::shared::fixture::{START, attributes, id, shared_state};
+    use crate::shared::fixture::{START, address, after, attributes, id, set_status, shared_state};
 
     #[test]
     fn records_go_to_another_address_than_the_source_only_if_it_is_verified() {
@@ -184,5 +186,43 @@ mod tests {
         assert_eq!(admitted(&mut routes), [0, 16, 48, 112]);
         routes.verify(START, id(1), address);
         assert_eq!(admitted(&mut routes).len(), 120);
+    }
+
+    #[test]
+    fn the_peer_that_answered_longest_ago_makes_room_for_the_129th() {
+        let mut routes = Routes::default();
+        for (ms, peer) in (0..).zip((0..128).chain([0, 128])) {
+            routes.verify(after(ms), id(peer), address(peer));
+        }
+        assert!((0..=128).filter(|peer| routes.verified_address(id(*peer)).is_none()).eq([1]));
+    }
+
+    #[test]
+    fn after_two_lost_pings_a_peer_gets_streams_for_30_periods_or_while_it_is_failed() {
+        let mut shared = shared_state(2);
+        shared.routes.verify(START, id(1), address(1));
+        shared.routes.only_stream_answered(START, id(1), 1);
+        assert!(!shared.at(START).needs_stream(id(1)));
+        shared.routes.only_stream_answered(START, id(1), 2);
+        assert_eq!(
+            [29_999, 30_000].map(|ms| shared.at(after(ms)).needs_stream(id(1))),
+            [true, false]
+        );
+        set_status(&mut shared, 1, Status::Failed);
+        assert!(shared.at(after(30_000)).needs_stream(id(1)));
+        shared.routes.datagrams_pass(id(1));
+        assert!(!shared.at(START).needs_stream(id(1)));
+    }
+
+    #[test]
+    fn after_three_answers_over_streams_all_peers_get_streams_until_a_datagram_is_acked() {
+        let mut shared = shared_state(5);
+        let needs_stream = [1, 2, 3].map(|peer| {
+            shared.routes.only_stream_answered(START, id(peer), 1);
+            shared.at(START).needs_stream(id(4))
+        });
+        assert_eq!(needs_stream, [false, false, true]);
+        shared.routes.datagrams_pass(id(1));
+        assert!(!shared.at(START).needs_stream(id(4)));
     }
 }

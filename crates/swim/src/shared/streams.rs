@@ -126,3 +126,36 @@ impl LifeCycle for Streams {
         size.bounded("streams", self.open.len(), STREAMS_MAX);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{address, id, life};
+
+    #[test]
+    fn of_1024_streams_at_most_896_are_inbound_and_64_are_probes() {
+        let (mut streams, to) = (Streams::default(), address(1));
+        let probe = Role::Probe { nonce: 1, target: Target::of(id(1), life(1)) };
+        let roles = [Role::Serve, probe, Role::Tunnel { peer: id(1) }];
+        let fill = |streams: &mut Streams| {
+            roles.map(|role| (0..999).filter(|_| streams.connect(role, to)).count())
+        };
+        assert_eq!(fill(&mut streams), [896, 64, 64]);
+        assert_eq!(streams.probes(), 64);
+        for number in [0, 896, 960] {
+            streams.remove(StreamId(number));
+        }
+        assert_eq!(streams.next_to_open().unwrap().id, StreamId(1));
+        assert_eq!(fill(&mut streams), [1, 1, 1]);
+        assert_eq!(streams.take_all().count(), 1_024);
+        assert!(streams.next_to_open().is_none());
+        assert_eq!(fill(&mut streams), [896, 64, 64]);
+    }
+
+    #[test]
+    fn a_fetch_is_not_an_exchange() {
+        let mut streams = Streams::default();
+        streams.connect(Role::Fetch { peer: id(1), cursor: 0 }, address(1));
+        assert!(streams.fetches().eq([id(1)]) && !streams.exchanges_with(id(1)));
+    }
+}

@@ -110,16 +110,22 @@ mod tests {
         assert!(budget.take_table(Time::ZERO, 1 << 40));
         assert!(!budget.take_table(Time::from_millis(4_999), 1 << 40));
         assert!(budget.take_table(Time::from_millis(5_000), 1 << 40));
+        assert_eq!(
+            budget.take_records(Time::from_millis(11_000), usize::MAX),
+            1_024,
+            "no debt is left"
+        );
     }
 
     #[test]
     fn records_are_granted_while_bytes_are_left() {
         let mut budget = TransferBudget::new(SECOND, Time::ZERO);
-        let all = (BURST_BYTES / RECORD_BYTES) as usize;
-        assert_eq!(budget.take_records(Time::ZERO, 10), 10);
-        assert_eq!(budget.take_records(Time::ZERO, all), all - 10);
-        assert_eq!(budget.take_records(Time::ZERO, 1), 0);
-        let refilled = (PERIOD_BYTES / RECORD_BYTES) as usize;
-        assert_eq!(budget.take_records(Time::from_millis(1_000), usize::MAX), refilled);
+        assert_eq!(budget.take_records(Time::ZERO, 4_095), 4_095);
+        assert!(!budget.is_spent(Time::ZERO));
+        assert_eq!(budget.take_records(Time::ZERO, 10), 1);
+        assert!(budget.is_spent(Time::ZERO));
+        let granted =
+            [0, 1_000, 60_000].map(|ms| budget.take_records(Time::from_millis(ms), usize::MAX));
+        assert_eq!(granted, [0, 1_024, 4_096]);
     }
 }

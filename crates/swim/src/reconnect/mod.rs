@@ -289,34 +289,4 @@ fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAdd
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::shared::fixture::{START, attributes, id, shared_state};
-
-    #[test]
-    fn a_seed_is_pinged_unless_it_is_a_member_and_joined_only_without_peers() {
-        let seed = attributes(2, 1).address;
-        let round = |members| {
-            let (mut shared, mut reconnect) = (shared_state(members), Reconnect::default());
-            reconnect.set_seeds(vec![seed], attributes(0, 1).address);
-            reconnect.seed_answered(seed, id(2));
-            (reconnect.round(&mut shared.at(START)), shared.outbox.take().len())
-        };
-        assert_eq!([1, 2, 3].map(round), [(Some(seed), 1), (None, 1), (None, 0)]);
-    }
-
-    #[test]
-    fn every_seed_that_is_no_member_keeps_its_turn_at_streams() {
-        let balancers: Vec<SocketAddr> = (1..3).map(|it| ([10, 9, 9, it], 7_946).into()).collect();
-        let (mut shared, mut reconnect) = (shared_state(3), Reconnect::default());
-        reconnect.set_seeds(balancers.clone(), attributes(0, 1).address);
-        reconnect.seed_answered(balancers[0], id(2));
-        reconnect.round(&mut shared.at(START));
-        shared.streams.take_all().for_each(drop);
-        for _ in 0..STREAM_ROUNDS {
-            reconnect.round(&mut shared.at(START + Duration::from_secs(3_600)));
-        }
-        let opened = std::iter::from_fn(|| shared.streams.next_to_open()).map(|open| open.to);
-        assert_eq!(opened.collect::<BTreeSet<_>>(), balancers.into_iter().collect());
-    }
-}
+mod tests;

@@ -385,3 +385,21 @@ fn event(kind: ChangeKind, was_verified: bool, member: Member) -> Option<Event> 
         ChangeKind::DeadUpdated => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relayed_refutations_and_leaves_are_gossiped_before_failures_suspicions_and_joins() {
+        assert_eq!(priority(ChangeKind::Refuted, Status::Alive), Priority::Urgent);
+        assert_eq!(priority(ChangeKind::Recovered, Status::Alive), Priority::Urgent);
+        let order = [
+            priority(ChangeKind::Left, Status::Left),
+            priority(ChangeKind::Failed, Status::Failed),
+            priority(ChangeKind::Suspected, Status::Suspect),
+            priority(ChangeKind::Joined, Status::Alive),
+        ];
+        assert!(order.is_sorted_by(|first, second| first < second));
+    }
+}

@@ -154,6 +154,8 @@ pub(super) fn catch_up_interval(cx: &mut Context<'_>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::fixture::{START, after, due_ms};
+    use crate::spread::fixture::node;
 
     fn at(ms: u64) -> Time {
         Time::from_millis(ms)
@@ -191,5 +193,37 @@ mod tests {
         assert!(catch_up.tables_differ(at(400)) && catch_up.is_active(at(401)), "resumed");
         catch_up.tables_equal();
         assert!(!catch_up.tables_differ(at(500)) && !catch_up.is_active(at(500)));
+    }
+
+    #[test]
+    fn catch_up_resumes_for_one_period_within_three_periods_of_the_last_new_member() {
+        let mut catch_up = CatchUp::new(Duration::from_millis(200));
+        (0..16).for_each(|_| catch_up.count_member(at(1_000)));
+        assert_eq!([1_399, 1_400].map(|ms| catch_up.is_active(at(ms))), [true, false]);
+        assert_eq!([3_999, 4_000].map(|ms| catch_up.tables_differ(at(ms))), [true, false]);
+        assert_eq!([4_998, 4_999].map(|ms| catch_up.is_active(at(ms))), [true, false]);
+    }
+
+    #[test]
+    fn the_16th_new_member_schedules_an_exchange_and_later_ones_are_not_gossiped() {
+        let (mut spread, mut shared) = node(2);
+        for count in 1..=17 {
+            assert_eq!(spread.count_new_member(&mut shared.at(START)), count > 16);
+            assert_eq!(due_ms(&mut shared, Timer::Exchange).is_some(), count == 16);
+        }
+    }
+
+    #[test]
+    fn a_join_brings_the_next_exchange_forward_and_starts_three_periods_of_catch_up() {
+        let (mut spread, mut shared) = node(2);
+        for (planned_ms, expected_ms) in [(4_000, 75..125), (10, 10..11)] {
+            shared.timers.set(Timer::Exchange, Some(after(planned_ms)));
+            spread.catch_up_after_join(&mut shared.at(START));
+            assert!(expected_ms.contains(&due_ms(&mut shared, Timer::Exchange).unwrap()));
+        }
+        assert_eq!(
+            [2_999, 3_000].map(|ms| spread.is_catching_up(&shared.at(after(ms)))),
+            [true, false]
+        );
     }
 }

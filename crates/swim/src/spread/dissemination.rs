@@ -245,4 +245,17 @@ mod tests {
         queue.fill_datagram(3, Priority::Attributes, |_| PackResult::Obsolete);
         assert!(queue.is_empty());
     }
+
+    #[test]
+    fn a_datagram_is_full_after_three_claims_that_do_not_fit() {
+        let (mut queue, mut tried) = (Dissemination::default(), 0);
+        for name in ["a", "b", "c", "d"] {
+            queue.add(id(name), Priority::Join);
+        }
+        queue.fill_datagram(1, Priority::Join, |_| {
+            tried += 1;
+            PackResult::TooLarge
+        });
+        assert_eq!((tried, queue.len()), (3, 4));
+    }
 }

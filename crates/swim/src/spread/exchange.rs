@@ -328,3 +328,6 @@ fn send_table_datagram(cx: &mut Context<'_>, peer: MemberId, to: SocketAddr, rep
     let table = Some(TablePart { complete: false, reply });
     cx.send(Outgoing::new(to, Some(peer), Body::Gossip { table }));
 }
+
+#[cfg(test)]
+mod tests;

@@ -218,3 +218,77 @@ fn copies_max(cx: &Context<'_>) -> u32 {
     }
     cx.config.copies
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{START, bodies, due_ms, id, set_status, shared_state};
+    use crate::spread::fixture::node;
+
+    #[test]
+    fn a_failure_gets_six_copies_and_a_join_four_including_those_received() {
+        let copies = |(priority, muted)| {
+            let (mut spread, mut shared) = node(2);
+            let (cx, mut copies) = (&mut shared.at(START), 0);
+            spread.broadcast(cx, id(1), priority);
+            spread.set_muted(muted);
+            spread.copy_received(cx, id(1));
+            for _ in 0..9 {
+                spread.fill_datagram(cx, false, |_| {
+                    copies += 1;
+                    PackResult::Packed
+                });
+            }
+            copies
+        };
+        assert_eq!(
+            [(Priority::Failed, false), (Priority::Join, false), (Priority::Join, true)]
+                .map(copies),
+            [6, 3, 4]
+        );
+    }
+
+    #[test]
+    fn rounds_are_faster_with_a_backlog_and_end_with_three_comparisons() {
+        for (claims, wait_ms) in [(24, 200), (25, 40)] {
+            let (mut spread, mut shared) = node(5);
+            (0..claims)
+                .for_each(|it| spread.broadcast(&mut shared.at(START), id(it), Priority::Suspect));
+            assert_eq!(due_ms(&mut shared, Timer::Gossip), Some(40));
+            assert_eq!(shared.stats.dissemination_dropped, 0);
+            let mut round = || {
+                spread.gossip_round(&mut shared.at(START));
+                spread.dissemination.clear();
+                (bodies(&mut shared), due_ms(&mut shared, Timer::Gossip))
+            };
+            assert_eq!(round(), (vec![GOSSIP; 3], Some(wait_ms)));
+            (0..3).for_each(|_| assert_eq!(round(), (vec![Body::Compare], Some(100))));
+            assert_eq!(round(), (vec![], None));
+        }
+    }
+
+    #[test]
+    fn claims_wait_for_the_first_peer() {
+        let (mut spread, mut shared) = node(1);
+        spread.peer_added(&mut shared.at(START));
+        spread.dissemination.add(id(0), Priority::Join);
+        spread.gossip_round(&mut shared.at(START));
+        assert_eq!(due_ms(&mut shared, Timer::Gossip), None);
+        spread.peer_added(&mut shared.at(START));
+        assert_eq!(due_ms(&mut shared, Timer::Gossip), Some(40));
+    }
+
+    #[test]
+    fn a_suspect_gets_only_urgent_claims_if_another_peer_takes_its_place() {
+        let mut shared = shared_state(4);
+        let mut suspect_and_gossip = |suspect| {
+            set_status(&mut shared, suspect, Status::Suspect);
+            gossip_to(&mut shared.at(START), vec![id(1), id(2)]);
+            Vec::from_iter(
+                shared.outbox.take().iter().map(|it| (it.peer.unwrap(), it.is_urgent_only)),
+            )
+        };
+        assert_eq!(suspect_and_gossip(2), [(id(1), false), (id(2), true), (id(3), false)]);
+        assert_eq!(suspect_and_gossip(3), [(id(1), false), (id(2), false)]);
+    }
+}

@@ -269,13 +269,14 @@ mod tests {
 
     #[test]
     fn unchanged_tombstones_are_sent_half_as_often() {
+        let own = MemberId::from_u64(16 + 3).unwrap();
         let second_send = |hash| {
             let mut limiter = limiter();
-            assert!(limiter.may_send_tombstones(at(0), id("a"), 1));
+            assert!(limiter.may_send_tombstones(at(0), own, 1));
             let mut times = (0..200_000).step_by(500);
-            times.find(|ms| limiter.may_send_tombstones(at(*ms), id("a"), hash)).unwrap()
+            times.find(|ms| limiter.may_send_tombstones(at(*ms), own, hash)).unwrap()
         };
-        assert!(second_send(2) >= 30_000);
+        assert_eq!(second_send(2), 30_000 + 3 * 1_500);
         assert_eq!(second_send(1), second_send(2) * 2);
     }
 
@@ -327,6 +328,12 @@ mod tests {
         assert!(!limiter.may_use_datagrams(at(59_999), id("a")));
         assert!(limiter.may_use_datagrams(at(59_999), id("b")));
         assert!(limiter.may_use_datagrams(at(60_000), id("a")));
+        limiter.datagrams_arrive(id("a"));
+        limiter.tables_equal(id("b"));
+        assert_eq!(
+            ["a", "b"].map(|peer| limiter.may_use_datagrams(at(60_000), id(peer))),
+            [true; 2]
+        );
     }
 
     #[test]
@@ -356,5 +363,12 @@ mod tests {
         assert_eq!(cooldowns.0.len(), COOLDOWNS_MAX);
         assert!(cooldowns.is_over(at(0), member(0)));
         assert!(!cooldowns.is_over(at(0), member(1)));
+    }
+
+    #[test]
+    fn a_sender_gets_seven_corrections_at_once_and_then_seven_per_exchange_delay() {
+        let mut limiter = limiter();
+        let allowed = |ms| (0..20).filter(|_| limiter.may_correct(at(ms), id("a"))).count();
+        assert_eq!([0, 200, 220, 9_000].map(allowed), [7, 0, 1, 7]);
     }
 }

@@ -14,6 +14,8 @@
 mod catch_up;
 pub(crate) mod dissemination;
 mod exchange;
+#[cfg(test)]
+mod fixture;
 mod gossip;
 mod limiter;
 #[cfg(feature = "calibration")]
@@ -103,7 +105,7 @@ mod tests {
     use headcount_wire::Body;
 
     use super::*;
-    use crate::shared::fixture::{START, attributes, heartbeat, id, shared_state};
+    use crate::shared::fixture::{START, after, attributes, heartbeat, id, shared_state};
     use dissemination::{PackResult, Priority};
 
     #[test]
@@ -145,5 +147,20 @@ mod tests {
         assert_eq!(sent(5, 1_499), None);
         assert!(matches!(sent(5, 1_500), Some(Body::Gossip { table: Some(_) })));
         assert!(matches!(sent(100, 1_500), Some(Body::Sketch(_))));
+    }
+
+    #[test]
+    fn new_intervals_apply_at_once_and_keep_the_gossip_queue() {
+        let (mut spread, mut shared) = fixture::node(2);
+        spread.broadcast(&mut shared.at(START), id(1), Priority::Join);
+        spread
+            .reconfigure(&Config::clone(&shared.config).with_period(Duration::from_secs(2)), START);
+        assert_eq!(
+            [0, 2_999, 3_000].map(|ms| spread.may_send_death_claim(after(ms), id(1))),
+            [true, false, true]
+        );
+        assert_eq!(spread.queued(), 1);
+        spread.clear();
+        assert_eq!(spread.queued(), 0);
     }
 }

@@ -72,3 +72,53 @@ impl SizeCheck {
         self.lost >= LOST_MAX
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::SharedState;
+    use crate::shared::fixture::{START, after, id, shared_state};
+
+    fn pinged_bytes(check: &mut SizeCheck, shared: &mut SharedState, ms: u64) -> Option<usize> {
+        check.ping_if_due(&mut shared.at(after(ms)), id(1));
+        shared.outbox.pop()?.padded_bytes
+    }
+
+    #[test]
+    fn the_largest_datagram_or_a_large_table_is_tested_unless_the_node_is_isolated() {
+        let tested = |members, sent_bytes, isolated| {
+            let (mut check, mut shared) = (SizeCheck::default(), shared_state(members));
+            shared.isolated = isolated;
+            check.datagram_sent(sent_bytes);
+            check.datagram_sent(1);
+            pinged_bytes(&mut check, &mut shared, 0)
+        };
+        assert_eq!([512, 513].map(|bytes| tested(2, bytes, false)), [None, Some(513)]);
+        assert_eq!(
+            [15, 16, 30].map(|members| tested(members, 0, false)),
+            [None, Some(1_024), Some(1_400)]
+        );
+        assert_eq!(tested(2, 513, true), None);
+    }
+
+    #[test]
+    fn a_size_is_tested_until_it_is_acked_and_then_every_half_hour() {
+        let (mut check, mut shared) = (SizeCheck::default(), shared_state(16));
+        let mut pings = |check: &mut SizeCheck, ms| pinged_bytes(check, &mut shared, ms).is_some();
+        assert_eq!([0, 1_999, 2_000].map(|ms| pings(&mut check, ms)), [true, false, true]);
+        check.ping_acked(after(2_000), 1_023);
+        assert!(pings(&mut check, 4_000));
+        check.ping_acked(after(4_000), 1_024);
+        assert_eq!([1_803_999, 1_804_000].map(|ms| pings(&mut check, ms)), [false, true]);
+    }
+
+    #[test]
+    fn five_losses_in_a_row_are_reported_once() {
+        let mut check = SizeCheck::default();
+        for lost in 1..=6 {
+            assert_eq!((check.ping_lost(), check.loses_large_datagrams()), (lost == 5, lost >= 5));
+        }
+        check.ping_acked(START, 1_024);
+        assert!(!check.loses_large_datagrams());
+    }
+}

@@ -183,3 +183,24 @@ fn fill_datagram<'a>(
     }
     (datagram.finish(), packed)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{address, after, congest, heartbeat, shared_state};
+
+    #[test]
+    fn rounds_to_a_congested_peer_end_with_the_budget() {
+        let (mut rounds, mut shared) = (TableRounds::default(), shared_state(3));
+        congest(&mut shared);
+        (0..100).for_each(|_| rounds.run(&mut shared.at(after(5_000)), &heartbeat(0), &|_| None));
+        let sent = |peer| rounds.unsent.iter().filter(|it| it.to == address(peer)).count();
+        assert!((10..50).contains(&sent(1)), "{}", sent(1));
+        assert_eq!(sent(2), 100);
+    }
+
+    #[test]
+    fn the_time_to_spread_grows_with_the_logarithm_of_the_cluster_size() {
+        assert_eq!([1, 8, 1_024].map(spread_periods), [6, 12, 26]);
+    }
+}

@@ -291,3 +291,6 @@ impl Spread {
 fn ask_for(peer: MemberId, address: SocketAddr, first: usize, count: usize) -> Outgoing {
     Outgoing::new(address, Some(peer), Body::More { first: first as u32, count: count as u32 })
 }
+
+#[cfg(test)]
+mod tests;

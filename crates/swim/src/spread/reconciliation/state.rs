@@ -234,6 +234,7 @@ impl LifeCycle for Reconciliation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::fixture::{START, after, id};
 
     const HASHES: TableHashes = TableHashes { theirs: 1, ours: 2 };
 
@@ -276,9 +277,9 @@ mod tests {
         reconciliation.sketch_sent(Time::ZERO, peer, 100, Duration::from_secs(1));
         assert_eq!(reconciliation.grant_symbols(peer, 101, 9), 0, "it skips a symbol");
         assert_eq!(reconciliation.grant_symbols(peer, 100, 200), 200);
+        assert_eq!(reconciliation.grant_symbols(peer, 301, 9), 0);
         let granted = (0..100).map(|_| reconciliation.grant_symbols(peer, 0, usize::MAX));
-        let granted = granted.sum::<usize>();
-        assert!(granted <= SYMBOLS_SENT_MAX, "{granted}");
+        assert_eq!(granted.sum::<usize>(), 2 * 4_096 - 300);
     }
 
     #[test]
@@ -288,5 +289,21 @@ mod tests {
         let second = restart(first);
         assert!(second.is_some());
         assert!(restart(second).is_none());
+    }
+
+    #[test]
+    fn the_latest_16_incoming_sketches_are_kept_until_they_expire() {
+        let mut state = Reconciliation::default();
+        for peer in 1..=17 {
+            state.keep_incoming(id(peer), IncomingSketch::new(HASHES, after(peer as u64)));
+        }
+        assert!((1..=17).filter(|peer| state.is_running(START, id(*peer))).eq(2..=17));
+        assert!(!state.is_running(after(5), id(5)));
+        assert_eq!(
+            [5, 6].map(|peer| state.take_incoming(after(5), id(peer)).is_some()),
+            [false, true]
+        );
+        state.clear();
+        assert!(!state.is_running(START, id(17)));
     }
 }

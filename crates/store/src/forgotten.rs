@@ -87,3 +87,31 @@ impl Forgotten {
         kept.map(|(owner, kept)| kept.content.held(*owner))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::Limits;
+    use crate::rules::Rules;
+
+    #[test]
+    fn the_latest_64_mib_are_kept_for_an_hour() {
+        let owner =
+            |number| Owner { member: MemberId::from_u64(number).unwrap(), instance: Instance::MIN };
+        let (mut forgotten, mut content) = (Forgotten::default(), Content::default());
+        content.write(
+            vec![("key".into(), Some(vec![0; 1 << 20].into()))],
+            &Limits::default(),
+            Rules::default(),
+        );
+        let content = Arc::new(content);
+        // With its overhead, each process takes a little over 1 MiB.
+        (1..=64).for_each(|number| {
+            forgotten.add(owner(number), Name::new("a").unwrap(), content.clone())
+        });
+        forgotten.tick(Time::from_millis(3_600_000));
+        assert!(forgotten.processes.keys().copied().eq((2..=64).map(owner)));
+        forgotten.tick(Time::from_millis(3_600_001));
+        assert_eq!((forgotten.processes.len(), forgotten.bytes), (0, 0));
+    }
+}

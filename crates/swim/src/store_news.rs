@@ -86,3 +86,17 @@ impl StoreNews {
         self.hash = hash;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{heartbeat, id};
+
+    #[test]
+    fn at_most_256_messages_wait_for_the_driver() {
+        let mut news = StoreNews::default();
+        (0..=256).for_each(|peer| news.receive(&heartbeat(peer), &Body::Store("news".into())));
+        (0..256).for_each(|peer| assert_eq!(news.pop().unwrap().peer, id(peer)));
+        assert_eq!(news.pop(), None);
+    }
+}

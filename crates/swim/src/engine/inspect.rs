@@ -279,3 +279,34 @@ impl Engine {
         size
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::Attributes;
+    use headcount_wire::ClusterId;
+
+    use super::*;
+    use crate::engine::Identity;
+    use crate::shared::fixture::{START, attributes, life};
+
+    #[test]
+    fn the_documented_bounds_are_reported() {
+        let Attributes { name, address, tags, zone, serving, keys, .. } = attributes(0, 1);
+        let own = Identity { name, address, life: life(0), tags, zone, serving, keys };
+        let parts =
+            Engine::new(Config::new(ClusterId::of("test")), own, 1, START).unwrap().occupancy();
+        for (name, bound) in [
+            ("records", 262_144),
+            ("graveyard", 65_536),
+            ("roster", 1_024),
+            ("dissemination", 16_384),
+            ("outbox", 8_192),
+            ("pings", 2_048),
+            ("streams", 1_024),
+            ("sketches", 16),
+            ("losses", 16_384),
+        ] {
+            assert!(parts.iter().any(|part| (part.name, part.bound) == (name, bound)), "{name}");
+        }
+    }
+}

@@ -131,3 +131,20 @@ impl LifeCycle for Strangers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{address, after, id};
+
+    #[test]
+    fn the_64_strangers_heard_last_are_remembered_for_ten_minutes() {
+        let mut strangers = Strangers::default();
+        for (ms, place) in (0..).zip((0..64).chain([0, 64])) {
+            strangers.hear(after(ms), id(place), Kind::Failed, address(place).ip());
+        }
+        assert!((0..=64).filter(|place| strangers.failed(id(*place)).is_none()).eq([1]));
+        strangers.expire(after(600_065), Duration::from_secs(4));
+        assert!(strangers.ids().eq([id(64)]));
+    }
+}

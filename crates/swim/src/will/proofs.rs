@@ -62,3 +62,20 @@ impl LifeCycle for Proofs {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{after, claim, id, life};
+
+    #[test]
+    fn the_latest_256_proofs_are_kept() {
+        let mut proofs = Proofs::default();
+        for place in 0..=256 {
+            proofs.add(after(place as u64), Will::new(id(place), [1; 16]), life(place));
+        }
+        assert!(
+            (0..=256).filter(|place| proofs.of(&claim(*place, Status::Failed)).is_none()).eq([0])
+        );
+    }
+}

@@ -129,3 +129,26 @@ fn live_life(cx: &Context<'_>, will: &Will, instance: Instance) -> Option<Life> 
     let life = cx.table.live_life(will.member()).filter(|_| will.member() != cx.own.id);
     life.filter(|life| life.instance == instance)
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::{Status, Trust, Update, Version};
+
+    use super::*;
+    use crate::shared::fixture::{START, attributes, claim, id, shared_state};
+
+    #[test]
+    fn a_17th_process_is_declined() {
+        let (mut watcher, mut shared) = (Watcher::default(), shared_state(1));
+        let mut steps = Steps::default();
+        for place in 1..=17 {
+            let will = Will::new(id(place), [1; 16]);
+            let life = Life { generation: 1, instance: will.instance().unwrap() };
+            let (mut alive, mut attributes) = (claim(place, Status::Alive), attributes(place, 1));
+            (alive.version, attributes.version.life) = (Version::new(life, 0, Status::Alive), life);
+            let update = Update { attributes: Some(attributes.into()), ..Update::claim(alive) };
+            shared.table.merge(START, &update, Trust::Accept);
+            assert_eq!(watcher.take(&shared.at(START), will, &mut steps).is_some(), place <= 16);
+        }
+    }
+}

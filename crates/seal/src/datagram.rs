@@ -306,7 +306,10 @@ fn next_number(last: u64, seq: u32) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use headcount_wire::ClusterId;
+
     use super::*;
+    use crate::keyring::tests::{key, list};
 
     /// Whether a sender's first datagram is accepted.
     fn accepts(senders: &mut Senders, sender: usize) -> bool {
@@ -324,6 +327,26 @@ mod tests {
     fn a_replay_that_rotates_the_maps_is_refused() {
         let mut senders = Senders::default();
         assert!((0..SENDERS_MAX * 2).all(|sender| accepts(&mut senders, sender)));
+        assert!(senders.get((0, 1)).is_some(), "an old sender is still known");
         assert!(!accepts(&mut senders, 0));
+    }
+
+    #[test]
+    fn each_process_has_its_own_key() {
+        let keyring = Keyring::new(ClusterId::of("c"), &list(&[1]));
+        let [first, others @ ..] =
+            [(1, 1), (1, 2), (2, 1)].map(|sender| derive(&keyring, key(1).id(), sender));
+        assert!(!others.contains(&first));
+    }
+
+    #[test]
+    fn a_nonce_never_repeats() {
+        assert_eq!(
+            [8, 7, 6].map(|seq| next_number(7, seq).unwrap()),
+            [8, (1 << 32) + 7, (1 << 32) + 6]
+        );
+        assert_ne!(nonce(7), nonce((1 << 32) + 7));
+        let last = (1 << 48) - 1;
+        assert_eq!((next_number(last - 1, u32::MAX), next_number(last, 0)), (Some(last), None));
     }
 }

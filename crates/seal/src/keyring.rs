@@ -229,6 +229,7 @@ pub(crate) mod tests {
         assert_eq!(read.revoked, [KeyId::from_u8(0x3f)]);
         let of_variable = format!("{},{},plain", key(1).to_text(), key(2).to_text());
         assert_eq!(of_variable.parse::<KeyList>().unwrap().ids(), read.ids());
+        assert_eq!("'Plain'".parse(), Ok(KeyList::plain()));
     }
 
     #[test]
@@ -241,6 +242,7 @@ pub(crate) mod tests {
         assert!(message(&twice).contains(&key(1).id().to_string()));
         let many: Vec<String> = (0..7).map(|byte| key(byte).to_text()).collect();
         assert!(message(&many.join("\n")).contains("7 keys"));
+        assert_eq!(many[..6].join(",").parse(), Ok(list(&[0, 1, 2, 3, 4, 5])));
     }
 
     #[test]
@@ -255,6 +257,14 @@ pub(crate) mod tests {
         ring.replace(end - Duration::from_secs(1), &list(&[1]));
         assert!(!ring.expire(end - Duration::from_secs(1)) && ring.expire(end));
         assert_eq!([1, 2].map(|byte| opens(&ring, byte)), [true, false]);
+    }
+
+    #[test]
+    fn state_files_and_debug_text_identify_keys_without_revealing_them() {
+        let list = KeyList { plain: true, ..list(&[1]) };
+        assert_eq!(list.fingerprints(), ["0Hl5ZCu/nCZSMRXF", "plain"]);
+        let ring = Keyring::new(ClusterId::of("c"), &list);
+        assert_eq!(format!("{ring:?}"), format!("Keyring {{ listed: {:?}, .. }}", list.ids()));
     }
 
     #[test]

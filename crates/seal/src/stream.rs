@@ -258,4 +258,10 @@ mod tests {
         assert_eq!(server.open(&sealed[LENGTH_BYTES..]), Err(NotOpened));
         assert_eq!(server.open(&[]), Err(NotOpened));
     }
+
+    #[test]
+    fn each_stream_has_its_own_keys() {
+        let sealed = channels().0.seal(b"hello").unwrap();
+        assert_eq!(channels().1.open(&sealed[LENGTH_BYTES..]), Err(NotOpened));
+    }
 }

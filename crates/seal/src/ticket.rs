@@ -122,6 +122,8 @@ mod tests {
             format!("export HEADCOUNT_TICKET='{text}'\n"),
             format!("# shop\r\n\"{text}\"\r\n"),
             format!("{one}\n{two}\n"),
+            format!("# was hc1_old\nTICKET='{text}' headcount agent"),
+            format!("TICKET=\"{text}\" headcount agent"),
         ] {
             assert_eq!(copied.parse(), Ok(ticket()), "{copied}");
         }

@@ -240,7 +240,9 @@ mod tests {
                         if done == members {
                             done.clear();
                         }
-                        if let Some(probed) = order.next(&mut rng) {
+                        let next = order.next(&mut rng);
+                        prop_assert_eq!(next.is_none(), members.is_empty());
+                        if let Some(probed) = next {
                             prop_assert!(members.contains(&probed));
                             prop_assert!(done.insert(probed), "probed twice in one pass");
                         }

@@ -66,7 +66,10 @@ fn addresses_that_refuse_cost_little_traffic() {
         lose(&mut net, 0..dead);
         net.run(SECOND * 70);
         let old = idle_bytes(&mut net);
-        assert!(old * 2 <= young * 3, "{dead} addresses: {old} bytes, and {young} without them");
+        assert!(
+            young < old && old * 2 <= young * 3,
+            "{dead} addresses: {old} bytes, and {young} without them"
+        );
     }
 }
 

@@ -105,7 +105,7 @@ fn each_node_gossips_a_claim_at_most_four_times_and_then_only_to_peers_that_miss
     let answers: u64 = (0..20).map(|at| net.engine(at).stats().missing_updates_sent).sum();
     let all: u32 = sent.values().sum();
     assert!(u64::from(all) <= 4 * 20 + answers, "{sent:?}");
-    assert!(all <= 4 * 20, "on average, answers included: {sent:?}");
+    assert!((19..=4 * 20).contains(&all), "on average, answers included: {sent:?}");
 }
 
 /// How often a node sent gossip to at least six peers at once.

@@ -344,5 +344,5 @@ fn a_voter_without_a_vote_yet_is_not_pinged_more_often() {
     let before = net.engine(0).stats().quorum_pings;
     net.run(SEC * 5);
     let pings = net.engine(0).stats().quorum_pings - before;
-    assert!(pings <= 10, "{pings}");
+    assert!((1..=10).contains(&pings), "{pings}");
 }

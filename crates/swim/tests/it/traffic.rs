@@ -35,7 +35,11 @@ fn claims_under_verification_cause_no_endless_gossip() {
         net.log.clear();
         net.run(Duration::from_secs(3));
         assert!(net.engine(0).stats().verifications > 0, "something was verified");
-        assert!(net.log.len() < 300, "{} datagrams in 3 s, tags of {tag_bytes}", net.log.len());
+        assert!(
+            (1..300).contains(&net.log.len()),
+            "{} datagrams in 3 s, tags of {tag_bytes}",
+            net.log.len()
+        );
     }
 }
 
@@ -50,7 +54,7 @@ fn a_process_that_has_left_but_still_answers_causes_little_traffic() {
     net.log.clear();
     net.run(Duration::from_secs(10));
     // Two members send a ping, an ack and a little more per second, and look for the missing seed.
-    assert!(net.log.len() < 200, "{} datagrams in 10 s", net.log.len());
+    assert!((20..200).contains(&net.log.len()), "{} datagrams in 10 s", net.log.len());
 }
 
 #[test]
@@ -89,7 +93,7 @@ fn a_stranger_gets_at_most_one_datagram_as_an_answer() {
     while let Some(transmit) = net.engine(0).poll_transmit(now) {
         to_stranger += usize::from(transmit.to == address(77));
     }
-    assert!(to_stranger <= 1, "{to_stranger}");
+    assert_eq!(to_stranger, 1);
 }
 
 #[test]

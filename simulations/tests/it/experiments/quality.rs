@@ -57,6 +57,10 @@ fn streaming_estimators_are_about_as_accurate_as_whole_windows() {
             ("phi-1000", "phi-window-1000"),
         ] {
             let (ours, whole) = (named(&curves, ours), named(&curves, whole));
+            assert!(
+                ours.within(1.0).and(whole.within(1.0)).is_some(),
+                "{kind:?}: nothing to compare"
+            );
             for detection_s in [0.3, 0.5, 1.0] {
                 let mistakes = |curve: &Curve| curve.within(detection_s).map(|p| p.mistakes);
                 let (Some(ours), Some(whole)) = (mistakes(ours), mistakes(whole)) else {

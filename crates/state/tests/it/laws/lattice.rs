@@ -100,10 +100,14 @@ proptest! {
     fn an_answer_is_larger_than_the_claim_it_answers(updates in any_updates()) {
         let mut table = table();
         for update in &updates {
-            if merge(&mut table, update) == Outcome::Answer {
-                let answer = table.answer(update.claim.id, NOW);
-                prop_assert!(answer.is_some_and(|a| a.claim.version > update.claim.version));
-            }
+            let claim = update.claim;
+            // An outdated death of a live member gets no answer.
+            let expected = table.latest_claim(claim.id).filter(|latest| {
+                latest.version > claim.version && (claim.is_live() || !latest.is_live())
+            });
+            let is_answered = merge(&mut table, update) == Outcome::Answer;
+            let answer = is_answered.then(|| table.answer(claim.id, NOW).unwrap().claim);
+            prop_assert_eq!(answer, expected);
         }
     }
 }

@@ -113,8 +113,13 @@ fn a_slow_member_is_degrading_until_it_recovers() {
     let mut simulation = simulate(&scenario);
     simulation.run_until(Time::ZERO + 100 * SEC);
     assert_eq!(warning(&simulation, "n3"), 0);
-    simulation.run_until(Time::ZERO + 140 * SEC);
-    assert!(warning(&simulation, "n3") >= 50, "{}", warning(&simulation, "n3"));
+    // The score fades while observers get used to the slowness.
+    let scores = (0..40).map(|_| {
+        simulation.run_for(SEC);
+        warning(&simulation, "n3")
+    });
+    let peak = scores.max();
+    assert!(peak >= Some(50), "{peak:?}");
     assert_eq!(warning(&simulation, "n4"), 0);
     simulation.run_until(Time::ZERO + 300 * SEC);
     let subject = MemberId::of("n3");

@@ -110,7 +110,7 @@ fn sighup_reads_the_file_again() {
     }
     write(&changed);
     hang_up("SIGHUP: nothing changed");
-    write(&format!("{changed}tag.x = {:?}", "v".repeat(300)));
+    write(&changed.replace("\"db\"", &format!("{:?}", "v".repeat(300))));
     hang_up("keeps its tag");
     assert_eq!(own(&agent)["tags"]["role"], "db");
 }

@@ -22,7 +22,7 @@ fn another_file_at_the_path_of_the_state_file_is_refused_and_kept() {
     assert_refused(&agent, &["not a state file"]);
     for damaged in ["", "\0\0\0", r#"{"version":1,"cluster":"headcount","name":"a","gener"#] {
         fs::write(&path, damaged).expect("a file");
-        Agent::start("a", &["--state", &path]);
+        Agent::start("a", &["--state", &path, "--cluster", "headcount"]);
     }
 }
 

@@ -87,13 +87,11 @@ fn an_expired_session_fails_and_returns_with_a_new_generation() {
 #[cfg(feature = "system-tests")]
 #[test]
 fn the_closed_ports_of_an_expired_session_are_not_called_a_dead_process() {
-    // A watcher that has stalled for 0.6 periods gives no proof, so the periods are long.
-    let a = Agent::start("a", &["--period", "3s"]);
+    let [a, b] = two_agents();
     assert_eq!(put(&a, "job?ttl=1h", "").0, 201);
-    eventually("fast crash detection is active", || {
-        a.request("GET", "/metrics", "").1.contains("\nheadcount_wills_taken_total 1\n")
-    });
-    assert_eq!(put(&a, "job?ttl=1s", "").0, 200);
+    eventually("it has joined", || is(&b, "job", "alive") && has_joined(&a, "job"));
+    // Long enough for both agents to see that the port is open.
+    assert_eq!(put(&a, "job?ttl=5s", "").0, 200);
     let shown = |command| headcount(&[command, "--agent", &a.http]).stdout;
     let texts = || [a.log(), shown("events"), shown("doctor")];
     eventually("all give the reason", || {

@@ -349,4 +349,14 @@ mod tests {
         let last = (1 << 48) - 1;
         assert_eq!((next_number(last - 1, u32::MAX), next_number(last, 0)), (Some(last), None));
     }
+
+    #[test]
+    fn only_a_listed_key_can_be_selected() {
+        let keyring = Keyring::new(ClusterId::of("c"), &list(&[1, 2]));
+        let mut sealer = Sealer::new(keyring, MemberId::of("a"));
+        for (selected, used) in [(1, 1), (2, 2), (3, 2)] {
+            sealer.seal_with(key(selected).id());
+            assert_eq!(sealer.key(), key(used).id());
+        }
+    }
 }

@@ -9,7 +9,9 @@ use std::thread;
 use serde_json::Value;
 
 use crate::doctor::problem;
-use crate::support::{Agent, HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, headcount_with};
+use crate::support::{
+    Agent, HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, headcount_with,
+};
 
 type Reply = fn(&mut TcpStream) -> io::Result<()>;
 
@@ -336,7 +338,10 @@ fn the_warning_about_the_state_file_of_another_member_names_its_drain() {
     let is_warning = |line: &str| line.contains("\"template\"") && line.contains("state.drained");
     eventually("the warning", || a.log().lines().any(is_warning));
     let third = ["agent", "--name", "b", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
-    assert_refused(&[&third[..], &args, &["--cluster", &cluster_name()]].concat(), &["which is running"]);
+    assert_refused(
+        &[&third[..], &args, &["--cluster", &cluster_name()]].concat(),
+        &["which is running"],
+    );
 }
 
 #[test]

@@ -164,6 +164,7 @@ mod tests {
     use headcount_seal::RETIRED_FOR;
 
     use super::*;
+    use crate::driver::event_log::tests::logged;
     use crate::driver::publisher::tests::engine;
     use crate::testing::Network;
 
@@ -217,7 +218,8 @@ mod tests {
                 assert_eq!(sealing.open(address(), datagram), None);
                 tokio::time::advance(Duration::from_secs(2)).await;
             }
-            let it = sealing.stats();
+            let report = crate::driver::report(&engine(), Default::default(), &sealing, Time::ZERO);
+            let it = report.stats.seal;
             let counts =
                 [it.refused_plain, it.refused_key, it.refused_altered, it.refused_replayed];
             assert_eq!((counts, !problems.list().is_empty()), (expected, is_problem));
@@ -256,5 +258,14 @@ mod tests {
         assert_eq!(problems.list()[0].kind, "revoked_key");
         sealing.replace(Time::ZERO, &KeyList { revoked, ..keys(2) });
         assert_eq!(problems.list(), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_log_of_a_refusal_has_the_peer_as_a_field() {
+        let (mut sealing, [other]) = (sealing(&keys(1)).0, pings(&keys(2)));
+        let mut refuse = || logged(|_, _| _ = sealing.open(address(), &other)).concat();
+        let first = refuse();
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert!((first + &refuse()).contains("peer=127.0.0.1:1"));
     }
 }

@@ -424,17 +424,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_seed_that_stalls_after_a_frame_holds_the_search_only_briefly() {
-        let mut attempts = searching(99);
-        let first = attempts.begin_next(Instant::now(), empty(), empty()).joins;
-        let to = *first.first().unwrap();
-        let id = engine().stream_accepted(Time::ZERO, to).unwrap();
-        attempts.dialling(StreamOpen { id, to });
-        attempts.answered(id);
-        assert!(attempts.open[&to].last_frame.is_some());
-        let after = |millis| Instant::now() + Duration::from_millis(millis);
-        let later = [250, 500]
-            .map(|millis| attempts.begin_next(after(millis), empty(), empty()).joins.len());
-        assert_eq!((first.len(), later), (3, [0, 12]));
+        for times_ms in [[250, 500], [0, 400]] {
+            let mut attempts = searching(99);
+            let first = attempts.begin_next(Instant::now(), empty(), empty()).joins;
+            let to = *first.first().unwrap();
+            let id = engine().stream_accepted(Time::ZERO, to).unwrap();
+            attempts.dialling(StreamOpen { id, to });
+            attempts.answered(id);
+            assert!(attempts.open[&to].last_frame.is_some());
+            let after = |millis| Instant::now() + Duration::from_millis(millis);
+            let later = times_ms
+                .map(|millis| attempts.begin_next(after(millis), empty(), empty()).joins.len());
+            assert_eq!((first.len(), later), (3, [0, 12]));
+        }
     }
 
     #[tokio::test]
@@ -540,7 +542,8 @@ mod tests {
             [(&down, "WARN"), (&Ok(2), "INFO"), (&down, "INFO"), (&Ok(2), "INFO")]
         {
             let mut end = || logged(|_, _| attempts.end(at("10.0.0.2:7"), result)).concat();
-            assert!(end().starts_with(level), "{result:?}");
+            let line = end();
+            assert!(line.starts_with(level) && line.contains("peer=10.0.0.2:7"), "{line}");
             assert_eq!(end(), "");
         }
     }
@@ -563,7 +566,7 @@ mod tests {
         attempts.expect_members(3);
         for (live, too_few) in [(1, None), (2, Some((2, 3))), (3, None), (2, None)] {
             attempts.sees_members(live);
-            assert_eq!(attempts.problems.too_few, too_few);
+            assert_eq!(attempts.problems().too_few, too_few);
         }
     }
 

@@ -323,4 +323,22 @@ pub(crate) mod tests {
         publisher.publish_persistent(&engine, Time::ZERO, &[]);
         assert_eq!(publisher.shared.persistent.load_full().unwrap().ended.len(), 256);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_published_health_is_current_even_with_an_old_report() {
+        let (mut engine, end) = (engine_with_peers(2, Time::ZERO), Time::from_millis(15_000));
+        let (publisher, _events) = publisher(&mut engine);
+        (0..15_000).step_by(50).for_each(|ms| engine.tick(Time::from_millis(ms)));
+        publisher.publish_health(&engine, end, **publisher.shared.report.load());
+        let report = publisher.shared.report.load();
+        assert_eq!((report.health.missing, report.isolated), (2, true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_health_level_is_never_better_than_its_numbers() {
+        let cluster = crate::testing::Cluster::start(3).await;
+        cluster.cut(["n0", "n1"], ["n2"]);
+        cluster.until(|| cluster.node("n0").health().missing == 1).await;
+        assert_eq!(cluster.node("n0").health().level, headcount_swim::HealthLevel::Critical);
+    }
 }

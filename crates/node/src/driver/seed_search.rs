@@ -261,4 +261,16 @@ mod tests {
             assert_eq!((next.pings.len(), next.joins.len()), (pings, 0));
         }
     }
+
+    #[test]
+    fn a_seed_that_became_a_member_only_by_its_ack_is_still_joined() {
+        let (mut search, now) = begin(0, &seeds(1, 1, true));
+        let [stranger, member, ref aliases @ ..] = ports(0..5)[..] else { unreachable!() };
+        aliases.iter().for_each(|alias| search.attempt_ended(*alias, true));
+        let heard = || [(aliases[0], member), (stranger, stranger)].into_iter();
+        assert_eq!(search.take(now, 100, false, [member].into_iter(), heard()).pings, [stranger]);
+        let members = [member, stranger].into_iter();
+        let next = search.take(now + WAVE_INTERVAL, 100, false, members, heard());
+        assert_eq!(next.joins, [stranger].into());
+    }
 }

@@ -234,4 +234,14 @@ mod tests {
         let ban = |reason: &str| SavedBan { name: "a".into(), until_ms: 1, reason: reason.into() };
         assert!(ban("broken").ban().is_some() && ban("\u{1b}").ban().is_none());
     }
+
+    #[test]
+    fn the_facts_of_another_cluster_are_restored_as_doubtful() {
+        let mut engine = crate::driver::publisher::tests::engine();
+        let ban = serde_json::json!({ "name": "b", "until_ms": 60_000, "reason": "" });
+        let ordinary = serde_json::from_value(serde_json::json!({ "older_bans": [ban] })).unwrap();
+        SavedFacts { ordinary, ..SavedFacts::default() }.restore(&mut engine, Time::ZERO, false);
+        let stored = engine.facts_to_store(Time::ZERO);
+        assert_eq!([stored.ordinary, stored.doubtful].map(|it| it.older_bans.len()), [0, 1]);
+    }
 }

@@ -112,4 +112,12 @@ mod tests {
             assert_eq!(agents, [None, None, Some((id(1), address(1))), None]);
         }
     }
+
+    #[test]
+    fn only_sessions_of_known_agents_are_counted() {
+        let (table, mut count) = (table_of(0), SessionCount::default());
+        (0..5).for_each(|place| count.note(id(place), table.get(id(place)).unwrap().attributes));
+        count.update(&table, &LostMembers::default());
+        assert_eq!((count.live, count.missing), (2, 0));
+    }
 }

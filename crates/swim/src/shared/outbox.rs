@@ -152,4 +152,15 @@ mod tests {
         outbox.clear();
         assert!(outbox.pop().is_none());
     }
+
+    #[test]
+    fn a_datagram_keeps_all_of_its_options() {
+        let news = vec![MemberId::of("a")];
+        let outgoing = Outgoing::new(address(1), None, GOSSIP).with_news(news.clone());
+        let outgoing = outgoing.without_gossip_if(true).with_tunnel(Tunnel::Never);
+        assert_eq!(
+            (outgoing.news, outgoing.may_gossip, outgoing.tunnel),
+            (news, false, Tunnel::Never)
+        );
+    }
 }

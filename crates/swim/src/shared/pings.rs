@@ -410,6 +410,7 @@ mod tests {
         pings.insert(2, Ping { purpose: Purpose::Lease, ..ping("x") });
         pings.excuse_observations(Time::from_millis(5));
         assert_eq!(pings.pop_late(Time::from_millis(11)).unwrap().0, 2, "not an observation");
+        assert!(!pings.awaits(ping("x").id));
         assert!(pings.pop_late(Time::from_millis(11)).is_none());
         assert!(pings.take(1).is_some());
     }

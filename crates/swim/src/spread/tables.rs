@@ -187,6 +187,7 @@ fn fill_datagram<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::shared::fixture::{address, after, congest, heartbeat, shared_state};
 
     #[test]
@@ -202,5 +203,19 @@ mod tests {
     #[test]
     fn the_time_to_spread_grows_with_the_logarithm_of_the_cluster_size() {
         assert_eq!([1, 8, 1_024].map(spread_periods), [6, 12, 26]);
+    }
+
+    #[test]
+    fn a_datagram_fits_the_budget_with_the_longest_sequence_number() {
+        let mut shared = shared_state(20);
+        for budget in 512..600 {
+            let mut rounds = TableRounds::default();
+            shared.config =
+                Config { datagram_budget: budget, ..Config::clone(&shared.config) }.into();
+            let cx = &mut shared.at(after(0));
+            rounds.run(cx, &heartbeat(0), &|_| None);
+            let bytes = rounds.pop(cx, u32::MAX).unwrap().bytes.len();
+            assert!((budget - 100..=budget).contains(&bytes), "{bytes} of {budget}");
+        }
     }
 }

@@ -27,6 +27,7 @@ fn sent(shared: &mut SharedState) -> String {
 fn a_round_depends_on_the_standing_of_the_node_and_on_catch_up() {
     let round = |prepare: fn(&mut Spread, &mut SharedState)| {
         let (mut spread, mut shared) = node(16);
+        spread.size_check.datagram_sent(1_000);
         prepare(&mut spread, &mut shared);
         spread.exchange_round(&mut shared.at(START));
         sent(&mut shared)

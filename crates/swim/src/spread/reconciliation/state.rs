@@ -287,7 +287,7 @@ mod tests {
         let restart = |outdated| IncomingSketch::restarted(outdated, HASHES, 9, Time::MAX);
         let first = restart(None);
         let second = restart(first);
-        assert!(second.is_some());
+        assert_eq!(second.as_ref().unwrap().expected_symbols, 9);
         assert!(restart(second).is_none());
     }
 

@@ -121,7 +121,7 @@ impl Announcements {
         let is_behind = |node| {
             self.isolated.get(&node) >= Some(&from) || harms.may_miss_news(truth, node, (from, to))
         };
-        (harms.has_blackout(from, from) && harms.has_blackout(to, to))
+        harms.blackouts().any(|(begins, ends)| begins <= from && ends >= to)
             || truth.partitioned_throughout(from, to)
             || truth.troubled_throughout(from, to).any(is_behind)
     }

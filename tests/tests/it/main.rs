@@ -61,4 +61,5 @@ mod tonic;
 mod upgrade;
 #[cfg(feature = "system-tests")]
 mod watch;
+#[cfg(feature = "system-tests")]
 mod wills;

@@ -27,6 +27,7 @@ fn node(name: &str) -> Builder {
         .name(name)
         .bind("127.0.0.1:0")
         .period(Duration::from_millis(200))
+        .detection_time(Duration::from_secs(6))
 }
 
 /// Starts an HTTP/2 server that answers with `name`. Returns its port.

@@ -73,7 +73,6 @@ fn a_death_is_proven_over_tcp_alone() {
     a_death_is_proven(&["--tcp-only"]);
 }
 
-#[cfg(feature = "system-tests")]
 #[test]
 fn a_death_is_proven_for_the_first_process_of_a_container() {
     in_namespace("a_death_is_proven_for_the_first_process_of_a_container", |_| {
@@ -96,7 +95,6 @@ fn an_older_member_learns_of_a_proven_death_and_fails_without_a_will() {
     await_failure(&agents, "old");
 }
 
-#[cfg(feature = "system-tests")]
 #[test]
 fn a_proxy_that_restarts_fails_nobody() {
     in_namespace("a_proxy_that_restarts_fails_nobody", |namespace| {

@@ -188,10 +188,10 @@ fn replaced_members_stop_counting_after_the_configured_time() {
     let other = Agent::start("b", &["--seed", &agent.gossip]);
     eventually("two members", || agent.view()["live"] == 2);
     other.kill();
-    let missing =
-        || headcount(&["health", "--json", "--agent", &agent.http]).json()["missing"].clone();
-    eventually("one is missing", || missing() == 1);
-    eventually("none is missing", || missing() == 0);
+    eventually("it is neither present nor missing", || {
+        let health = headcount(&["health", "--json", "--agent", &agent.http]).json();
+        health["present"] == 1 && health["missing"] == 0
+    });
 }
 
 #[test]

@@ -33,13 +33,13 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
     eventually("the guard gives the seat back", || voter.token().is_none());
 }
 
-#[cfg(all(target_os = "linux", feature = "system-tests"))]
+#[cfg(target_os = "linux")]
 #[test]
 fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
     leads_on_after("KILL");
 }
 
-#[cfg(all(target_os = "linux", feature = "system-tests"))]
+#[cfg(target_os = "linux")]
 #[test]
 fn a_stalled_guard_is_replaced_and_its_service_goes_on_to_lead() {
     leads_on_after("STOP");

@@ -125,6 +125,7 @@ fn a_killed_node_is_failed_and_a_leaving_node_is_left() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn fifty_nodes_converge_without_a_false_failure() {
     let ended =

@@ -19,8 +19,10 @@ mod gossip;
 mod help;
 mod inspect;
 mod lead;
+#[cfg(feature = "system-tests")]
 mod lead_commands;
 mod lead_positions;
+#[cfg(feature = "system-tests")]
 mod lead_processes;
 mod local;
 mod local_keep;

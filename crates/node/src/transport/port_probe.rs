@@ -6,7 +6,7 @@
 //!
 //! The node's socket allows sharing only while the probe's socket binds. In that moment, another process that sets the
 //! same option could bind the port too. gVisor reads the option only when a socket binds, so there the port always
-//! allows sharing. A second node is still refused, because it first binds without the option.
+//! allows sharing. A second node is still refused, because the TCP port is not shared.
 
 use std::io;
 use std::net::{self, Ipv4Addr, SocketAddr};
@@ -56,13 +56,18 @@ pub(super) fn is_refused(
 
 /// Binds the node's own socket to a free port, such that a probe can share that port.
 pub(super) fn bind_shareable(local: SocketAddr) -> io::Result<Socket> {
+    bind_free_port(local, *READS_SHARING_ONLY_AT_BIND)
+}
+
+fn bind_free_port(local: SocketAddr, stays_shared: bool) -> io::Result<Socket> {
     let bind = |is_shared: bool| {
         let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_reuse_address(is_shared)?;
         configure_and_bind(&socket, local).map(|()| socket)
     };
+    // With the option, the bind would succeed beside another program that shares its port.
     let exclusive = bind(false)?;
-    if !*READS_SHARING_ONLY_AT_BIND {
+    if !stays_shared {
         return Ok(exclusive);
     }
     drop(exclusive);
@@ -120,5 +125,13 @@ mod tests {
         assert_eq!(shared.local_addr().unwrap(), own.local_addr().unwrap());
         let own = SockRef::from(&own);
         assert!(!own.reuse_port().unwrap() && !own.reuse_address().unwrap());
+    }
+
+    #[test]
+    fn a_port_that_stays_shared_must_be_free_at_first() {
+        let own = bind_free_port((Ipv4Addr::LOCALHOST, 0).into(), true).unwrap();
+        assert!(own.reuse_address().unwrap());
+        let second = bind_free_port(own.local_addr().unwrap().as_socket().unwrap(), true);
+        assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

@@ -168,6 +168,7 @@ fn every_node_that_had_to_learn_of_a_restart_counts_as_knowing() {
     assert_eq!(counts, [(Some(3), Some(3)); 2]);
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_replay_of_100_nodes_with_five_minutes_of_churn_is_under_2_mb() {
     let dir = tempfile::tempdir().expect("a directory");

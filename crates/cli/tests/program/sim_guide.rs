@@ -40,6 +40,7 @@ fn the_sample_scenario_passes() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_scenarios_of_the_guide_pass_with_other_sizes() {
     let file = tempfile::NamedTempFile::new().expect("a file");

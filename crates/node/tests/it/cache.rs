@@ -234,6 +234,7 @@ impl Regions {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_across_regions_loses_no_key() {
     let (mut regions, start) = (Regions::with_keys(3_000, 0).await, Instant::now());

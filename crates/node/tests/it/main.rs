@@ -24,6 +24,7 @@ mod own_writes;
 mod ownership;
 mod problems;
 mod restarts;
+#[cfg(feature = "system-tests")]
 mod steady_writes;
 mod survival;
 mod transports;

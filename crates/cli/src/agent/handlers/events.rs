@@ -189,14 +189,20 @@ mod tests {
             let compare = || {
                 for (node, snapshot, changes) in &feeds {
                     let changes = changes.borrow();
-                    let all = (1..).map_while(|number| changes.get(number));
-                    // Events about links also carry the member, and would hide a missing update.
-                    let members =
-                        all.filter(|it| ["updated", "left"].contains(&it.name)).map(|change| {
+                    let reported = |only: Option<&str>| {
+                        let all = (1..).map_while(|number| changes.get(number));
+                        let chosen = all.filter(|it| only.is_none_or(|name| it.name == name));
+                        let members = chosen.map(|change| {
                             serde_json::from_str::<Value>(&change.json).unwrap()["member"].take()
                         });
-                    let reported = mirror(snapshot.iter().cloned().chain(members));
-                    assert_eq!(reported, mirror(listed(node)), "seed {seed}, {}", node.name());
+                        mirror(snapshot.iter().cloned().chain(members))
+                    };
+                    let actual = mirror(listed(node));
+                    assert_eq!(reported(None), actual, "seed {seed}, {}", node.name());
+                    // Other events also carry the attributes, and would hide a missing update.
+                    for (name, [_status, attributes @ ..]) in reported(Some("updated")) {
+                        assert_eq!(attributes, actual[&name][1..], "seed {seed}, {}", node.name());
+                    }
                 }
             };
             for name in &NAMES[1..] {

@@ -2,15 +2,16 @@
 
 import asyncio
 import itertools
-import os
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from random import Random
 
+from .gates import behind_gate
 from .systems import Action, News, System
 
 FIRST_PORT = 24000
@@ -54,24 +55,10 @@ class Cluster:
         member = await self.spawn()
         await self.until(f"{member.name} to start", lambda: bool(member.sees))
 
-    async def start_at_once(self, members: int, is_gated: bool) -> float:
-        """Starts the seed, then all others together. Returns the seconds from then until all see all.
-
-        Launching a process competes with the members that already run. If `is_gated`, each process waits in a shell
-        until all are launched, and the time begins then.
-        """
-        await self.add()
-        started_at = time.monotonic()
-        gate, opener = os.pipe()
-        await asyncio.gather(*(self.spawn(gate=gate if is_gated else None) for _ in range(members - 1)))
-        print(f"launching took {time.monotonic() - started_at:.3f} s", file=sys.stderr)
-        if is_gated:
-            await asyncio.sleep(START_S)
-            started_at = time.monotonic()
-        os.close(opener)
-        os.close(gate)
-        await self.agree()
-        return self.changed_at - started_at
+    def cpu_seconds(self) -> float:
+        """The CPU time of all live members. /proc/PID/stat counts in steps of 10 ms, which is too coarse."""
+        tasks = (Path(f"/proc/{member.process.pid}/task") for member in self.live.values())
+        return sum(int(file.read_text().split()[0]) for task in tasks for file in task.glob("*/schedstat")) / 1e9
 
     async def spawn(self, is_alone: bool = False, gate: int | None = None) -> Member:
         """Starts a member with a new name and port, so that nothing answers for a victim."""
@@ -80,7 +67,7 @@ class Cluster:
         seed = port if is_alone else next((member.port for member in self.live.values()), port)
         command = self.system.command(name, port, f"127.0.0.1:{seed}")
         if gate is not None:
-            command = ["sh", "-c", f'read -r _ </dev/fd/{gate}; exec "$@"', "sh", *command]
+            command = behind_gate(command, gate)
         try:
             process = await asyncio.create_subprocess_exec(
                 *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=[] if gate is None else [gate]

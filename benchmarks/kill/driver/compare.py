@@ -10,15 +10,17 @@ from statistics import mean, median
 
 from .cluster import STALL_S, Cluster, Stuck
 from .measure import SETTLE_S, bytes_sent
+from .start import AFTER_START_S, measure_start
 from .systems import System
 
-# What `--rows` selects. The start is always measured.
+# What `--rows` selects. The start is always measured, so "start" selects nothing else.
 CHANGES = ("tag", "leave", "join")
-STEPS = ("idle", *CHANGES, "kill", "host", "stall", "outage", "return")
+STEPS = ("start", "idle", *CHANGES, "kill", "host", "stall", "outage", "return")
 
 # The field of `Samples`, its title, and its decimal places.
 ROWS = (
-    ("start_s", "all start at once, s", 2),
+    ("start_s", "start: after last release, s", 2),
+    ("start_cpu_s", "start: CPU time of all, s", 2),
     ("idle_cpu_percent", "idle CPU, % of a core", 3),
     ("idle_pss_mib", "idle memory (PSS), MiB", 2),
     ("idle_bytes_per_s", "idle traffic, bytes/s", 0),
@@ -43,7 +45,7 @@ class Plan:
     stalls: int
     warm_up_s: int
     idle_s: int
-    is_gated: bool
+    starts_per_s: int
 
 
 @dataclass
@@ -52,6 +54,7 @@ class Samples:
 
     system: str
     start_s: list[float] = field(default_factory=list)
+    start_cpu_s: list[float] = field(default_factory=list)
     idle_cpu_percent: list[float] = field(default_factory=list)
     idle_pss_mib: list[float] = field(default_factory=list)
     idle_bytes_per_s: list[float] = field(default_factory=list)
@@ -69,20 +72,15 @@ class Samples:
     load: list[float] = field(default_factory=list)
 
 
-def cpu_seconds(pid: int) -> float:
-    """The CPU time of all threads. /proc/PID/stat counts in steps of 10 ms, which is too coarse."""
-    return sum(int(file.read_text().split()[0]) for file in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
-
-
 def pss_mib(pid: int) -> float:
     return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("\nPss:")[1].split()[0]) / 1024
 
 
 async def measure_idle(cluster: Cluster, seconds: int, samples: Samples) -> None:
     pids = [member.process.pid for member in cluster.live.values()]
-    cpu_before, bytes_before = mean(map(cpu_seconds, pids)), bytes_sent()
+    cpu_before, bytes_before = cluster.cpu_seconds(), bytes_sent()
     await asyncio.sleep(seconds)
-    samples.idle_cpu_percent.append((mean(map(cpu_seconds, pids)) - cpu_before) / seconds * 100)
+    samples.idle_cpu_percent.append((cluster.cpu_seconds() - cpu_before) / seconds / len(pids) * 100)
     samples.idle_bytes_per_s.append((bytes_sent() - bytes_before) / seconds / len(pids))
     samples.idle_pss_mib.append(mean(map(pss_mib, pids)))
 
@@ -109,9 +107,11 @@ async def run_round(system: System, plan: Plan, samples: Samples) -> None:
         is_settled = False
 
     try:
-        record(samples.start_s, "each other", await cluster.start_at_once(members, plan.is_gated))
+        start_s, start_cpu_s = await measure_start(cluster, members, plan.starts_per_s)
+        record(samples.start_s, "each other", start_s)
+        samples.start_cpu_s.append(start_cpu_s)
         print(f"{samples.system}: {members} members idle", file=sys.stderr)
-        await asyncio.sleep(plan.warm_up_s)
+        await asyncio.sleep(plan.warm_up_s - AFTER_START_S)
         if "idle" in steps:
             await measure_idle(cluster, plan.idle_s, samples)
         samples.load.append(os.getloadavg()[0])

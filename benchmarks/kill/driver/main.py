@@ -19,6 +19,7 @@ from pathlib import Path
 
 from . import compare
 from .cluster import Stuck
+from .gates import reserve_priority
 from .measure import WARM_UP_S, Result, measure
 from .systems import COMPARED, NAMES, System, built_member, fetch_dependencies, prepare
 
@@ -40,7 +41,7 @@ def arguments() -> argparse.Namespace:
     add("--systems", nargs="+", metavar="NAME", help=systems)
     program = "runs this member program for the system NAME, and builds none. A new name adds a system to choose from"
     add("--program", action="append", default=[], type=named_program, metavar="NAME=FILE", help=program)
-    rows = f"with --compare, what is measured after the start. Default: {', '.join(compare.STEPS)}"
+    rows = f"with --compare, what is measured, always with the start. Default: {', '.join(compare.STEPS)}"
     add("--rows", nargs="+", choices=compare.STEPS, metavar="ROW", help=rows)
     add("--members", type=int, default=50, help="processes in the cluster. Default: 50")
     add("--rounds", type=int, help="with --compare, how often each system gets a new cluster. Default: 3")
@@ -48,13 +49,16 @@ def arguments() -> argparse.Namespace:
     add("--idle", type=int, metavar="SECONDS", help="how long idle cost is measured. Default: 60; with --compare: 30")
     warm_up = f"with --compare, the pause after the start. Default: {WARM_UP_S}"
     add("--warm-up", type=int, metavar="SECONDS", help=warm_up)
-    add("--gate", action="store_true", help="with --compare, no member starts until all processes are launched")
+    rate = "with --compare, how many launched members are released per second; 0 releases all at once. Default: 100"
+    add("--start-rate", type=int, metavar="COUNT", help=rate)
+    add("--gate", action="store_const", const=0, dest="start_rate", help="the same as --start-rate 0")
     add("--stalls", type=int, default=7, help="with --compare, the stalls of each round. Default: 7")
     add("--headcount", type=Path, default=RELEASE, metavar="FILE", help="the agent. Default: target/release/headcount")
     add("--json", action="store_true", help="prints each measurement instead of a table")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     if parser.parse_args().compare:
         parser.set_defaults(systems=COMPARED, rows=compare.STEPS, rounds=3, kills=1, idle=30, warm_up=WARM_UP_S)
+        parser.set_defaults(start_rate=100)
     else:
         parser.set_defaults(systems=NAMES, kills=50, idle=60)
     args = parser.parse_args()
@@ -62,8 +66,10 @@ def arguments() -> argparse.Namespace:
         parser.error("give at least 3 members, 1 kill and 1 idle second")
     if args.rounds is not None and (args.rounds < 1 or not args.compare):
         parser.error("--rounds needs --compare, and a number of at least 1")
-    if (args.rows or args.gate) and not args.compare:
-        parser.error("--rows and --gate need --compare")
+    if args.rows and not args.compare:
+        parser.error("--rows needs --compare")
+    if args.start_rate is not None and (args.start_rate < 0 or not args.compare):
+        parser.error("--start-rate and --gate need --compare, and the rate must be at least 0")
     if args.warm_up is not None and (args.warm_up < 0 or not args.compare):
         parser.error("--warm-up needs --compare, and a number of at least 0")
     if args.stalls < 1:
@@ -110,13 +116,14 @@ def measure_kills(systems: dict[str, System], args: argparse.Namespace) -> bool:
 
 def compare_systems(systems: dict[str, System], args: argparse.Namespace) -> bool:
     """As `measure_kills`. The systems take turns, so that a change in the machine's speed affects all of them."""
+    reserve_priority()
     results = [compare.Samples(name) for name in systems]
     for number, samples in itertools.product(range(1, args.rounds + 1), results):
         print(f"{samples.system}: round {number} of {args.rounds}", file=sys.stderr)
         system = systems[samples.system]
         # The member that uses kinship's Python package takes no requests.
         steps = [row for row in args.rows if samples.system != "kinship" or row not in compare.CHANGES]
-        plan = compare.Plan(steps, args.members, args.kills, args.stalls, args.warm_up, args.idle, args.gate)
+        plan = compare.Plan(steps, args.members, args.kills, args.stalls, args.warm_up, args.idle, args.start_rate)
         try:
             asyncio.run(compare.run_round(system, plan, samples))
         except Stuck as stuck:
@@ -134,7 +141,7 @@ def main() -> None:
         fetch_dependencies([name for name in args.systems if name not in programs])
         isolate()
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    # Each member takes up to four file descriptors here.
+    # Each member takes up to six file descriptors here.
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     with tempfile.TemporaryDirectory() as folder:

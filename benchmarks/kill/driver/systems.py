@@ -62,6 +62,7 @@ class Printing:
 
     def __init__(self, *program: str) -> None:
         self.program = program
+        self.prints_times = False
 
     def command(self, name: str, port: int, seed: str) -> list[str]:
         return [*self.program, name, str(port), seed]
@@ -69,6 +70,7 @@ class Printing:
     async def news(self, name: str, output: asyncio.StreamReader) -> AsyncIterator[Report]:
         async for line in output:
             status, member, *unix_us = line.decode().split()
+            self.prints_times = bool(unix_us)
             yield member, status, int(unix_us[0]) / 1e6 - UNIX_OFFSET_S if unix_us else time.monotonic()
 
     async def request(self, member: Running, action: Action, argument: str) -> None:

@@ -105,12 +105,18 @@ fn partitions_and_isolation_have_their_own_causes() {
 
 #[test]
 fn a_slow_member_is_degrading_until_it_recovers() {
+    (1..=10).for_each(check_slow_member);
+}
+
+/// Delays of up to a tenth of the period cause no strain, so each message takes twice that long.
+fn check_slow_member(seed: u64) {
+    println!("seed {seed}");
     let slow = |at: u32, until: u32, ms: u64| {
         let slow = SlowFault::new(at * SEC, &["n3"], Duration::from_millis(ms));
         Fault::Slow(SlowFault { until: Some(until * SEC), ..slow })
     };
-    let scenario = cluster(8, 300 * SEC).fault(slow(100, 140, 130));
-    let mut simulation = simulate(&scenario);
+    let scenario = cluster(8, 300 * SEC).fault(slow(100, 140, 200));
+    let mut simulation = Simulation::new(&scenario, seed).unwrap();
     simulation.run_until(Time::ZERO + 100 * SEC);
     assert_eq!(warning(&simulation, "n3"), 0);
     // The score fades while observers get used to the slowness.

@@ -55,9 +55,9 @@ const matrix = () =>
 
 test("only the buttons that apply to the selected nodes are enabled", async () => {
   const enabled = () => page.locator('#local [aria-disabled="false"]').allInnerTexts();
-  await becomes(enabled, ["Add node"]);
+  await becomes(enabled, ["Heal", "Add node"]);
   await button("n2 running").click();
-  await becomes(enabled, ["Kill", "Power off", "Pause", "Leave", "Restart", "Partition", "Add node"]);
+  await becomes(enabled, ["Kill", "Power off", "Pause", "Leave", "Restart", "Partition", "Heal", "Add node"]);
   await button("n2 running").click();
 });
 

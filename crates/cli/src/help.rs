@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::io;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, Command};
 
 use crate::agent::options::help::with_headings;
@@ -34,7 +35,21 @@ pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
     // By this width, clap decides whether a description begins beside its flag or below it.
     let program =
         if terminal.height.is_some() { program.term_width(terminal.width) } else { program };
-    program.try_get_matches()
+    program.try_get_matches().map_err(suggest_by_meaning)
+}
+
+/// Replaces clap's suggestion for commands that other programs have. Clap goes by spelling, and would suggest `resign`
+/// for `version` and `pause` for `status`.
+fn suggest_by_meaning(mut error: clap::Error) -> clap::Error {
+    let typed = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let tip = match typed.as_deref() {
+        Some("version") => "`headcount --version` prints the version",
+        Some("status") => "`headcount health` prints the status of the cluster",
+        _ => return error,
+    };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    error
 }
 
 /// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the list of commands.

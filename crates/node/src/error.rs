@@ -64,8 +64,8 @@ pub enum NodeError {
     /// allow unencrypted traffic with [`Builder::plain`](crate::Builder::plain).
     #[error(
         "members on other hosts need a key, and this node has none; pass a ticket (`headcount \
-         ticket --new --seed {address}` prints one) or a key file, or choose `plain`: then every \
-         host that reaches {address} can read and change the member list"
+         ticket --new --cluster NAME --seed {address}` prints one) or a key file, or choose `plain`: \
+         then every host that reaches {address} can read and change the member list"
     )]
     NoKey {
         /// The address that the node was about to advertise to other members.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use headcount::text::shell_word;
+use headcount::text::{shell_operand, shell_word};
 use headcount::{Node, Problem};
 use headcount_arbiter::published_groups;
 use headcount_lead::ledger::{Member, Obstacle, Status};
@@ -111,7 +111,7 @@ fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
                 leader => format!("{} leads", leader.unwrap_or("nobody")),
             };
             let message = format!("{group} is PAUSED: {who}, and nothing fails over");
-            let word = shell_word(group);
+            let word = shell_operand(group);
             let remedy = format!("end that with `headcount resume {word}`");
             Some(Problem::custom(PAUSED, message).with_remedy(remedy).without_secrets())
         }

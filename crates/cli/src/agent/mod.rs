@@ -27,6 +27,9 @@ mod socket;
 mod systemd;
 mod warnings;
 
+use std::net::SocketAddr;
+
+use headcount::text::{escape_controls, shell_word};
 use headcount::{Builder, Node, NodeError, Problem};
 
 use crate::api::{TICKET_VARIABLE, default_paths};
@@ -44,6 +47,15 @@ use serving::ServingControl;
 use serving::Startup;
 pub(crate) use sessions::Sessions;
 use socket::Socket;
+
+/// The library's settings whose options have other names.
+const OPTION_NAMES: [(&str, &str); 5] = [
+    ("gossip_fanout", "fanout"),
+    ("history_file", "history"),
+    ("limits.tombstone_ttl", "tombstone_ttl"),
+    ("state_file", "state"),
+    ("voters", "voter"),
+];
 
 /// Runs the agent until a signal or a leave request.
 ///
@@ -147,7 +159,10 @@ async fn start(
     if let (Err(_), Some(problem)) = (&started, unknown_variables(configuration)) {
         tracing::info!("{problem}");
     }
-    started.map(Some).map_err(not_started)
+    started.map(Some).map_err(|error| match error {
+        NodeError::NoKey { address } => no_key(address, configuration.options().cluster.as_deref()),
+        error => not_started(error),
+    })
 }
 
 /// Prints where the agent listens.
@@ -178,9 +193,17 @@ fn unknown_variables(configuration: &Configuration) -> Option<Problem> {
 
 /// Converts a start error. Its text names the option at fault.
 pub(crate) fn not_started(error: NodeError) -> Failure {
-    let NodeError::NoKey { address } = error else {
-        return Failure::Input(error.to_string());
-    };
+    let text = error.to_string();
+    let renamed = OPTION_NAMES.iter().find_map(|(setting, option)| {
+        Some(Failure::input(option, text.strip_prefix(setting)?.strip_prefix(": ")?))
+    });
+    renamed.unwrap_or(Failure::Input(text))
+}
+
+/// Explains how to make a ticket for the agent at `address`.
+fn no_key(address: SocketAddr, cluster: Option<&str>) -> Failure {
+    let flag = |name| format!(" --cluster {}", shell_word(&escape_controls(name)));
+    let cluster = cluster.map(flag).unwrap_or_default();
     // Found on a host without a route to others.
     let seed = match address.ip().is_loopback() {
         true => format!("HOST:{}", address.port()),
@@ -189,7 +212,7 @@ pub(crate) fn not_started(error: NodeError) -> Failure {
     Failure::Input(format!(
         "other hosts can reach this agent, and it has no encryption key to keep them out\n\n\
          Run this once for the whole cluster, with the address of the first member:\n\n  \
-         headcount ticket --new --seed {seed}\n\n\
+         headcount ticket --new{cluster} --seed {seed}\n\n\
          Then start every member with what it prints:\n\n  \
          {TICKET_VARIABLE}=hc1_... headcount agent\n\n\
          Or pass --plain, if every host here may read and change the member list."
@@ -203,8 +226,7 @@ mod tests {
     #[test]
     fn the_suggested_seed_is_never_a_loopback_address() {
         let suggested = |address: &str| {
-            let failure =
-                not_started(NodeError::NoKey { address: address.parse().expect("valid") });
+            let failure = no_key(address.parse().expect("valid"), None);
             let text = failure.message().expect("a message");
             text.lines().find_map(|line| line.split("--seed ").nth(1)).map(str::to_owned)
         };

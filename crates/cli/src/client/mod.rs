@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
+use headcount::text::shell_word;
 use headcount::view::RemoteDocument;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -22,7 +23,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::api::error::{Code, ErrorAnswer};
-use crate::api::{DEFAULT_HTTP, SOCKET_REMEDY, default_paths};
+use crate::api::{AGENT_VARIABLE, DEFAULT_HTTP, SOCKET_REMEDY, default_paths};
 use crate::client::connect::{AgentAddress, AgentConnection, FROZEN, connect, find_socket};
 use crate::failure::Failure;
 
@@ -81,6 +82,20 @@ impl Agent {
             return Err(Failure::input(format!("agent {address}"), problem));
         }
         Ok(Agent { is_socket_only: true, ..self })
+    }
+
+    /// The address of `--agent`, unless the environment has the same address.
+    fn typed_address(&self) -> Option<&AgentAddress> {
+        let variable = std::env::var(AGENT_VARIABLE).ok();
+        let variable = variable.and_then(|text| AgentAddress::parse(&text).ok());
+        self.address.as_ref().filter(|_| self.address != variable)
+    }
+
+    /// What a suggested command needs to reach the same agent. It is empty, or begins with a blank.
+    pub(crate) fn flags(&self) -> String {
+        let flag =
+            |address: &AgentAddress| format!(" --agent {}", shell_word(&address.to_string()));
+        self.typed_address().map(flag).unwrap_or_default()
     }
 
     /// A name of the agent that does not depend on how it is reached, if it is the default one.
@@ -252,22 +267,15 @@ impl Agent {
         };
         match timeout(deadline, exchange).await {
             Ok(Ok(Ok(response))) => Ok((address, response)),
-            Ok(Ok(Err((status, body)))) => {
-                Err(refusal(&address, status, &body, self.is_socket_only))
-            }
+            Ok(Ok(Err((status, body)))) => Err(refusal(&address, status, &body, self)),
             Ok(Err(error)) => Err(no_answer(&address, &format!("no agent answers: {error}"))),
             Err(_) => Err(too_late(&address, deadline)),
         }
     }
 }
 
-/// An error that the agent itself reports. `is_messaging` marks the requests of events and queries.
-fn refusal(
-    address: &AgentAddress,
-    status: StatusCode,
-    body: &[u8],
-    is_messaging: bool,
-) -> RequestError {
+/// An error that the agent itself reports.
+fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8], agent: &Agent) -> RequestError {
     let Ok(ErrorAnswer { mut error }) = serde_json::from_slice(body) else {
         let cause = match status {
             StatusCode::FORBIDDEN => {
@@ -277,19 +285,22 @@ fn refusal(
         };
         return no_answer(address, &format!("{cause}: {status}"));
     };
+    let flags = agent.flags();
     // Here, commands help more than paths.
     let command = match error.code {
-        Code::UnknownMember => Some("`headcount members --all` lists all"),
-        Code::UnknownKey => Some("`headcount state list` lists all"),
+        Code::UnknownMember => Some(format!("`headcount members --all{flags}` lists all")),
+        Code::UnknownKey => Some(format!("`headcount state list{flags}` lists all")),
         Code::UnknownEntry => {
-            Some("pass --lifetime if its writer did, or see `headcount state list`")
+            Some(format!("pass --lifetime if its writer did, or see `headcount state list{flags}`"))
         }
-        // Other commands also get this code for an empty name.
-        Code::UnknownPath if is_messaging => Some("the agent runs an older release, so upgrade it"),
-        Code::NoAnswer => Some("`headcount members` tells its status"),
+        // Commands other than events and queries also get this code for an empty name.
+        Code::UnknownPath if agent.is_socket_only => {
+            Some("the agent runs an older release, so upgrade it".to_owned())
+        }
+        Code::NoAnswer => Some(format!("`headcount members{flags}` tells its status")),
         _ => None,
     };
-    error.remedy = command.map(str::to_owned).or(error.remedy);
+    error.remedy = command.or(error.remedy);
     // After a server error, the agent is stopping or another member does not answer it.
     let failure = if status.is_server_error() { Failure::NoAnswer } else { Failure::Input };
     RequestError { code: Some(error.code), failure: failure(error.to_string()) }

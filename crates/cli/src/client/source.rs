@@ -3,13 +3,11 @@
 use headcount::member::Ban;
 use headcount::view::{RemoteDocument, View};
 
-use crate::api::AGENT_VARIABLE;
 use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::vitals::{ViewWithVitals, Vitals};
-use crate::client::connect::AgentAddress;
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
 use crate::client::{Agent, member_path};
 use crate::failure::Failure;
@@ -38,8 +36,7 @@ impl SourceArgs {
             return Ok(Source::Agent(self.agent.clone()));
         };
         // To clap, the variable would conflict with --node just as the flag does.
-        let variable = std::env::var(AGENT_VARIABLE).ok();
-        if self.agent.address != variable.and_then(|text| AgentAddress::parse(&text).ok()) {
+        if self.agent.typed_address().is_some() {
             return Err(Failure::input("--agent and --node", "exclude each other; remove one"));
         }
         Ok(Source::Node(Box::new(node)))
@@ -123,10 +120,10 @@ impl Source {
     }
 
     /// What a suggested command needs at its end to ask the same node. Each flag begins with a blank.
-    pub(crate) fn flags(&self) -> &str {
+    pub(crate) fn flags(&self) -> String {
         match self {
-            Source::Agent(_) => "",
-            Source::Node(node) => &node.flags,
+            Source::Agent(agent) => agent.flags(),
+            Source::Node(node) => node.flags.clone(),
         }
     }
 }

@@ -110,8 +110,8 @@ pub(crate) async fn evict(args: EvictArgs) -> Result<(), Failure> {
     }
     let request = Evict { name, duration, reason };
     let Evict { name, duration, .. } = agent.send(Method::POST, "/v1/evict", &request).await?;
-    let word = shell_operand(&name);
-    say(&format!("{name} stays out for {duration}; `headcount unban {word}` lets it in"))
+    let (flags, word) = (agent.flags(), shell_operand(&name));
+    say(&format!("{name} stays out for {duration}; `headcount unban{flags} {word}` lets it in"))
 }
 
 /// Lets an evicted member return.
@@ -165,7 +165,8 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         .iter()
         .any(|problem| problem.about.as_ref() == Some(&name) || problem.kind == "more_members");
     if !is_member && !is_missing && !has_history(&agent, &name).await? {
-        let problem = "is unknown; `headcount doctor` lists missing members";
+        let problem =
+            format!("is unknown; `headcount doctor{}` lists missing members", agent.flags());
         return Err(Failure::input(format!("member {name}"), problem));
     }
     consent.ask(&format!("{name} will no longer count as missing, and its history ends"))?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use headcount::text::shell_word;
 use headcount::view::MemberView;
 use headcount_state::VectorOrder;
 use serde::Serialize;
@@ -127,7 +128,7 @@ fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> Stri
         }
     }
     if let more @ 1.. = found.len().saturating_sub(LINES_MAX) {
-        lines.push(terminal.wrap(&format!("  and {more} more: headcount diff --json"), 4));
+        lines.push(terminal.wrap(&format!("  and {more} more: add --json"), 4));
     }
     lines.join("\n")
 }
@@ -248,7 +249,9 @@ fn why(one: (&MemberView, &str), other: (&MemberView, &str), known: Option<Newer
     match latest.since_s < SPREAD_S {
         true => format!("{by} learned the latest {ago} ago, and the news is on its way"),
         false => format!(
-            "{by} has known the latest for {ago}: `headcount rtt` tells whether the two have a link"
+            "{by} has known the latest for {ago}: `headcount rtt {} {}` tells whether the two have a link",
+            shell_word(one.1),
+            shell_word(other.1)
         ),
     }
 }
@@ -307,7 +310,7 @@ mod tests {
         let many = (0..1_000).map(|number| member(&format!("m{number:04}"), "alive")).collect();
         let text = shown(many, Vec::new());
         assert!(text.starts_with("n1 and n2 differ in 1000 members\n"), "{text}");
-        assert!(text.ends_with("\n  and 980 more: headcount diff --json"), "{text}");
+        assert!(text.ends_with("\n  and 980 more: add --json"), "{text}");
     }
 
     #[test]

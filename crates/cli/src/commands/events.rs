@@ -147,7 +147,7 @@ async fn past(args: &Args) -> Result<(), Failure> {
     let left_out = events.len().saturating_sub(EVENTS_MAX);
     if left_out > 0 {
         let events = plural(left_out as u64, "event");
-        output::line(&format!("{events} before these: headcount events --json"))?;
+        output::line(&format!("{events} before these: add --json"))?;
     }
     let rows = events.iter().skip(left_out);
     let rows = rows.map(|past| {

@@ -54,7 +54,7 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
         output::json(&health)?;
     } else {
         let terminal = Terminal::now();
-        output::line(&text(&health.cluster, &view, source.flags(), &terminal))?;
+        output::line(&text(&health.cluster, &view, &source.flags(), &terminal))?;
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
         let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
@@ -190,7 +190,7 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
         lines.push(terminal.wrap(&own, 2));
     }
     if !all_agree {
-        lines.push(format!("next: headcount view --census{flags}"));
+        lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }
     lines.extend(links(&health.contacts, terminal));
     lines.join("\n")
@@ -233,11 +233,7 @@ fn links(contacts: &[ContactView], terminal: &Terminal) -> Option<String> {
     let table =
         table::fit(titles, bad.iter().take(LINKS_MAX).map(|contact| cells(contact)), terminal);
     let more = bad.len().saturating_sub(LINKS_MAX);
-    let more = if more > 0 {
-        format!("\nand {more} more: headcount health --json")
-    } else {
-        String::new()
-    };
+    let more = if more > 0 { format!("\nand {more} more: add --json") } else { String::new() };
     Some(format!("\n{table}{more}"))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headcount::config::Detector;
+use headcount::text::shell_operand;
 use headcount::view::View;
 use hyper::Method;
 
@@ -152,11 +153,11 @@ pub(crate) async fn drain(args: DrainArgs) -> Result<(), Failure> {
         let problem = "the agent runs an earlier release; upgrade it, or drain without --persist";
         return Err(Failure::input("--persist", problem));
     }
-    say(if persist || before.is_some_and(|drain| drain.active) {
-        "this member gets no new work until `headcount undrain`, even if its agent restarts"
-    } else {
-        "this member gets no new work until `headcount undrain`, or until its agent restarts"
-    })
+    let is_persistent = persist || before.is_some_and(|drain| drain.active);
+    let (flags, restart) = (agent.flags(), if is_persistent { "even if" } else { "or until" });
+    say(&format!(
+        "this member gets no new work until `headcount undrain{flags}`, {restart} its agent restarts"
+    ))
 }
 
 /// Ends a drain, whether it is persistent or not.
@@ -173,14 +174,17 @@ pub(crate) async fn undrain(args: UndrainArgs) -> Result<(), Failure> {
     let View { node, problems, .. } = agent.get("/v1/view").await?;
     let is_damped =
         problems.iter().any(|it| it.kind == "damped" && it.about.as_ref() == Some(&node));
-    say(match wanted.as_str() {
-        "serving" if is_damped => {
-            "the drain has ended, but this member has failed repeatedly, and gets no work until its damping ends; `headcount doctor` says when"
-        }
-        "serving" => "this member gets work again",
-        _ => {
-            "the drain has ended, but this member gets no work until all its checks pass; `headcount explain NAME` lists them"
-        }
+    let (flags, name) = (agent.flags(), shell_operand(&node));
+    say(&match wanted.as_str() {
+        "serving" if is_damped => format!(
+            "the drain has ended, but this member has failed repeatedly, and gets no work until its damping ends; \
+             `headcount doctor{flags}` says when"
+        ),
+        "serving" => "this member gets work again".to_owned(),
+        _ => format!(
+            "the drain has ended, but this member gets no work until all its checks pass; \
+             `headcount explain{flags} {name}` lists them"
+        ),
     })
 }
 

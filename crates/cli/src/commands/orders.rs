@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
-use headcount::text::shell_word;
+use headcount::text::shell_operand;
 use headcount_lead::ledger::{Order, Position, Status};
 use hyper::Method;
 use tokio::time::{Instant, sleep};
@@ -163,9 +163,10 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
     }
     let path = format!("/v1/leaders/{}/resign", escape(group));
     let LeaderView { member, .. } = of.agent.ask(Method::POST, &path, DEADLINE).await?;
+    let flags = of.agent.flags();
     let Some(to) = to else {
         return output::line(&format!(
-            "asked {member} to resign; `headcount leaders` shows who is next"
+            "asked {member} to resign; `headcount leaders{flags}` shows who is next"
         ));
     };
     match of.wait_for_election(&member).await? {
@@ -173,7 +174,7 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
         other => {
             let other = other.as_deref().unwrap_or("nobody");
             Err(Failure::Unmet(format!(
-                "{other} leads {group} instead of {to}; see `headcount leaders`"
+                "{other} leads {group} instead of {to}; see `headcount leaders{flags}`"
             )))
         }
     }
@@ -193,9 +194,10 @@ pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
             list(&status.unconfirmed)
         )));
     }
-    let (leader, word) = (status.leader.as_deref().unwrap_or("nobody"), shell_word(group));
+    let (leader, word) = (status.leader.as_deref().unwrap_or("nobody"), shell_operand(group));
+    let flags = of.agent.flags();
     output::line(&format!(
-        "{group} is PAUSED: {leader} leads, and nothing fails over until `headcount resume {word}`"
+        "{group} is PAUSED: {leader} leads, and nothing fails over until `headcount resume{flags} {word}`"
     ))
 }
 

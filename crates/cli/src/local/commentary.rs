@@ -1,16 +1,24 @@
 //! Tells the user at the prompt how the cluster reacts: the first report of each change, and then the views.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::local::action::NAMES_WIDTH;
 use crate::local::cluster::{Cluster, State};
 use crate::local::observations::Change;
+use crate::show::names::ranges;
 use crate::show::terminal::Terminal;
 
 /// The table is shown when no view has changed for a period, but at most for this long.
 const QUIET_MAX: Duration = Duration::from_secs(1);
+
+/// After an action or a quiet time, this many events of each kind get a line. Further events are summarized.
+const LINES_PER_KIND: usize = 5;
+
+/// An event waits at most this long for its summary.
+const SUMMARY_DELAY: Duration = Duration::from_secs(2);
 
 /// What has been told so far.
 pub(crate) struct Commentary {
@@ -21,6 +29,55 @@ pub(crate) struct Commentary {
     /// The time of the latest change that no table has shown.
     changed_at: Option<Instant>,
     table: String,
+    /// The time of the latest action.
+    origin: Option<Instant>,
+    limit: LineLimit,
+}
+
+/// Keeps a burst of events from filling the screen.
+#[derive(Default)]
+struct LineLimit {
+    counts: BTreeMap<Change, usize>,
+    /// The members whose events got no line.
+    omitted: BTreeMap<Change, BTreeSet<String>>,
+    omitted_since: Option<Instant>,
+}
+
+impl LineLimit {
+    /// Whether this event gets a line. Otherwise the next summary names its member.
+    fn admit(&mut self, change: Change, member: &str) -> bool {
+        let count = self.counts.entry(change).or_default();
+        if *count < LINES_PER_KIND {
+            *count += 1;
+            return true;
+        }
+        self.omitted.entry(change).or_default().insert(member.to_owned());
+        self.omitted_since.get_or_insert_with(Instant::now);
+        false
+    }
+
+    /// One line for each kind of the events that were omitted since the last summary.
+    fn summarize(&mut self) -> Vec<String> {
+        self.omitted_since = None;
+        let line = |(change, members): (Change, BTreeSet<String>)| {
+            let what = match change {
+                Change::Suspected => "suspect",
+                Change::Refuted => "refuted a suspicion",
+                Change::Failed => "failed",
+                Change::Recovered => "back",
+                Change::Restarted => "restarted",
+                Change::Left => "left",
+            };
+            format!("  also {what}: {}", ranges(members.iter().map(String::as_str), NAMES_WIDTH))
+        };
+        std::mem::take(&mut self.omitted).into_iter().map(line).collect()
+    }
+
+    /// Returns the last summary of a burst, and gives the next events lines again.
+    fn reset(&mut self) -> Vec<String> {
+        self.counts.clear();
+        self.summarize()
+    }
 }
 
 impl Commentary {
@@ -28,7 +85,14 @@ impl Commentary {
     pub(crate) fn new(cluster: &Cluster) -> Commentary {
         cluster.observations().take();
         let (nodes, table) = (nodes_of(cluster), String::new());
-        Commentary { changes: BTreeMap::new(), nodes, changed_at: None, table }
+        Commentary {
+            changes: BTreeMap::new(),
+            nodes,
+            changed_at: None,
+            table,
+            origin: None,
+            limit: LineLimit::default(),
+        }
     }
 
     /// The lines about what has happened since the last call. Their times count from `origin`.
@@ -38,13 +102,21 @@ impl Commentary {
             (self.nodes, self.changed_at) = (nodes, Some(Instant::now()));
         }
         let mut lines = Vec::new();
+        if self.origin.replace(origin) != Some(origin) {
+            lines.extend(self.limit.reset());
+        } else if self.limit.omitted_since.is_some_and(|at| at.elapsed() >= SUMMARY_DELAY) {
+            lines.extend(self.limit.summarize());
+        }
         for observation in observations {
             let previous = self.changes.insert(observation.member.clone(), observation.change);
-            if previous != Some(observation.change) {
+            if previous != Some(observation.change)
+                && self.limit.admit(observation.change, &observation.member)
+            {
                 lines.push(observation.line(origin));
             }
         }
         if self.changed_at.take_if(|at| at.elapsed() >= cluster.period().min(QUIET_MAX)).is_some() {
+            lines.extend(self.limit.reset());
             // A stopped node that still counts as live will soon be declared failed, and a table follows then.
             let is_pending = |name: &str| cluster.slots().iter().any(|slot| slot.name == name);
             let views = cluster.views();

@@ -82,8 +82,13 @@ impl Keyboard {
         match line.await.map_err(io::Error::other)? {
             Ok(line) => Ok(Some(line)),
             Err(ReadlineError::Interrupted) => Ok(None),
-            // Ctrl-D, or bytes that are no UTF-8.
-            Err(ReadlineError::Eof) if is_foreground() => Ok(Some(String::new())),
+            // Ctrl-D.
+            Err(ReadlineError::Eof) if is_foreground() => {
+                // If the terminal is gone, the next read reports that.
+                let _ = output::line("To stop the cluster, type quit or press Ctrl-C.");
+                Ok(Some(String::new()))
+            }
+            // Bytes that are not UTF-8.
             Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 Ok(Some(String::new()))
             }

@@ -137,16 +137,39 @@ pub(crate) fn flow(cells: &[Cell], terminal: &Terminal) -> String {
     lines
 }
 
-/// Leaves out the last columns where the terminal is too narrow for all. Columns that take more than a third of it
-/// can be cut.
-pub(crate) fn drop_columns(rows: &mut [Vec<Cell>], terminal: &Terminal) {
-    let mut used = 0;
-    let fits = |width: &usize| {
-        used += width.min(&(terminal.width / 3)) + GAP.len();
-        used <= terminal.width.saturating_add(GAP.len())
+/// Formats a table without cutting or hiding any value. The first row has the titles, and all rows have its length. If
+/// the terminal is too narrow, empty columns are left out, and the last columns continue below each row as
+/// `title: value`.
+pub(crate) fn fold(mut rows: Vec<Vec<Cell>>, terminal: &Terminal) -> String {
+    let fits = |widths: &[usize]| {
+        widths.iter().sum::<usize>() + GAP.len() * widths.len().saturating_sub(1) <= terminal.width
     };
-    let columns = widths(rows).into_iter().take_while(fits).count();
-    rows.iter_mut().for_each(|row| row.truncate(columns.max(1)));
+    if !fits(&widths(&rows)) {
+        let empty = widths(&rows[1..]).into_iter().enumerate().filter(|(_, width)| *width == 0);
+        for (column, _) in empty.rev() {
+            rows.iter_mut().for_each(|row| drop(row.remove(column)));
+        }
+    }
+    let widths = widths(&rows);
+    let columns = (1..=widths.len()).rfind(|count| fits(&widths[..*count])).unwrap_or(1);
+    let mut lines = Vec::new();
+    for (index, row) in rows.iter().enumerate() {
+        lines.push(match columns {
+            // The first column alone may be wider than the terminal.
+            1 => flow(&row[..1], terminal),
+            _ => align(&row[..columns], &widths, terminal),
+        });
+        let rest = rows[0].iter().zip(row).skip(columns);
+        let mut rest: Vec<Cell> = rest
+            .filter(|(_, cell)| index > 0 && !cell.text.is_empty())
+            .map(|(title, cell)| Cell { text: format!("{}: {}", title.text, cell.text), ..*cell })
+            .collect();
+        if let Some(first) = rest.first_mut() {
+            first.text.insert_str(0, GAP);
+            lines.push(flow(&rest, terminal));
+        }
+    }
+    lines.join("\n")
 }
 
 /// The width that each column needs.

@@ -6,20 +6,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::State;
+use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use headcount::view::MemberView;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::poll::{FRESH, Poller};
-use crate::agent::handlers::feed::unix_ms;
+use crate::agent::handlers::feed::{UNBUFFERED, unix_ms};
 use crate::show::state::reason_of;
 
 /// The stream ends when the node does not answer. The page then says so, and connects again.
-pub(super) async fn events(
-    State(poller): State<Arc<Poller>>,
-) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
+pub(super) async fn events(State(poller): State<Arc<Poller>>) -> impl IntoResponse {
     let first = poller.view().await.ok();
     let snapshot = json!({"at_ms": unix_ms(), "missed": 0}).to_string();
     let snapshot = Event::default().event("snapshot").data(snapshot);
@@ -31,7 +30,7 @@ pub(super) async fn events(
         Some((stream::iter(batch), (poller, Some(after))))
     });
     let events = stream::iter([snapshot]).chain(batches.flatten());
-    Sse::new(events.map(Ok)).keep_alive(KeepAlive::default())
+    (UNBUFFERED, Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default()))
 }
 
 fn changes(before: &[MemberView], after: &[MemberView]) -> Vec<Event> {

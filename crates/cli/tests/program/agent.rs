@@ -54,7 +54,8 @@ fn agents_that_join_through_different_seeds_list_the_same_members() {
     assert!(own.starts_with("● b  up  ") && own.ends_with("this node"), "{own}");
     assert!(a.starts_with("● a  up  ") && a.ends_with("east") && c.starts_with("● c  up  "), "{a}");
     // On a busy host, the agent wakes up late, which is a problem.
-    assert!(matches!(lines[4..], [] | ["next: headcount doctor"]), "{}", ended.stdout);
+    let next = format!("next: headcount doctor --agent {}", agents[1].http);
+    assert!(lines.len() == 4 || lines[4..] == [next], "{}", ended.stdout);
 }
 
 #[test]
@@ -138,7 +139,8 @@ fn a_failed_member_is_explained() {
         let shown = headcount(&["members", "--agent", &agent.http]).stdout;
         let first = shown.lines().nth(1).expect("a member");
         assert!(first.starts_with("✗ c  down  ") && first.contains("  reported by "), "{shown}");
-        assert!(shown.ends_with("\nnext: headcount explain c\n"), "{shown}");
+        let next = format!("\nnext: headcount explain c --agent {}\n", agent.http);
+        assert!(shown.ends_with(&next), "{shown}");
     }
     let explained = headcount(&["explain", "c", "--agent", &a.http]);
     assert_eq!(explained.code, Some(0), "{}", explained.stderr);

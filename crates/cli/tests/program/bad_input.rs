@@ -70,7 +70,10 @@ fn a_setting_out_of_range_is_refused_with_its_range() {
     assert_refused(&[&agent[..], &["--tag", &tag]].concat(), &["tags", "256"]);
     assert_refused(&["local", "--period", "1ms"], &["period", "10ms"]);
     let twice = ["--voter", "a", "--voter", "b", "--voter", "a"];
-    assert_refused(&[&agent[..], &twice].concat(), &["voters", "\"a\" twice", "each name once"]);
+    assert_refused(
+        &[&agent[..], &twice].concat(),
+        &["error: voter: ", "\"a\" twice", "each name once"],
+    );
     assert_refused(
         &[&agent[..], &["--expected-size", "0"]].concat(),
         &["expected_size", "1 to 101"],
@@ -122,7 +125,7 @@ fn a_history_file_that_cannot_be_written_is_refused() {
     let args = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--history"];
     assert_refused(
         &[&args[..], &["/no/such/folder/history"]].concat(),
-        &["history_file", "/no/such"],
+        &["error: history: ", "/no/such"],
     );
 }
 

@@ -22,7 +22,10 @@ fn views_of_two_members_are_compared() {
     assert_eq!((same.code, &*same.stdout), (Some(0), "a and b see the same members\n"));
     let unknown = diff("nobody");
     assert_eq!(unknown.code, Some(2));
-    let error = "error: no member is called nobody; `headcount members --all` lists all\n";
+    let error = format!(
+        "error: no member is called nobody; `headcount members --all --agent {}` lists all\n",
+        a.http
+    );
     assert_eq!(unknown.stderr, error);
     // A stopped member cannot tell what it sees.
     b.signal("STOP");

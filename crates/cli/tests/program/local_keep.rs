@@ -340,7 +340,7 @@ fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
     eventually("the next prompt", || {
         session.screen().rsplit("restart it first").next().is_some_and(|it| it.contains("local> "))
     });
-    session.expect("\x04", "");
+    session.expect("\x04", "type quit or press Ctrl-C");
     eventually("it reads on", || {
         session.expect("?\n", "");
         session.screen().contains("For example")
@@ -383,6 +383,23 @@ fn a_job_in_the_background_neither_prompts_nor_reads_until_it_is_in_the_foregrou
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     assert!(!session.screen().contains("local> "), "{}", session.screen());
     session.expect("for the shell\n", "local> ");
+    session.expect("quit\n", "");
+    assert_eq!(session.process.wait(), Some(0));
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_prompt_summarizes_a_burst_of_events() {
+    let command =
+        format!("exec {PROGRAM} local --nodes 16 --steps converge --period 1s --fast --keep");
+    let Some(mut session) = Session::start(&command) else {
+        return headcount_skip::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "local> ");
+    session.expect("leave n05-n16\n", "1 view among 4 nodes");
+    let screen = session.screen();
+    let events = screen.lines().filter(|line| line.contains(" s  n") && line.contains(" left"));
+    assert!(events.count() < 12 && screen.contains("also left: n"), "{screen}");
     session.expect("quit\n", "");
     assert_eq!(session.process.wait(), Some(0));
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::UdpSocket;
 
 use crate::doctor::problem;
-use crate::support::{Agent, assert_refused, eventually, headcount};
+use crate::support::{Agent, assert_refused, eventually, headcount, headcount_with};
 
 const AGENT: [&str; 5] = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
 
@@ -15,14 +15,30 @@ fn another_file_at_the_path_of_the_state_file_is_refused_and_kept() {
     let agent = [&AGENT[..], &["--state", &path]].concat();
     for text in ["hc1_AAAA\n", "4711\n", r#"{"version": 1, "services": []}"#] {
         fs::write(&path, text).expect("a file");
-        assert_refused(&agent, &["not a state file"]);
+        assert_refused(&agent, &["error: state: ", "not a state file"]);
         assert_eq!(fs::read_to_string(&path).expect("a file"), text);
     }
     fs::File::create(&path).and_then(|file| file.set_len(1 << 32)).expect("a sparse file");
-    assert_refused(&agent, &["not a state file"]);
+    assert_refused(&agent, &["error: state: ", "not a state file"]);
     for damaged in ["", "\0\0\0", r#"{"version":1,"cluster":"headcount","name":"a","gener"#] {
         fs::write(&path, damaged).expect("a file");
         Agent::start("a", &["--state", &path, "--cluster", "headcount"]);
+    }
+}
+
+#[test]
+fn another_file_at_the_path_of_the_history_file_is_reported_and_neither_changed_nor_copied() {
+    let late_head = "text\n".repeat(30_000) + r#"{"line":"head","version":1,"cluster":"c"}"#;
+    for text in ["hc1_AAAA\n", "4711", "{\"line\":\"of a log\"}\n", &late_head] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = format!("{}/file", folder.path().display());
+        fs::write(&path, text).expect("a file");
+        let mut agent = Agent::start("a", &["--history", &path]);
+        assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1);
+        assert!(problem(&agent, "history_file").contains("is not a history file"));
+        agent.signal("TERM");
+        assert_eq!(agent.process.wait(), Some(0));
+        assert_eq!(fs::read_to_string(&path).expect("a file"), text);
     }
 }
 
@@ -91,4 +107,29 @@ fn the_url_of_an_agent_and_a_byte_order_mark_are_accepted() {
     let url = format!("http://{}/", agent.http);
     assert!(headcount(&["members", "--agent", &url]).stdout.contains("1 member"));
     assert_eq!(agent.send("PUT", "/v1/tags", "\u{feff}{\"role\": \"api\"}").0, 200);
+}
+
+#[test]
+fn the_error_for_a_tombstone_ttl_names_that_option_and_its_range() {
+    for ttl in ["1ms", "2d"] {
+        let agent = [&AGENT[..], &["--tombstone-ttl", ttl]].concat();
+        assert_refused(&agent, &["error: tombstone_ttl: ", "1s to 86400s"]);
+    }
+}
+
+#[test]
+fn version_and_status_suggest_the_commands_that_were_meant() {
+    for (typed, meant) in [("version", "`headcount --version`"), ("status", "`headcount health`")] {
+        assert_refused(&[typed], &[meant]);
+        assert!(!headcount(&[typed]).stderr.contains("similar"));
+    }
+}
+
+#[test]
+fn a_suggested_command_reaches_the_same_agent() {
+    let agent = Agent::start("a", &[]);
+    let said = headcount(&["drain", "--agent", &agent.http]).stdout;
+    assert!(said.contains(&format!("`headcount undrain --agent {}`", agent.http)), "{said}");
+    let said = headcount_with(&[("HEADCOUNT_AGENT", &agent.http)], &["drain"]).stdout;
+    assert!(said.contains("`headcount undrain`"), "{said}");
 }

@@ -29,7 +29,8 @@ fn an_operator_evicts_a_member_and_lets_it_return() {
     );
     assert_eq!(status(&a, "b").as_deref(), Some("alive"), "nothing happens without --yes");
     let said = ok(&["evict", "b", "--for", "2h", "--reason", "bad disk", "--yes"], &a);
-    assert!(said.contains("2h") && said.contains("headcount unban b"), "{said}");
+    let unban = format!("`headcount unban --agent {} b`", a.http);
+    assert!(said.contains("2h") && said.contains(&unban), "{said}");
     eventually("b is out", || status(&a, "b").as_deref() == Some("left"));
     eventually("b knows", || {
         headcount(&["health", "--agent", &b.http]).stdout.contains("NOT JOINED")

@@ -153,7 +153,8 @@ fn without_a_terminal_a_watched_table_is_a_series_of_blocks() {
     let mut program = program.expect("the program is built");
     let lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     // On a busy host, the agent wakes up late, which is a problem.
-    let lines = lines.map(|line| line.expect("text")).filter(|it| it != "next: headcount doctor");
+    let next = format!("next: headcount doctor --agent {}", a.http);
+    let lines = lines.map(|line| line.expect("text")).filter(|it| *it != next);
     let lines: Vec<String> = lines.take(6).collect();
     program.kill().expect("it runs");
     program.wait().expect("a child");
@@ -202,4 +203,17 @@ fn twelve_scenarios_come_first_and_all_others_have_a_topic() {
     let is_title = |line: &&str| line.contains(" nodes, ") && line.trim_end().ends_with(')');
     assert_eq!(list.lines().filter(is_title).count(), 12, "{list}");
     assert!(!list.contains("Other scenarios"), "add a topic in sim/list.rs: {list}");
+}
+
+#[test]
+fn a_wide_table_on_a_narrow_terminal_omits_only_empty_columns() {
+    let agent = Agent::start("web-1", &["--tag", "role=db", "--tag", "version=2"]);
+    let args = ["members", "--wide", "--agent", &agent.http];
+    for columns in [40, 80] {
+        let (shown, _) = Terminal::run(&args, columns, 24, ("NO_COLOR", "1")).finish();
+        for value in [&agent.gossip, "role=db version=2", "generation: ", "this node"] {
+            assert!(shown.contains(value), "{value}: {shown}");
+        }
+        assert!(!shown.contains("zone") && !shown.contains("round trip"), "{shown}");
+    }
 }

@@ -1,5 +1,5 @@
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -83,4 +83,18 @@ fn off_is_no_path() {
     crate::support::assert_refused(&args, &["socket: off", "--http off"]);
     let _agent = Agent::start("a", &["--socket", "off"]);
     assert!(!std::path::Path::new("off").exists());
+}
+
+#[test]
+fn event_streams_tell_proxies_not_to_buffer() {
+    let (_dir, path) = free_path();
+    let _agent = start("a", &path);
+    for route in ["/v1/events", "/v1/state-changes", "/v1/topics/t"] {
+        let mut stream = UnixStream::connect(&path).expect("it listens");
+        stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");
+        write!(stream, "GET {route} HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("it reads");
+        let lines = BufReader::new(stream).lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        assert!(head.iter().any(|line| line == "x-accel-buffering: no"), "{route}: {head:?}");
+    }
 }

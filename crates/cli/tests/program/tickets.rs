@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::inspect::closed_port;
 use crate::support::{Agent, assert_refused, eventually, headcount};
 
 /// The commands of a page of the manual that contain one of these texts.
@@ -62,4 +63,19 @@ fn a_fleet_without_fixed_hosts_starts_with_the_ticket_of_the_manual() {
     let _b = Agent::start("b", &flags);
     eventually("it joins", || a.members().len() == 2);
     assert_refused(&["ticket", "--new"], &["--seed"]);
+}
+
+#[test]
+fn an_agent_accepts_the_ticket_that_it_suggests() {
+    let cluster = ["--cluster", "new orders"];
+    let agent =
+        ["agent", "--bind", "0.0.0.0:0", "--advertise", "127.0.0.1", "--http", "127.0.0.1:0"];
+    let error = headcount(&[&agent[..], &cluster].concat()).stderr;
+    let command = error.lines().find(|line| line.contains("ticket --new")).expect(&error);
+    let folder = tempfile::tempdir().expect("a folder");
+    let ((command, _), (_held, seed)) =
+        (command.split_once("HOST:").expect(command), closed_port());
+    run_script(&format!("{command}{seed} >ticket"), folder.path());
+    let ticket = format!("{}/ticket", folder.path().display());
+    Agent::start("a", &[&cluster[..], &["--ticket-file", &ticket]].concat());
 }

@@ -46,6 +46,8 @@ fn the_web_ui_follows_an_embedded_node_and_changes_nothing() {
     assert_eq!(answer(request(address, "page.example", "GET /page/view")).0, "403");
 
     let mut events = BufReader::new(request(address, address, "GET /v1/events")).lines();
+    let mut head = events.by_ref().map_while(Result::ok).take_while(|line| !line.is_empty());
+    assert!(head.any(|line| line == "x-accel-buffering: no"));
     let mut hears = |text: &str| events.any(|line| line.expect("in time").contains(text));
     assert!(hears("event: snapshot"));
     cluster.kill(1);

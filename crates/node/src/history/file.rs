@@ -2,7 +2,7 @@
 //! their sums. All functions here may block.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use headcount_analytics::History;
@@ -17,6 +17,13 @@ const LINE_MAX_BYTES: usize = 64 << 10;
 /// The file may grow by this many bytes, or by its own size if that is more, before it is
 /// rewritten.
 const GROWTH_MIN_BYTES: u64 = 1 << 20;
+
+/// A file without a history line in this many bytes at its start is unrelated. There is room for a damaged line and
+/// a whole one.
+const SAMPLE_BYTES: u64 = 2 * LINE_MAX_BYTES as u64;
+
+/// How a history file begins.
+const HEAD_START: &[u8] = br#"{"line":"head","version":"#;
 
 /// An open history file, locked against other processes.
 #[derive(Debug)]
@@ -50,11 +57,15 @@ struct FileContents {
 impl HistoryFile {
     /// Opens or creates the file and reads it. If it has unreadable lines, a warning is logged and
     /// a copy of the file is kept. All other lines are used. On a full or read-only disk it is written later.
+    /// Returns `None` for an unrelated file, which stays unchanged.
     ///
     /// # Errors
     /// If the file cannot be used, is in use by another node, or belongs to another cluster. The
     /// file is then unchanged.
-    pub(super) fn open(path: &Path, cluster: &str) -> Result<(HistoryFile, History), NodeError> {
+    pub(super) fn open(
+        path: &Path,
+        cluster: &str,
+    ) -> Result<Option<(HistoryFile, History)>, NodeError> {
         let problem = |problem: String| NodeError::setting("history_file", path.display(), problem);
         let cannot = |what: &'static str| {
             move |error: io::Error| {
@@ -71,6 +82,11 @@ impl HistoryFile {
         if file.as_ref().is_some_and(|file| !lock(file, path)) {
             let used = "is in use by another process; give each node a file of its own";
             return Err(problem(used.to_owned()));
+        }
+        if let Some(file) = &file
+            && is_unrelated(file).map_err(cannot("read"))?
+        {
+            return Ok(None);
         }
         // With the resolved path, a rewrite keeps a symbolic link intact.
         let resolved_path = match &file {
@@ -103,7 +119,7 @@ impl HistoryFile {
             members = contents.history.members().len(),
             "history file read"
         );
-        Ok((opened, contents.history))
+        Ok(Some((opened, contents.history)))
     }
 
     /// Appends lines. With `sync`, waits until they are on disk.
@@ -132,6 +148,10 @@ impl HistoryFile {
     /// leaves one of them whole.
     pub(super) fn rewrite(&mut self, history: &History) -> io::Result<()> {
         if self.has_unread_lines && self.path.exists() {
+            // The file may have appeared after the start.
+            if is_unrelated(&File::open(&self.path)?)? {
+                return Err(io::Error::other("it is not a history file"));
+            }
             let copy = self.keep_copy()?;
             // Not a `Problem`: it happens once.
             tracing::event!(tracing::Level::WARN, copy = %copy.display(), "kept a copy of the history file");
@@ -171,6 +191,22 @@ impl HistoryFile {
         fs::copy(&self.path, &copy)?;
         Ok(copy)
     }
+}
+
+/// Whether the file holds something other than a history. A file that a crash has left empty, zeroed or with an
+/// incomplete first line counts as a history.
+fn is_unrelated(mut file: &File) -> io::Result<bool> {
+    if !file.metadata()?.is_file() {
+        return Ok(true);
+    }
+    let mut sample = Vec::new();
+    file.take(SAMPLE_BYTES).read_to_end(&mut sample)?;
+    file.rewind()?;
+    sample.retain(|byte| *byte != 0);
+    let sample = sample.trim_ascii();
+    let is_history_line =
+        |line: &[u8]| line.starts_with(HEAD_START) || serde_json::from_slice::<Line>(line).is_ok();
+    Ok(!HEAD_START.starts_with(sample) && !sample.split(|byte| *byte == b'\n').any(is_history_line))
 }
 
 /// Locks the file. Returns false if another process has the lock.
@@ -279,10 +315,14 @@ mod tests {
         Name::new(name).expect("a name")
     }
 
+    fn open(path: &Path) -> (HistoryFile, History) {
+        HistoryFile::open(path, "test").expect("it opens").expect("a history file")
+    }
+
     /// Writes a file in which a joined and failed, and b joined.
     fn written(folder: &Path) -> (PathBuf, HistoryReport) {
         let path = folder.join("history");
-        let (mut file, mut history) = HistoryFile::open(&path, "test").expect("it can be made");
+        let (mut file, mut history) = open(&path);
         for (at_ms, name, what) in
             [(0, "a", What::Joined), (1_000, "a", What::Failed), (2_000, "b", What::Joined)]
         {
@@ -294,7 +334,7 @@ mod tests {
     }
 
     fn read(path: &Path) -> HistoryReport {
-        HistoryFile::open(path, "test").expect("it opens").1.report(DAY)
+        open(path).1.report(DAY)
     }
 
     fn copies(folder: &Path) -> Vec<PathBuf> {
@@ -322,7 +362,7 @@ mod tests {
     fn a_disk_that_takes_nothing_at_first_gets_the_whole_history_later() {
         let folder = tempfile::tempdir().expect("a folder");
         let (path, _) = written(folder.path());
-        let history = HistoryFile::open(&path, "test").expect("it opens").1;
+        let history = open(&path).1;
         let path = folder.path().join("late");
         let late = || HistoryFile {
             path: path.clone(),
@@ -340,6 +380,20 @@ mod tests {
         let copies_kept = copies(folder.path());
         assert_eq!(copies_kept.len(), 1, "what nobody has read is not lost");
         assert_eq!(read(&copies_kept[0]), history.report(DAY));
+        fs::write(&path, "unrelated").expect("written");
+        late().rewrite(&history).expect_err("an unrelated file is not replaced");
+    }
+
+    #[test]
+    fn an_empty_zeroed_or_torn_file_begins_a_new_history() {
+        let zeroed = "\0".repeat(3 * LINE_MAX_BYTES);
+        for text in ["", "\n", &zeroed, "{\"li\0\0", r#"{"line":"head","version":1,"clu"#] {
+            let folder = tempfile::tempdir().expect("a folder");
+            let path = folder.path().join("history");
+            fs::write(&path, text).expect("written");
+            assert_eq!(read(&path).members.len(), 0);
+            assert!(fs::read(&path).expect("it is there").starts_with(HEAD_START));
+        }
     }
 
     #[test]
@@ -382,9 +436,10 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_kept_of_a_file_of_another_version_or_kind() {
-        for text in ["{\"line\":\"head\",\"version\":2,\"cluster\":\"test\"}\n{}\n", "root:x:0:0\n"]
-        {
+    fn a_copy_is_kept_of_a_file_of_another_version_or_with_a_damaged_head() {
+        let damaged =
+            format!("nonsense\n{}", Line::event(0, &member("a"), None, What::Joined).text());
+        for text in ["{\"line\":\"head\",\"version\":2,\"cluster\":\"test\"}\n{}\n", &damaged] {
             let folder = tempfile::tempdir().expect("a folder");
             let path = folder.path().join("history");
             fs::write(&path, text).expect("written");
@@ -403,7 +458,7 @@ mod tests {
         };
         let foreign = refused(&path, "other");
         assert!(foreign.contains("belongs to the cluster \"test\""), "{foreign}");
-        let open = HistoryFile::open(&path, "test").expect("it opens");
+        let open = open(&path);
         let used = refused(&path, "test");
         assert!(used.contains("another process"), "{used}");
         drop(open);
@@ -419,7 +474,7 @@ mod tests {
     fn a_large_file_is_rewritten_and_stays_locked() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("history");
-        let (mut file, mut history) = HistoryFile::open(&path, "test").expect("it can be made");
+        let (mut file, mut history) = open(&path);
         let mut round = 0;
         while !file.is_large() {
             round += 1;

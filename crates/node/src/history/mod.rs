@@ -16,6 +16,7 @@ use headcount_state::{Evidence, Name};
 use tokio::task::JoinHandle;
 
 use crate::error::NodeError;
+use crate::problem::Problem;
 use file::HistoryFile;
 use line::ObserverEvent;
 use timeline::Timeline;
@@ -49,6 +50,8 @@ struct Inner {
 pub(crate) struct OpenedHistory {
     pub(crate) shared: SharedHistory,
     file: Option<HistoryFile>,
+    /// Why the configured file is not used.
+    problem: Option<Problem>,
     /// Events of the observer itself since the file was last written: it stopped and started again.
     observer_events: Vec<(u64, ObserverEvent)>,
 }
@@ -99,15 +102,18 @@ impl OpenedHistory {
         cluster: &str,
     ) -> Result<OpenedHistory, NodeError> {
         let cluster = cluster.to_owned();
-        let (file, mut history) = match path {
-            None => (None, History::default()),
+        let (file, mut history, problem) = match path {
+            None => (None, History::default(), None),
             Some(path) => {
                 let shown = path.display().to_string();
                 let opened = spawn_blocking(move || HistoryFile::open(&path, &cluster)).await;
-                let (file, history) = opened.map_err(|error| {
-                    NodeError::setting("history_file", shown, format!("cannot be read: {error}"))
+                let opened = opened.map_err(|error| {
+                    NodeError::setting("history_file", &shown, format!("cannot be read: {error}"))
                 })??;
-                (Some(file), history)
+                match opened {
+                    Some((file, history)) => (Some(file), history, None),
+                    None => (None, History::default(), Some(unrelated_file(&shown))),
+                }
             }
         };
         let last = history.latest_ms();
@@ -122,6 +128,17 @@ impl OpenedHistory {
             timeline,
             failures: VecDeque::new(),
         })));
-        Ok(OpenedHistory { shared, file, observer_events })
+        Ok(OpenedHistory { shared, file, problem, observer_events })
     }
+}
+
+fn unrelated_file(path: &str) -> Problem {
+    let message = format!(
+        "{path} is not a history file, so this node leaves it unchanged and saves no history"
+    );
+    Problem::new(
+        "history_file",
+        message,
+        "choose another path or move that file, and restart this node",
+    )
 }

@@ -28,6 +28,8 @@ pub(crate) struct Recorder {
     shared: SharedHistory,
     own: MemberId,
     writer: Option<Writer>,
+    /// Keeps the problem of an unrelated file listed, for which there is no writer.
+    _reporter: Option<ProblemReporter>,
     restarts: Restarts,
     last_wake_ms: u64,
     last_watching_ms: u64,
@@ -43,11 +45,16 @@ impl Recorder {
     ) -> Recorder {
         let (shared, file) = (opened.shared.clone(), opened.file.take());
         let now = shared.with(|_, timeline| timeline.now());
-        let writer = file.map(|file| Writer::new(file, reporter));
+        reporter.set(opened.problem.take());
+        let (writer, reporter) = match file {
+            Some(file) => (Some(Writer::new(file, reporter)), None),
+            None => (None, Some(reporter)),
+        };
         let mut recorder = Recorder {
             shared,
             own,
             writer,
+            _reporter: reporter,
             restarts: Restarts::default(),
             last_wake_ms: now,
             last_watching_ms: now,

@@ -304,8 +304,11 @@ impl Config {
         within("detection_time", self.detection_time, shortest * 4, longest * 30)?;
         within("check_age", self.check_age, Duration::ZERO, day)?;
         within("missing_ttl", self.missing_ttl, self.detection_time, day * 365)?;
-        within("limits.tombstone_ttl", self.limits.tombstone_ttl, self.period, day * 365)?;
-        within("limits.grave_ttl", self.limits.grave_ttl, self.limits.tombstone_ttl, day * 365)?;
+        // `tombstone_ttl` must not exceed `grave_ttl`. The error names `grave_ttl` only if the caller has changed it.
+        let grave_ttl = self.limits.grave_ttl;
+        let ttl_max = if grave_ttl == Limits::default().grave_ttl { grave_ttl } else { day * 365 };
+        within("limits.tombstone_ttl", self.limits.tombstone_ttl, self.period, ttl_max)?;
+        within("limits.grave_ttl", grave_ttl, self.limits.tombstone_ttl, day * 365)?;
         within("indirect_probes", self.indirect_probes, 0, 16)?;
         within("suspicion_alpha", self.suspicion_alpha, 1.0, 100.0)?;
         within("suspicion_beta", self.suspicion_beta, 1.0, 100.0)?;

@@ -20,7 +20,7 @@ pub(super) const CHANGES_KEPT: usize = 1_024;
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Turns off nginx's response buffering, which would delay events.
-const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
+pub(crate) const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 
 /// The changes that the agent has seen since the first client asked for them.
 pub(super) struct Feed<C> {

@@ -40,7 +40,7 @@ pub(crate) struct Options {
 
     /// Name of the cluster, the same on every member. Default: headcount
     #[arg(long)]
-    cluster: Option<String>,
+    pub(super) cluster: Option<String>,
 
     /// Address to listen on for gossip (UDP and TCP); port 0 picks a free port. Default:
     /// 0.0.0.0:7946
@@ -220,8 +220,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MEMBERS", conflicts_with = "voter", value_parser = input::count)]
     expected_size: Option<usize>,
 
-    /// How long failed and departed members are gossiped, and how long a member that left is listed. At least one
-    /// period. Default: 5m
+    /// How long failed and departed members are gossiped, and how long a member that left is listed. From one
+    /// period to 24h. Default: 5m
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     tombstone_ttl: Option<Duration>,

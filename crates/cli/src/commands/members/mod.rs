@@ -96,7 +96,9 @@ fn text(args: &Args, source: &Source, found: &ViewWithVitals, terminal: &Termina
     let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
     let next = next.map(|next| {
         let (command, operand) = next.split_at(next.find(" -- ").unwrap_or(next.len()));
-        terminal.wrap(&format!("next: {command}{}{operand}", source.flags()), 6)
+        let next = terminal.reflow(&format!("next: {command}{}{operand}", source.flags()), 2);
+        // A long name can still exceed the width.
+        terminal.wrap(&next, 6)
     });
     [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }

@@ -7,7 +7,7 @@ use crate::api::vitals::Vitals;
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
 use crate::show::state::{State, accusers, reason_of, remarks, successor};
-use crate::show::table::{Cell, drop_columns, fit_cells};
+use crate::show::table::{Cell, fit_cells, fold};
 use crate::show::terminal::Terminal;
 use crate::show::verdict::{is_sure, is_unreachable};
 
@@ -98,16 +98,14 @@ pub(super) fn members(
     if rows.len() == usize::from(wide) {
         return matches!(selection, Selection::Matching(_)).then(|| "no member matches".to_owned());
     }
-    let mut terminal = *terminal;
-    if wide && terminal.height.is_none() {
-        // For programs, nothing is cut.
-        terminal.width = usize::MAX;
-    } else if wide {
-        drop_columns(&mut rows, &terminal);
-    }
-    let mut text = fit_cells(&rows, &terminal);
+    let mut text = match (wide, terminal.height) {
+        (false, _) => fit_cells(&rows, terminal),
+        (true, Some(_)) => fold(rows, terminal),
+        // Programs get one whole line per member.
+        (true, None) => fit_cells(&rows, &Terminal { width: usize::MAX, ..*terminal }),
+    };
     if !more.is_empty() {
-        let more = format!("  and {}: headcount members --all", more.join(", "));
+        let more = format!("  and {}: add --all", more.join(", "));
         text += &format!("\n{}", terminal.wrap(&more, 2));
     }
     Some(text)
@@ -255,10 +253,7 @@ mod tests {
             view(many("alive", 990).chain(many("failed", 21)).chain(many("left", 3)).collect());
         let text = shown(&large, &Selection::Troubled, false);
         assert_eq!(text.lines().count(), 2 * ROWS_MAX + 1);
-        assert!(
-            text.ends_with("\n  and 1 more down, 970 more up: headcount members --all"),
-            "{text}"
-        );
+        assert!(text.ends_with("\n  and 1 more down, 970 more up: add --all"), "{text}");
         assert_eq!(shown(&large, &Selection::All, false).lines().count(), 990 + 21 + 3);
     }
 
@@ -277,6 +272,7 @@ mod tests {
             );
             let text = text.expect("some members");
             assert!(text.contains("127.0.0.1:7946") == wide, "{width}: {text}");
+            assert!(!wide || text.contains("silent for 4.7 s"), "{width}: {text}");
             assert!(text.lines().all(|line| line.chars().count() <= width), "{width}: {text}");
         }
     }

@@ -137,6 +137,7 @@ async fn a_node_that_other_hosts_reach_needs_a_decision() {
     let builder = || Node::builder(cluster_name()).name("a").bind("0.0.0.0:0");
     let error = builder().start().await.expect_err("nobody decided");
     assert!(matches!(error, NodeError::NoKey { .. }), "{error}");
+    assert!(error.to_string().contains("ticket --new --cluster NAME --seed "), "{error}");
     let elsewhere =
         loopback_builder("a").seeds(["192.0.2.1:7946"]).start_on(in_memory::bind()).await;
     assert!(matches!(elsewhere, Err(NodeError::NoKey { .. })), "the seed is on another host");

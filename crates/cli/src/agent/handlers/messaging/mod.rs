@@ -26,6 +26,7 @@ use utoipa_axum::routes;
 use super::App;
 use super::document::Routes;
 use super::error::Refusal;
+use super::feed::UNBUFFERED;
 use crate::api::SOCKET_REMEDY;
 use crate::api::error::Code;
 use crate::api::messaging::{ANSWER_BYTES, PAYLOAD_BYTES};
@@ -130,5 +131,5 @@ fn stream(
     // These types are always valid JSON.
     let encode = |event| Ok::<_, Infallible>(Event::default().json_data(event).unwrap_or_default());
     let events = events.take_until(stopped).map(encode);
-    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+    (UNBUFFERED, Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))).into_response()
 }

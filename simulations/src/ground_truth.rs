@@ -8,10 +8,10 @@ use headcount_state::{Instance, MemberId, Time};
 use crate::network::Sides;
 use crate::util::id_map::IdMap;
 
-/// The key of the troubles in which a proxy refuses everything for a node.
+/// The fault key for times in which a proxy refuses all traffic to a node.
 const CLOSED_PORTS: u64 = u64::MAX / 2;
 
-/// The key of the times in which processes advertised an address that their host had lost.
+/// The fault key for times in which a process advertises an address that its host has lost.
 const ADDRESS_CHANGES: u64 = CLOSED_PORTS + 1;
 
 /// One process. Every start of a node makes a new one.
@@ -113,7 +113,7 @@ impl GroundTruth {
         self.changed(from);
     }
 
-    /// Whether a proxy has done that since then.
+    /// Whether the node's ports were closed at any time from `since` on.
     pub(crate) fn had_closed_ports(&self, node: usize, since: Time) -> bool {
         self.troubles
             .get(&CLOSED_PORTS)
@@ -222,7 +222,7 @@ impl GroundTruth {
         self.troubles(node, from, to).next().is_some()
     }
 
-    /// Those faults: the key of each, and when it began and ended.
+    /// The faults that affected `node` in `from..=to`: the key, start and end of each.
     pub(crate) fn troubles(
         &self,
         node: usize,

@@ -72,7 +72,8 @@ pub use simulation::event_queue::EventLog;
 
 /// Runs a scenario twice with one seed. Adds a check to the report: whether both runs were equal.
 ///
-/// # Errors [`ScenarioError`] names the invalid field and what to change.
+/// # Errors
+/// [`ScenarioError`] names the invalid field and what to change.
 pub fn run_twice(scenario: &Scenario, seed: u64) -> Result<Report, ScenarioError> {
     let first = Simulation::new(scenario, seed)?.run();
     let second = Simulation::new(scenario, seed)?.run();

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// How often faults struck a node in a state, by kind of fault and by state. A node may be in
-/// several states at once. `simulation/cluster/faults/met.rs` defines them.
+/// How often faults affected a node in each state, by kind of fault and by state. A node may be in several states at
+/// once. `simulation/cluster/faults/node_states.rs` defines the states.
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
 /// The detail of a skipped check begins with this. [`Check`] was released without a field for it.
@@ -76,7 +76,7 @@ pub struct Report {
     pub checks: Vec<Check>,
     /// Measurements by name. Names end in their unit.
     pub metrics: BTreeMap<String, f64>,
-    /// In which states the faults met the nodes that they struck.
+    /// The states that nodes were in when faults affected them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub met: Met,
     /// Why the scenario is expected to fail, if it is.

@@ -1,7 +1,7 @@
 //! Measures how many more datagrams the members send while faults last than when all is calm.
 //!
-//! A detector whose answers set off more questions than they settle sends many times as many. Tables and
-//! keys do not count: joins, restarts, heals and writes bring those.
+//! This exposes feedback loops, in which a detector's answers trigger ever more queries. Tables and keys do not count,
+//! because joins, restarts, heals and writes are expected to send them.
 
 use std::ops::Range;
 use std::time::Duration;

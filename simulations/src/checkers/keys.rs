@@ -1,5 +1,5 @@
-//! Checks the keys of members: readers see only revisions that the owner had, never an earlier one after a later one,
-//! and in the end all hold the last.
+//! Checks the key-value store: readers see only revisions that the owner wrote, revisions never go back, and all
+//! members end with the latest revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use headcount_store::{Held, Item, Message, Store, Update};
 use crate::checkers::{ALL_EXCUSED, Metrics, Violations};
 use crate::report::Check;
 
-/// All members hold the same this long after the last write, and after their views became equal.
+/// All members must hold the same keys this long after the last write, and after their views became equal.
 const SETTLED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Keys {
     reverted: Violations,
     /// Since when views were equal and nobody wrote.
     calm: Option<Time>,
-    /// How members differ in the end.
+    /// How the members' keys differ at the end of the run.
     difference: Option<String>,
     /// The number of members that are compared in the end.
     judged: usize,
@@ -36,13 +36,13 @@ pub(crate) struct Keys {
     bytes: u64,
 }
 
-/// The hashes that an item had at each revision, and when that was written. A process may have two pasts, if its machine
+/// The write time and the hashes of each revision of each item. A revision may have two hashes if the writer's machine
 /// was cloned.
 #[derive(Debug, Default)]
 pub(crate) struct Past(BTreeMap<(Item, u64), (Time, BTreeSet<u32>)>);
 
 impl Past {
-    /// Somebody wrote this.
+    /// Records a write.
     pub(crate) fn written(&mut self, now: Time, held: Held) {
         let past = self.0.entry((held.item, held.revision)).or_insert((now, BTreeSet::new()));
         past.1.insert(held.sum);
@@ -66,7 +66,7 @@ fn reader(readers: &mut Vec<Reader>, process: usize) -> &mut Reader {
 }
 
 impl Keys {
-    /// Looks at what a process holds.
+    /// Checks the revisions that a process holds.
     pub(crate) fn observe(&mut self, now: Time, process: usize, store: &Store) {
         let reader = reader(&mut self.readers, process);
         let last_change = std::mem::replace(&mut reader.last_change, store.last_change());
@@ -108,7 +108,7 @@ impl Keys {
         }
     }
 
-    /// A process has forgotten a member. It may see an earlier state when that returns.
+    /// A process has forgotten a member, so it may see earlier revisions when that member returns.
     pub(crate) fn forgotten(&mut self, process: usize, member: MemberId) {
         if let Some(reader) = self.readers.get_mut(process) {
             reader.seen.retain(|item, _| item.id() != member.as_u64());
@@ -140,7 +140,7 @@ impl Keys {
         }
     }
 
-    /// How members differ in the end, if they do.
+    /// Records the final comparison of the members' keys.
     pub(crate) fn ends(&mut self, difference: Option<String>, judged: usize) {
         (self.difference, self.judged) = (difference, judged);
     }

@@ -1,4 +1,5 @@
-//! Checks the leaders of a group: never two at once, with growing tokens, and soon one if all is calm.
+//! Checks leader election: a group never has two leaders, fencing tokens never decrease, and a leader is elected soon
+//! after the faults end.
 
 use std::time::Duration;
 
@@ -9,20 +10,20 @@ use crate::checkers::{Metrics, Violations};
 use crate::report::Check;
 use crate::scenario::Scenario;
 
-/// A group has a leader again after two leases and this time, which an election of the voters takes.
+/// The time allowed for a Raft election. A group must have a leader again after two leases plus this time.
 const ELECTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Leaders {
     /// For how long a group may be without a leader.
     patience: Duration,
-    /// All faults are over from then on.
+    /// When the last fault ends.
     calm: Time,
-    /// Since when nobody leads although somebody could.
+    /// Since when the group has had no leader although an election was possible.
     vacant: Option<Time>,
     last: Option<Token>,
     changes: u64,
-    /// Whether somebody could lead at any time after the faults.
+    /// Whether an election was possible at any time after the faults.
     was_due: bool,
     two: Violations,
     older: Violations,
@@ -46,7 +47,7 @@ impl Leaders {
         }
     }
 
-    /// A node was granted the seat, or may keep it. Also passes another one that leads at this moment.
+    /// Records that the node in `own` acquired or renewed the lease. `other` is another node that leads at this moment.
     pub(crate) fn leads(&mut self, now: Time, own: (usize, Token), other: Option<(usize, Token)>) {
         let (node, token) = own;
         if let Some((other, its)) = other {
@@ -60,7 +61,7 @@ impl Leaders {
         self.last = self.last.max(Some(token));
     }
 
-    /// Whether somebody leads, and whether somebody could.
+    /// Adds a sample: whether the group has a leader, and whether it could elect one.
     pub(crate) fn sampled(&mut self, now: Time, is_led: bool, can_lead: bool) {
         self.was_due |= (is_led || can_lead) && now >= self.calm;
         if is_led || !can_lead || now < self.calm {

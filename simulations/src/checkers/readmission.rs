@@ -149,7 +149,7 @@ impl Readmission {
         survivors: &[Survivor],
         path: impl Fn(usize, usize) -> Path,
     ) {
-        // Each fault, as the two processes of a link or twice the same.
+        // The two processes of each faulty link. A faulty process is paired with itself.
         let (mut faults, mut is_lossy) = (Vec::new(), false);
         for (place, a) in survivors.iter().enumerate() {
             faults.extend((a.impaired || a.is_frozen).then_some([a.process; 2]));

@@ -127,7 +127,8 @@ fn scenario(links: LinkQuality, period: Period, detector: Detector, seed: u64) -
 
 /// Runs one simulation.
 ///
-/// # Errors [`ScenarioError`] if the settings are invalid.
+/// # Errors
+/// [`ScenarioError`] if the settings are invalid.
 pub fn play(
     links: LinkQuality,
     period: Period,

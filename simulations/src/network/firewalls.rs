@@ -25,7 +25,7 @@ pub(crate) struct Firewall {
 #[derive(Debug, Default)]
 pub(crate) struct Firewalls {
     rules: BTreeMap<usize, Firewall>,
-    /// By host and peer: when a datagram between them last passed the host's firewall. `None`: nobody needs that.
+    /// By host and peer: when a datagram between them last passed the host's firewall. `None` if flows are not tracked.
     flows: Option<BTreeMap<(usize, usize), Time>>,
     /// Number of packets that each fault rejected.
     rejected: BTreeMap<usize, u64>,

@@ -43,7 +43,7 @@ pub(crate) struct Network {
     /// The fault that causes the partition.
     partition_fault: Option<usize>,
     rules: BTreeMap<RuleKey, Rule>,
-    /// They act on packets that the rules have let through.
+    /// Firewalls act on packets that the rules have let through.
     pub(crate) firewalls: Firewalls,
     /// Packets that the rules have let through wait in these queues.
     pub(crate) bottlenecks: Bottlenecks,

@@ -72,7 +72,7 @@ pub enum EventKind {
     ReachabilityChanged,
     /// An event that this version of the simulator does not know.
     Other,
-    // The order enters the hashes of traces, so new kinds come last.
+    // The order of the variants affects trace hashes, so new kinds come last.
     /// No datagram passes between the observer and a member.
     DatagramsLost,
     /// Datagrams pass again.
@@ -153,7 +153,7 @@ pub struct ObservedEvent {
     pub reason: Option<Reason>,
     /// Whether the observer knows no other live member after it.
     pub alone: bool,
-    /// Whether the observer is a member. Others judge nobody, and believe what they are told.
+    /// Whether the observer is a member. A non-member reaches no verdicts, and accepts the claims that it receives.
     pub by_member: bool,
 }
 

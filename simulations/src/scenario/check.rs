@@ -29,7 +29,7 @@ const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 const MOST_WORK: Duration = Duration::from_secs(10);
 /// At most this many messages queue at a slow process.
 const MOST_QUEUED: usize = 1_000_000;
-/// At most this many keys a node.
+/// Maximum number of keys per node.
 const MOST_KEYS: usize = 1_000_000;
 /// Smallest share of the processor.
 const LEAST_CPU: f64 = 0.001;
@@ -52,7 +52,8 @@ pub(super) struct Wrong {
 impl Scenario {
     /// Checks a scenario that was built in Rust. Scenarios from files are checked already.
     ///
-    /// # Errors [`ScenarioError`] names the field and what to change.
+    /// # Errors
+    /// [`ScenarioError`] names the field and what to change.
     pub fn check(&self) -> Result<(), ScenarioError> {
         self.validate().map_err(|wrong| self.as_written(wrong)).map_err(|wrong| ScenarioError {
             file: self.file.clone(),
@@ -203,7 +204,7 @@ impl Scenario {
         self.engine.config().detector == Detector::Observers && self.most_nodes() <= MEMBERS_MAX
     }
 
-    /// The number of nodes if as many join as may, without namesakes.
+    /// The number of nodes if every possible join happens, without namesakes.
     pub(crate) fn most_nodes(&self) -> usize {
         let joining = self.faults.iter().map(|fault| match fault {
             Fault::Join { count, .. } => *count,

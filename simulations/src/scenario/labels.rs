@@ -18,7 +18,8 @@ pub(crate) fn parse(label: &str) -> Option<Label> {
 
 /// The name and the label of a single node.
 ///
-/// # Errors [`ScenarioError`], about `field`, if the label does not stand for exactly one node.
+/// # Errors
+/// [`ScenarioError`], about `field`, if the label does not stand for exactly one node.
 pub(crate) fn only_label(field: &str, label: &str) -> Result<(String, String), ScenarioError> {
     match parse(label) {
         Some(Label::Range(first, last)) if first == last => {

@@ -58,9 +58,9 @@ pub struct Scenario {
     pub duration: Duration,
     /// Why it is expected to fail, if it is. Then a run that passes is an error.
     pub expected_to_fail: Option<String>,
-    /// Whether datagrams are encrypted. Streams are not, in any case.
+    /// Whether datagrams are encrypted. Simulated streams are never encrypted.
     pub sealed: bool,
-    /// The first five nodes compete for the seat of a group with this lease. The first three are its voters.
+    /// Enables leader election with this lease. The first five nodes are candidates, and the first three are voters.
     pub lease: Option<Duration>,
     /// Whether the run checks the completeness that the detector `observers` promises for up to 100 members.
     pub completeness: bool,
@@ -80,7 +80,7 @@ pub struct Scenario {
     pub faults: Vec<Fault>,
     /// The faults of the kinds that [`Fault`] lacks, in any order.
     pub extra_faults: Vec<ExtraFault>,
-    /// The wills of the processes.
+    /// Settings of fast crash detection.
     pub wills: WillSettings,
     /// What is expected.
     pub expect: Expect,
@@ -354,7 +354,7 @@ impl Scenario {
         Scenario { network: NetworkSettings { latency, loss }, ..self }
     }
 
-    /// Sets whether processes give wills.
+    /// Enables or disables fast crash detection.
     pub fn wills(mut self, enabled: bool) -> Scenario {
         self.wills.enabled = enabled;
         self

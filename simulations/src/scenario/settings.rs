@@ -15,7 +15,8 @@ impl Scenario {
     /// `faults[0].at=5s`. Paths are those that errors show. Values are TOML; anything else is text.
     /// [`Scenario::replay`] repeats the settings.
     ///
-    /// # Errors [`ScenarioError`] names the field and what to change.
+    /// # Errors
+    /// [`ScenarioError`] names the field and what to change.
     pub fn with_settings(&self, settings: &[String]) -> Result<Scenario, ScenarioError> {
         let mut changed = self.clone();
         for setting in settings {

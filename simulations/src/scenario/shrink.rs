@@ -51,7 +51,8 @@ pub struct Shrunk {
 /// receives every smaller one that fails. The search is greedy. It ends at the limit, or when
 /// nothing more can be removed. The given scenario itself is not run.
 ///
-/// # Errors [`ScenarioError`] if the scenario cannot be written as TOML.
+/// # Errors
+/// [`ScenarioError`] if the scenario cannot be written as TOML.
 pub fn shrink(
     scenario: &Scenario,
     seed: u64,

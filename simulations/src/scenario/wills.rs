@@ -1,4 +1,4 @@
-//! Whether processes give wills, and what happens to their streams.
+//! Fast crash detection (wills), and faults of its connections.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
-/// The wills of a scenario. Without them, each crash is one whose wills got lost.
+/// Settings of fast crash detection (wills). If it is disabled, only the failure detector finds crashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct WillSettings {
-    /// Processes give wills. A crash that is not silent ends their streams in order.
+    /// Enables fast crash detection. A crash that is not silent closes the crash-notification connections cleanly.
     pub enabled: bool,
-    /// When streams end in order though their processes run.
+    /// When crash-notification connections close cleanly although their processes still run.
     #[serde(skip_serializing_if = "is_default")]
     pub hang_ups: Vec<HangUp>,
 }
 
-/// A proxy in front of some nodes ends the streams of all their wills in order.
+/// A proxy in front of some nodes cleanly closes all their crash-notification connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -29,7 +29,7 @@ pub struct HangUp {
     pub at: Duration,
     /// The nodes, by label.
     pub nodes: Vec<String>,
-    /// For this long it refuses their datagrams and port probes, as a proxy for both protocols does while it restarts.
+    /// How long the proxy then refuses datagrams and port probes, as a UDP and TCP proxy does while it restarts.
     /// Default 0.
     #[serde(default, with = "duration", skip_serializing_if = "is_default")]
     pub down: Duration,

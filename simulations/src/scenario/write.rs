@@ -5,7 +5,8 @@ use crate::scenario::{Scenario, ScenarioError};
 impl Scenario {
     /// The scenario as TOML, without defaults. [`Scenario::from_toml`] reads it back.
     ///
-    /// # Errors [`ScenarioError`] if TOML cannot represent a value.
+    /// # Errors
+    /// [`ScenarioError`] if TOML cannot represent a value.
     pub fn to_toml(&self) -> Result<String, ScenarioError> {
         toml::to_string(self).map_err(|error| ScenarioError {
             file: self.file.clone(),

@@ -25,7 +25,7 @@ pub(crate) enum Action {
     HangUp(usize),
     /// The process of a node notices that its host has another address.
     NoticeAddress(usize),
-    /// Between candidates and voters.
+    /// A leader election message arrives at a candidate or a voter.
     SeatMessage(Box<SeatMessage>),
     StepCampaigns,
     Fault(usize),
@@ -100,7 +100,7 @@ pub(crate) enum StreamAction {
     },
 }
 
-/// One end of the stream of a will.
+/// One end of a crash-notification connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WillEnd {
     pub(crate) node: usize,
@@ -125,11 +125,11 @@ pub(crate) struct Call {
     pub(crate) at: usize,
     /// The node at the other end.
     pub(crate) other: usize,
-    /// The process that asks.
+    /// The process that sent the request.
     pub(crate) caller: usize,
-    /// Distinguishes its requests.
+    /// Distinguishes the caller's requests.
     pub(crate) number: u64,
-    /// The member that it asks.
+    /// The member that the request is for.
     pub(crate) peer: MemberId,
     pub(crate) content: CallContent,
 }
@@ -157,7 +157,7 @@ impl Call {
     }
 }
 
-/// A message to the process of a node.
+/// A leader election message.
 #[derive(Clone, Debug)]
 pub(crate) struct SeatMessage {
     pub(crate) to: usize,
@@ -172,13 +172,13 @@ pub(crate) enum SeatContent {
         number: u64,
         answer: Result<Answer, ArbiterError>,
     },
-    /// From the voter that leads the others in this term.
+    /// Sent by the Raft leader of this term.
     Append {
         term: u64,
         number: u64,
         reason: AppendReason,
     },
-    /// With the seat as the log of the answering voter has it.
+    /// The reply to `Append`, with the latest grant in the log.
     Appended {
         term: u64,
         number: u64,
@@ -188,7 +188,7 @@ pub(crate) enum SeatContent {
     Vote {
         term: u64,
     },
-    /// Also says how long the voter has not heard a leader.
+    /// A granted vote. `silence` is the time since the voter last heard from a Raft leader.
     Voted {
         term: u64,
         silence: Duration,
@@ -198,7 +198,7 @@ pub(crate) enum SeatContent {
 #[derive(Clone, Debug)]
 pub(crate) enum AppendReason {
     Heartbeat,
-    /// The leader makes sure that it leads, to answer a claim.
+    /// The Raft leader confirms its leadership before it answers a claim.
     Confirm(Ask),
     Grant(Ask, Option<Token>),
 }

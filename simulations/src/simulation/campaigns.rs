@@ -1,4 +1,4 @@
-//! The seat of a group: candidates, and voters that grant it.
+//! Leader election for one group: candidates, and the voters that grant the lease (the seat).
 //!
 //! Both follow the rules of `headcount-lead`. The consensus of the voters is a model: a term has one leader, and an entry
 //! is in the log as soon as a second voter has it.
@@ -24,22 +24,22 @@ const CANDIDATES: usize = 5;
 /// How often candidates and voters look at their clocks.
 const STEP: Duration = Duration::from_millis(50);
 
-/// Time between two heartbeats of the voter that leads the others.
+/// Time between two heartbeats of the Raft leader.
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
-/// A voter that has not heard a leader for this time wants to lead. Each further one of the list waits once more as long.
+/// The first voter starts an election after this long without a Raft leader. The n-th voter waits n times as long.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// A voter that has heard a leader within this time votes for nobody.
+/// A voter that has heard from a Raft leader within this time refuses to vote.
 const LOYALTY: Duration = Duration::from_millis(400);
 
-/// A member that wants the seat.
+/// The state of one candidate.
 #[derive(Debug)]
 struct Candidacy {
     campaign: Campaign,
-    /// The number of the claim without an answer.
+    /// The number of the pending claim; 0 if there is none.
     asked: u64,
-    /// The voter that it asks.
+    /// The voter to which the candidate sends its claims.
     voter: usize,
 }
 
@@ -48,30 +48,30 @@ struct Candidacy {
 pub(crate) struct Seats {
     lease: Duration,
     voters: [Voter; VOTERS],
-    /// Of the latest process of each node.
+    /// The candidacy of each node's latest process.
     candidacies: [Option<Candidacy>; CANDIDATES],
-    /// The last term in which a voter led the others.
+    /// The latest term that had a Raft leader.
     term: u64,
     seat: Option<GrantedSeat>,
     last_token: u64,
     /// Distinguishes messages.
     messages: u64,
-    /// Planted bug: the voter that leads next does not ask when leases were renewed.
+    /// Planted bug: a new Raft leader ignores when leases may last have been renewed.
     forgets_renewals: bool,
 }
 
 #[derive(Debug, Default)]
 struct Voter {
-    /// On its disk.
+    /// Survives a restart.
     term: u64,
-    /// When it heard a leader, or was asked as one, by its own clock.
+    /// When the voter last heard from a Raft leader, or received a claim as the leader, by its own clock.
     heard: Time,
-    /// When it last wanted to lead.
+    /// When the voter last started an election.
     stood: Time,
     leads: Option<Leads>,
 }
 
-/// What a voter has while it leads the others.
+/// The state of a voter while it is the Raft leader.
 #[derive(Debug)]
 struct Leads {
     desk: Desk,
@@ -106,7 +106,7 @@ impl Seats {
         self.messages
     }
 
-    /// A process that wants the seat, for the first time or again.
+    /// Starts a new campaign for the process of `node`.
     fn candidacy(&mut self, node: usize, voter: usize) -> Candidacy {
         let candidate = Candidate { name: format!("n{node}"), term: self.number() };
         let claim = Claim { group: "g".to_owned(), candidate, lease: self.lease };
@@ -135,7 +135,7 @@ impl Seats {
         }
     }
 
-    /// Candidates and voters that run do what is due.
+    /// Fires the due timers of all running candidates and voters.
     pub(crate) fn step(&mut self, world: &mut World) {
         for index in 0..CANDIDATES.min(world.nodes.len()) {
             let node = &world.nodes[index];
@@ -196,7 +196,7 @@ impl Seats {
         }
     }
 
-    /// The voter that leads the others sends them a message.
+    /// Sends an `Append` to the other voters, if voter `index` is the Raft leader.
     fn append(&mut self, world: &mut World, index: usize, reason: AppendReason) {
         let (number, voter) = (self.number(), &mut self.voters[index]);
         if let Some(leads) = &mut voter.leads {
@@ -276,7 +276,7 @@ impl Seats {
         }
     }
 
-    /// The voter that leads the others has decided about a claim.
+    /// Carries out the Raft leader's decision about a claim.
     fn carry_out(&mut self, world: &mut World, voter: usize, ask: Ask, decision: Decision) {
         match decision {
             Decision::Answer(answer) => {
@@ -289,7 +289,7 @@ impl Seats {
         }
     }
 
-    /// A candidate gets an answer. Nobody else may lead if it does now.
+    /// Passes an answer to a candidate. If the candidate then leads, checks that no other candidate does.
     fn answer(
         &mut self,
         world: &mut World,

@@ -34,7 +34,7 @@ impl FaultLog {
         self.strikes.iter().filter(|(fault, _)| matches(*fault)).map(|(_, node)| *node).collect()
     }
 
-    /// In which states the faults met their nodes.
+    /// The states that nodes were in when faults affected them.
     pub(crate) fn met(&self) -> &Met {
         &self.met
     }

@@ -51,7 +51,7 @@ impl Freeze {
         self.unsent.push(transmit);
     }
 
-    /// Returns `action` if it happens all the same. Messages join the backlog.
+    /// Returns `action` if the freeze does not delay it. Messages join the backlog.
     pub(crate) fn defer(&mut self, action: Action) -> Option<Action> {
         if matches!(action, Action::Wake(_)) {
             return (!self.stops_timers()).then_some(action);

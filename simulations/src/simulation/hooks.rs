@@ -1,4 +1,4 @@
-//! What the experiments of feature `lab` see of a run. Without the feature this is nothing.
+//! Hooks through which the experiments of feature `lab` observe a run. They do nothing without the feature.
 
 #[cfg(feature = "lab")]
 pub(crate) use crate::experiments::hooks::Hooks;

@@ -30,7 +30,7 @@ pub(crate) struct Node {
     pub(crate) freeze: Option<Box<Freeze>>,
     pub(crate) slowness: Option<Box<Slowness>>,
     pub(crate) address: SocketAddr,
-    /// Until then a proxy in front of it refuses datagrams.
+    /// Until this time, a proxy in front of the host refuses datagrams.
     pub(crate) closed_until: Time,
     pub(crate) running: Option<Running>,
     /// Its label in scenarios.
@@ -70,9 +70,9 @@ pub(crate) struct Running {
     pub(crate) clock: ProcessClock,
     /// When the occupancy of its engine is sampled next.
     pub(crate) inspection: Time,
-    /// The table hash at the last look at its own record.
+    /// The table hash when the process's own record was last inspected.
     pub(crate) sync: u64,
-    /// It was in rejoin back-off at that look.
+    /// Whether the process was in rejoin back-off at that inspection.
     pub(crate) backs_off: bool,
     /// It is leaving, and waits for acknowledgements.
     pub(crate) leaving: bool,

@@ -64,7 +64,7 @@ impl Slowness {
         self.waiting.len() >= self.buffer
     }
 
-    /// Queues a message. If the process was idle, returns when it has finished that.
+    /// Queues a message. If the process was idle, returns when it will have processed the message.
     pub(crate) fn enqueue(&mut self, now: Time, action: Action) -> Option<Time> {
         self.waiting.push_back(action);
         let was_busy = std::mem::replace(&mut self.busy, true);

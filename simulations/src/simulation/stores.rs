@@ -39,7 +39,7 @@ impl Stores {
         let node = &mut world.nodes[index];
         let Some(running) = node.running.as_mut() else { return };
         let datagram_bytes = store_room(world.config.datagram_budget);
-        // The largest that a node allows, for scenarios with much data.
+        // The highest `member_bytes` that a node allows, for scenarios with much data.
         let limits = Limits { datagram_bytes, member_bytes: 16 << 20, ..Limits::default() };
         let seed = derive(world.seed, "store", running.process as u64);
         let (now, own) = (running.clock.local(world.now), running.engine.table().own_life());

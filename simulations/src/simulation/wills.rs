@@ -1,4 +1,4 @@
-//! The streams of wills, and the port probes that follow their ends.
+//! Fast crash detection (wills): crash-notification connections, and the port probes after a connection closes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::scenario::nodes_of;
 use crate::simulation::action::{Action, WillEnd, WillInput};
 use crate::simulation::world::{DEADLINE, World};
 
-/// The ends of all streams, each with its other end once the will is taken.
+/// The ends of all connections. Each maps to the opposite end once the watcher has accepted the will.
 #[derive(Debug, Default)]
 pub(crate) struct Wills(BTreeMap<WillEnd, Option<WillEnd>>);
 

@@ -1,11 +1,11 @@
-//! Fills in the blanks of a text at random.
+//! Fills in the placeholders of a scenario template at random.
 //!
 //! `<a|b>` becomes `a` or `b`. A word after a dollar sign becomes a time, a list of nodes or a number.
 
 use crate::util::random::Random;
 
-/// Delays between two related faults, in milliseconds. Most rare states of a node last for one of
-/// these times, or begin so long after a fault.
+/// Delays between two related faults, in milliseconds. Most rare states of a node last for one of these times, or begin
+/// that long after a fault.
 const DELAYS_MS: [usize; 9] = [1, 30, 200, 700, 1_500, 3_000, 6_000, 12_000, 25_000];
 
 pub(super) struct Dice {
@@ -21,14 +21,14 @@ impl Dice {
         Dice { random, nodes: 0, earlier: Vec::new() }
     }
 
-    /// Dice that know the same faults, and whose draws do not shift those of these.
+    /// A generator that knows the same earlier faults, but has its own random sequence.
     pub(super) fn fork(&self, seed: u64) -> Dice {
         let random = Random::new(seed, "swarm extras");
         Dice { random, nodes: self.nodes, earlier: self.earlier.clone() }
     }
 
-    /// Draws the number of nodes. Small clusters run fast, and show most faults. A fifth have more than 33 nodes,
-    /// from where on verdicts are accepted by other rules.
+    /// Draws the number of nodes. Small clusters run fast, and expose most bugs. A fifth of the clusters have more than
+    /// 33 nodes, because these accept verdicts by different rules.
     pub(super) fn nodes(&mut self) -> usize {
         self.nodes = match self.below(200) {
             0..=119 => 2 + self.below(6),
@@ -58,8 +58,8 @@ impl Dice {
 
     /// Fills in a fault between `from` and `end`, in milliseconds.
     ///
-    /// Most faults begin soon after another one began or ended, and strike the same nodes. So they
-    /// meet nodes in states that do not last.
+    /// Most faults begin soon after an earlier fault began or ended, and affect the same nodes, so that they test
+    /// short-lived states.
     pub(super) fn fault(&mut self, text: &str, from: usize, end: usize) -> String {
         let (anywhere, related) = (from + self.below(end - from), self.below(4) > 0);
         let (earlier, delay) =
@@ -101,7 +101,7 @@ impl Dice {
         text
     }
 
-    /// Up to `most` different nodes, at least one. Those `near` come first.
+    /// Picks 1 to `most` distinct nodes, and prefers the nodes in `near`.
     fn some(&mut self, most: usize, near: &[usize]) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.nodes).collect();
         self.random.shuffle(&mut all);

@@ -1,10 +1,9 @@
 //! The faults that a scenario may draw.
 
-/// Each text is a fault, or several that belong together, in TOML with blanks for [`super::dice`].
-/// The number is its weight.
+/// Pairs of a weight and a TOML template for [`super::generator`]. A template has one fault, or several related faults.
 ///
-/// Faults of all links are mild: each well member can still answer in time. Otherwise nobody could
-/// say which members are to be declared failed.
+/// Faults of all links are mild, so that every healthy member can still answer in time. Otherwise the checkers could
+/// not tell which members should be declared failed.
 pub(super) const FAULTS: &[(usize, &str)] = &[
     // Processes.
     (1, "{ kind = 'crash', at = $at, nodes = $few }"),
@@ -122,7 +121,7 @@ pub(super) const EXTRA_FAULTS: &[(usize, &str)] = &[
     (1, "{ kind = 'reject', at = $at, until = $until }"),
 ];
 
-/// A scenario with a liveness phase draws one of these too: those that make a death hard to confirm.
+/// Faults that make a crash hard to confirm. A scenario with a liveness phase adds one of them.
 pub(super) const LASTING_FAULTS: &[(usize, &str)] = &[
     (2, "{ kind = 'block', at = $at, protocol = 'udp' }"),
     (2, "{ kind = 'block', at = $at, protocol = '<udp|udp|tcp>', $links }"),

@@ -23,7 +23,7 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
     }
     scenario.faults.iter_mut().filter_map(end_of_network_fault).for_each(|until| *until = None);
     for fault in &mut scenario.extra_faults {
-        // If all firewalls rejected everything for good, nobody could say which members are to be failed.
+        // If all firewalls rejected everything permanently, the checkers could not tell which members should fail.
         let isolates_all = fault.kind == ExtraFaultKind::Reject && fault.protocol.is_none();
         if !(isolates_all && fault.affects_all()) {
             fault.until = None;

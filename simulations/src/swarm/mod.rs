@@ -44,7 +44,7 @@ const WIDE_SEARCH: usize = 64;
 /// Larger clusters get no short detection times and no table rounds, and at most this many nodes write keys.
 const SMALL_MAX: usize = 20;
 
-/// The settings, in TOML with blanks for [`dice`]. The detection time is at least five round trips.
+/// The settings, as a TOML template for [`generator`]. The detection time is at least five round trips.
 const SETTINGS: &str = "
 start.seeds = <1|$nodes|$nodes>
 <start.known = true|start.interval = '<50ms|400ms>'|>
@@ -139,7 +139,7 @@ fn draw_faults(dice: &mut Dice, all: &[(usize, &str)], count: usize) -> Vec<Stri
     (0..count).map(draw).collect()
 }
 
-/// Firewalls that all reject everything do so for less time than a member may pause.
+/// Shortens each rejection by all firewalls to less than the pause that a member survives.
 fn shorten_reloads(scenario: &mut Scenario) {
     let longest = scenario.engine.config().detection_time * 2 / 5;
     for fault in &mut scenario.extra_faults {
@@ -149,7 +149,8 @@ fn shorten_reloads(scenario: &mut Scenario) {
     }
 }
 
-/// In most scenarios, processes give wills. Proxies end their streams at the worst time: just after a fault has begun.
+/// Enables fast crash detection in most scenarios. Proxies close its connections at the worst time: just after a fault
+/// has begun.
 fn add_wills(scenario: &mut Scenario, dice: &mut Dice) {
     scenario.wills.enabled = dice.below(5) > 0;
     if !scenario.wills.enabled {
@@ -168,7 +169,7 @@ fn add_wills(scenario: &mut Scenario, dice: &mut Dice) {
     }
 }
 
-/// Whether no member is to come or go because of this fault.
+/// Whether this fault should leave the membership unchanged.
 fn spares_members(fault: &Fault) -> bool {
     match fault {
         Fault::Partition(_) | Fault::Cut { .. } => false,
@@ -177,9 +178,9 @@ fn spares_members(fault: &Fault) -> bool {
     }
 }
 
-/// Bounds the traffic while faults last. Where members may come and go, their news is exempt, and probes
-/// may reach the rate of a node that tests the links to all eight subjects, with two pings a period each. In a large
-/// cluster, a wide search sends more.
+/// Bounds the traffic while faults last. If the membership may change, only probes are bounded: by the rate of a node
+/// that tests the links to all eight subjects, with two pings a period each. In a large cluster, a wide search sends
+/// more.
 fn bound_traffic(scenario: &mut Scenario) {
     let all_started = scenario.start.interval * scenario.nodes as u32;
     let has_no_news = |fault: &Fault| spares_members(fault) && fault.at() >= all_started;
@@ -215,20 +216,20 @@ fn add_writes(scenario: &mut Scenario, dice: &mut Dice) {
     }
 }
 
-/// In some scenarios, nodes compete for the seat of a group.
+/// Enables leader election in some scenarios.
 fn choose_lease(scenario: &Scenario, drawn: usize) -> Option<Duration> {
     let drifts = scenario.faults.iter().filter_map(|fault| match fault {
         Fault::Clock(clock) => Some(clock.drift),
         _ => None,
     });
-    // Clocks may differ by less than a fifth.
+    // Leases tolerate a clock drift of less than 20 %.
     let fits = scenario.nodes >= 3 && !drifts.into_iter().any(|drift| drift >= 0.2);
     let lease = [3, 10].get(drawn).filter(|_| fits);
     lease.map(|seconds| Duration::from_secs(*seconds))
 }
 
-/// Gives all nodes right seeds in the end, if some may have none: without, nodes need not find each
-/// other. Returns whether nodes may have wrong seeds until then.
+/// Gives all nodes working seeds after the faults, if some may have none, because convergence requires a seed. Returns
+/// whether nodes may have wrong seeds until then.
 fn restore_seeds(scenario: &mut Scenario) -> bool {
     let misleads = |fault: &Fault| match fault {
         Fault::Seeds(_) => true,
@@ -241,7 +242,7 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
         || scenario.extra_faults.iter().any(|fault| moves(fault.kind));
     // Newcomers have the first nodes as seeds, which may all be gone.
     let most_nodes = scenario.most_nodes();
-    // So may all but two processes of one name.
+    // Namesakes must be seeds too, because two processes of one name may be the only survivors.
     let taken = scenario.faults.iter().filter_map(|fault| match fault {
         Fault::Namesake { nodes, .. } => nodes.first(),
         _ => None,
@@ -270,7 +271,7 @@ fn choose_detector(scenario: &mut Scenario, drawn: usize) {
     scenario.network.loss = 0.0;
 }
 
-/// Lets small clusters assert a majority, if the faults keep the promises of `docs/quorum.md`.
+/// Configures a quorum in small clusters, if the faults meet the conditions of `docs/quorum.md`.
 fn choose_electorate(scenario: &mut Scenario, drawn: usize) {
     let breaks_promise = |fault: &Fault| matches!(fault, Fault::Namesake { .. });
     if scenario.most_nodes() > 40 || scenario.faults.iter().any(breaks_promise) {
@@ -284,7 +285,7 @@ fn choose_electorate(scenario: &mut Scenario, drawn: usize) {
     }
 }
 
-/// The failed checks of a run. Leaves out `faults_struck`: a fault drawn at random may find nobody.
+/// The failed checks of a run. Leaves out `faults_struck`, because a random fault may affect no node.
 pub fn failed_checks(report: &Report) -> impl Iterator<Item = &Check> {
     report.checks.iter().filter(|check| !check.pass && check.name != "faults_struck")
 }

@@ -1,4 +1,4 @@
-//! Only real harm excuses a node, and a result says how much it has judged.
+//! Only a harmful fault exempts a node from a check, and each result counts the checked and the exempt nodes.
 
 use headcount_sim::{Report, Scenario};
 

@@ -1,4 +1,4 @@
-//! The extra faults do to packets what they say, and scenario files with them are checked.
+//! The effect of each extra fault on packets, and the validation of scenario files with such faults.
 
 use headcount_sim::{Limits, Scenario, Selection, Simulation, shrink};
 

@@ -60,8 +60,8 @@ fn run(first: u64, many: usize, detector: Detector) -> Counts {
     counts
 }
 
-/// The checks had enough to check: partitions, majorities during them, and majorities due beside
-/// impaired and cut-off nodes. In a few scenarios any number will do.
+/// Asserts that the runs exercised the checks: partitions, majorities during them, and majorities required beside
+/// impaired and cut-off nodes. With up to ten scenarios, each count only has to be above zero.
 fn assert_not_in_vain(counts: &Counts, scenarios: usize) {
     let scenarios = if scenarios > 10 { scenarios as f64 } else { 0.0 };
     for (name, least) in [

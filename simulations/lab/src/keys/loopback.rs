@@ -1,4 +1,4 @@
-//! A newcomer to real nodes, which send over the loopback interface.
+//! Measures a join to a cluster of real nodes on the loopback interface.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -8,12 +8,12 @@ use headcount::{Node, NodeError};
 
 const NODES: usize = 20;
 
-/// The keys of each node. All together have 10 MB, with values of 100 bytes.
+/// Keys per node. With values of 100 bytes, the cluster holds 10 MB.
 const KEYS: usize = 4_032;
 
 const STEP: Duration = Duration::from_millis(50);
 
-/// How long a node that joins takes until it has the keys of all others, in seconds.
+/// Seconds until a joining node has the keys of all other nodes.
 #[tokio::main]
 pub(super) async fn newcomer_s() -> Result<f64, Box<dyn Error>> {
     let mut nodes: Vec<Node> = Vec::new();
@@ -46,7 +46,7 @@ async fn start(others: &[Node]) -> Result<Node, NodeError> {
     builder.bind("127.0.0.1:0").start().await
 }
 
-/// A batch is there as a whole or not at all, so one key of it is enough.
+/// A batch arrives atomically, so checking one key of each node is enough.
 fn has_all(node: &Node) -> bool {
     let first = format!("{:0>24}", 0);
     (0..NODES).all(|other| node.store().get(&format!("n{other}"), &first).is_some())

@@ -13,9 +13,9 @@ pub(super) type Pair = (usize, Process);
 pub(super) struct Probe {
     /// The first of the pings without an ack or a vouch, and the last.
     pub(super) unanswered: Option<(Time, Time)>,
-    /// When those pings first spanned the limit.
+    /// When the unanswered pings first spanned [`Probes::limit`].
     pub(super) overdue: Option<Time>,
-    /// The first ack since the path and both processes are sound.
+    /// The first ack since the path and both processes became healthy.
     pub(super) answering: Option<Time>,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Probes {
     cluster: ClusterId,
     /// A member is overdue once unanswered pings span this time.
     limit: Duration,
-    /// Pings that are further apart are no continuous probing.
+    /// Pings that are further apart than this do not count as continuous probing.
     gap: Duration,
     pub(super) pairs: BTreeMap<Pair, Probe>,
     /// The subjects of queries, by the process that asks and the nonce.

@@ -155,7 +155,8 @@ impl Run {
 
     /// Runs it.
     ///
-    /// # Errors [`ScenarioError`] if the settings are invalid.
+    /// # Errors
+    /// [`ScenarioError`] if the settings are invalid.
     pub fn play(&self, detector: Detector) -> Result<Sample, ScenarioError> {
         let Run { measurement: DetectionMeasurement { kind, nodes }, seed, cell, conditions } =
             *self;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// By default all nodes are faulty that a fault has affected, and all others are observers.
+/// By default, the nodes that a fault has affected are faulty, and all other nodes are observers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roles {
     faulty: Option<BTreeSet<usize>>,

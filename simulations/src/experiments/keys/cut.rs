@@ -11,7 +11,7 @@ use crate::scenario::ScenarioError;
 /// The keys of each member.
 const KEYS: usize = 100;
 
-/// One in this many members changes keys, and this many of them.
+/// One in `WRITER_EVERY` members changes `CHANGED` of its keys.
 const WRITER_EVERY: usize = 10;
 const CHANGED: usize = 30;
 

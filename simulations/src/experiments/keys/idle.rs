@@ -1,4 +1,4 @@
-//! What keys cost that nobody changes.
+//! The traffic of a cluster whose keys do not change.
 
 use super::{KeysFigure, cluster_with_keys};
 use crate::experiments::common::{SECOND, TrafficMeter, cluster_of, settling_time};

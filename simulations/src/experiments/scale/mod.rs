@@ -141,7 +141,8 @@ impl ScaleMeasurement {
 
     /// Runs the measurement. Every random number follows from `seed`.
     ///
-    /// # Errors [`ScenarioError`] if the size is invalid.
+    /// # Errors
+    /// [`ScenarioError`] if the size is invalid.
     pub fn run(&self, seed: u64) -> Result<ScaleRow, ScenarioError> {
         let ScaleMeasurement { kind, size } = *self;
         let (measures, virtual_s) = match kind {

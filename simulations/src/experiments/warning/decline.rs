@@ -17,7 +17,7 @@ pub(super) const SETTLES: Duration = Duration::from_secs(60);
 pub(super) const DECLINE_FROM: Duration = Duration::from_secs(150);
 pub(super) const CRASH_AT: Duration = Duration::from_secs(270);
 
-/// Number of steps in which it gets worse.
+/// Number of steps in which the member degrades.
 const STEPS: u32 = 24;
 
 const LASTS: Duration = Duration::from_secs(300);

@@ -152,7 +152,8 @@ impl Alarms {
 
 /// Runs one simulation.
 ///
-/// # Errors [`ScenarioError`] if the settings are invalid.
+/// # Errors
+/// [`ScenarioError`] if the settings are invalid.
 pub fn play(decline: Decline, seed: u64) -> Result<WarningTrial, ScenarioError> {
     let (scenario, declining) = decline.scenario(seed);
     let mut simulation = Simulation::new(&scenario, seed)?;

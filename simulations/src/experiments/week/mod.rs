@@ -100,7 +100,8 @@ impl Compared {
 impl Week {
     /// Runs the simulation. Passes the finished share to `progress` from time to time.
     ///
-    /// # Errors [`ScenarioError`] names the invalid parameter.
+    /// # Errors
+    /// [`ScenarioError`] names the invalid parameter.
     pub fn run(&self, mut progress: impl FnMut(f64)) -> Result<WeekReport, ScenarioError> {
         self.check()?;
         let engine =

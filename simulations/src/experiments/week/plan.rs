@@ -7,7 +7,7 @@ use headcount_state::Time;
 use super::{OBSERVER, Week};
 use crate::util::random::{Random, derive};
 
-/// Nothing happens in this time at the start. At its end, only outages end.
+/// No outage begins within this time of the start or the end of the run.
 const QUIET: Duration = Duration::from_secs(600);
 
 /// The shortest outage. Every detector must notice it.

@@ -259,7 +259,7 @@ impl Fault {
         self.common().until
     }
 
-    /// Whether it affects messages, and so has done nothing if it met none.
+    /// Whether the fault acts on messages, and so has no effect unless a message matches it.
     pub(crate) fn affects_messages(&self) -> bool {
         !matches!(
             self,

@@ -35,16 +35,16 @@ node_faults! {
         /// How many keys each node has. Default 1.
         #[serde(default = "one")]
         keys: usize,
-        /// How many of them each write changes, in turn. Default 1.
+        /// How many keys each write changes, in rotation. Default 1.
         #[serde(default = "one")]
         batch: usize,
-        /// The length of their values. Default 100.
+        /// The length of each value. Default 100.
         #[serde(default = "hundred")]
         bytes: usize,
-        /// Deletes them instead.
+        /// Deletes the keys instead of writing them.
         #[serde(default, skip_serializing_if = "is_default")]
         delete: bool,
-        /// Whether they are entries of a map that all nodes write.
+        /// Whether the keys are entries of a map that all nodes write.
         #[serde(default, skip_serializing_if = "is_default")]
         shared: bool,
     }

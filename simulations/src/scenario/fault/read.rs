@@ -22,7 +22,7 @@ pub(in crate::scenario) fn list<'de, D: Deserializer<'de>>(
 
 fn fault(mut fields: Table) -> Result<Fault, String> {
     if let Some(kind) = fields.get_mut("kind").filter(|kind| !kind.is_str()) {
-        // Only the error about an unknown name lists the kinds.
+        // Treat the value as an unknown name, because only that error lists the valid kinds.
         *kind = kind.to_string().into();
     }
     let kind = match fields.get("kind").and_then(Value::as_str) {

@@ -11,7 +11,7 @@ use crate::simulation::slow_processes::Slowness;
 use crate::util::random::derive;
 
 impl Simulation {
-    /// Freezes the process of a node. Returns whether one runs that was not frozen.
+    /// Freezes the process of a node. Returns false if no process runs, or if it is frozen already.
     pub(crate) fn freeze(&mut self, index: usize, timers: FrozenTimers, drain: Duration) -> bool {
         let node = &mut self.world.nodes[index];
         let Some(running) = node.running.as_mut() else { return false };

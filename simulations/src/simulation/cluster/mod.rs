@@ -71,9 +71,9 @@ pub struct Simulation {
     ongoing: BTreeMap<usize, OngoingFault>,
     /// Whether hosts keep the addresses that their processes knew.
     keeps_addresses: bool,
-    /// Whether nodes write keys. Only then they have stores.
+    /// Whether nodes write keys. Otherwise they have no stores.
     uses_keys: bool,
-    /// The seat of a group, if nodes compete for it.
+    /// Leader election, if the scenario has a lease.
     seats: Option<Seats>,
     view_sampler: ViewSampler,
     /// Whether all views had the right live members in the last sample.
@@ -210,7 +210,7 @@ impl Simulation {
         self.world.nodes.get(node).map(|node| node.label.as_str())
     }
 
-    /// The side of the partition that a node is on. For `headcount sim`, and no part of the API.
+    /// The side of the partition that a node is on. For `headcount sim`; not part of the API.
     #[doc(hidden)]
     pub fn side(&self, node: usize) -> usize {
         self.world.network.sides().map_or(0, |sides| sides.of(node))
@@ -278,7 +278,7 @@ impl Simulation {
         self.stores.set_rules(rules);
     }
 
-    /// Lets the voter that leads the others next not ask when leases were renewed.
+    /// Plants a bug: a new Raft leader ignores when leases may last have been renewed.
     #[cfg(feature = "planted-bugs")]
     pub fn forget_renewals(&mut self) {
         if let Some(seats) = &mut self.seats {

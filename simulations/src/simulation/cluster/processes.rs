@@ -19,7 +19,7 @@ impl Simulation {
     pub(super) fn add_node(&mut self, label: String, name: &str) -> usize {
         let index = self.world.nodes.len();
         let address = self.world.addresses.fresh(index);
-        // Always valid: this crate makes the names of a letter and a number.
+        // Always valid: this crate builds names from a letter and a number.
         if let Ok(name) = Name::new(name) {
             self.world.recorder.node_added(&label, name.as_str());
             self.world.nodes.push(Node::new(label, name, address, Arc::clone(&self.world.config)));

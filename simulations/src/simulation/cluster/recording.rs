@@ -15,7 +15,7 @@ use crate::scenario::ScenarioError;
 use crate::simulation::event_queue::EventLog;
 
 impl Simulation {
-    /// Records what `selection` says from now on. Drops earlier entries.
+    /// Starts recording the entries that match `selection`. Drops earlier entries.
     pub fn record(&mut self, selection: Selection) -> Result<(), ScenarioError> {
         self.recording().select(selection)
     }
@@ -52,7 +52,7 @@ impl Simulation {
         self.world.recorder.search_tables(self.world.now, &engines.collect::<Vec<_>>());
     }
 
-    /// Follows joins, failures and leaves from node to node. For `headcount sim plot`, and no part of the API.
+    /// Follows joins, failures and leaves from node to node. For `headcount sim plot`; not part of the API.
     #[doc(hidden)]
     pub fn follow_updates(&mut self) {
         let initial_nodes = self.world.scenario.nodes;

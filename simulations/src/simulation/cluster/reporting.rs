@@ -13,7 +13,7 @@ use crate::simulation::view_sampler::{judged_views, view_disagreement};
 /// Claims that were sent shortly before the end get this many periods to arrive.
 const GRACE_PERIODS: u32 = 2;
 
-/// While they do, views are compared this many times per period.
+/// During the grace periods, views are compared this many times per period.
 const SAMPLES_PER_PERIOD: u32 = 20;
 
 impl Simulation {

@@ -15,7 +15,7 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct ChurnState {
     rng: Random,
-    /// The nodes that it took down and has not restarted.
+    /// The nodes that the churn took down and has not restarted.
     down: BTreeSet<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! Counts in which states faults meet the nodes that they strike.
+//! Counts the states that nodes are in when faults affect them.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) type States = Vec<&'static str>;
 impl Simulation {
     /// The current states of each of these nodes.
     pub(super) fn states_of(&self, nodes: &[usize]) -> Vec<States> {
-        // Equal tables show the same, so each is searched only once.
+        // Many nodes have equal tables, so each distinct table is searched only once.
         let running = self.world.nodes.iter().filter_map(|node| node.running.as_ref());
         let tables = running.map(|running| running.engine.table());
         let tables: BTreeMap<u64, &Table> = tables.map(|t| (t.summary().sync, t)).collect();

@@ -10,7 +10,7 @@ use crate::scenario::{SeedsFault, UpdateFault, WriteFault};
 use crate::simulation::stores;
 
 impl Simulation {
-    /// Change `number` of an update. Returns whether any of the nodes runs.
+    /// Applies the `number`th change of an update fault. Returns whether any of the nodes runs.
     pub(super) fn update(
         &mut self,
         fault: usize,
@@ -24,7 +24,7 @@ impl Simulation {
         took_effect
     }
 
-    /// Write `number` of a fault. Returns whether any of the nodes runs.
+    /// Applies the `number`th write of a write fault. Returns whether any of the nodes runs.
     pub(super) fn write(
         &mut self,
         fault: usize,

@@ -155,7 +155,7 @@ mod tests {
     use headcount_sim::warning::AlarmCounts;
 
     #[test]
-    fn recall_is_of_degrading_members_and_precision_of_alarms() {
+    fn recall_counts_degrading_members_and_precision_counts_alarms() {
         let finding = |right, wrong, lead_s| AlarmCounts { right, wrong, lead_s };
         let outcome = |finding| WarningTrial {
             findings: vec![finding; Method::ALL.len()],

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn gossip_is_no_probe_and_tables_do_not_count() {
+    fn gossip_counts_only_as_traffic_and_tables_do_not_count() {
         assert_eq!(measure(Some(40), &Body::Gossip { table: None }), [7.0, 1.0]);
         assert_eq!(measure(Some(40), &Body::More { first: 1, count: 1 }), [1.0, 1.0]);
     }

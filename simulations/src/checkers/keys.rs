@@ -15,7 +15,7 @@ const SETTLED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
-    pub(crate) past: Past,
+    pub(crate) past: WriteHistory,
     /// By process.
     readers: Vec<Reader>,
     invented: Violations,
@@ -39,9 +39,9 @@ pub(crate) struct Keys {
 /// The write time and the hashes of each revision of each item. A revision may have two hashes if the writer's machine
 /// was cloned.
 #[derive(Debug, Default)]
-pub(crate) struct Past(BTreeMap<(Item, u64), (Time, BTreeSet<u32>)>);
+pub(crate) struct WriteHistory(BTreeMap<(Item, u64), (Time, BTreeSet<u32>)>);
 
-impl Past {
+impl WriteHistory {
     /// Records a write.
     pub(crate) fn written(&mut self, now: Time, held: Held) {
         let past = self.0.entry((held.item, held.revision)).or_insert((now, BTreeSet::new()));

@@ -16,7 +16,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Leaders {
     /// For how long a group may be without a leader.
-    patience: Duration,
+    vacancy_max: Duration,
     /// When the last fault ends.
     calm: Time,
     /// Since when the group has had no leader although an election was possible.
@@ -35,7 +35,7 @@ impl Leaders {
         let ends = scenario.fault_times().map(|(at, until)| until.unwrap_or(at));
         let calm = ends.max().unwrap_or_default();
         Leaders {
-            patience: scenario.lease.unwrap_or_default() * 2 + ELECTION,
+            vacancy_max: scenario.lease.unwrap_or_default() * 2 + ELECTION,
             calm: Time::ZERO + calm.max(scenario.started()),
             vacant: None,
             last: None,
@@ -66,9 +66,9 @@ impl Leaders {
         self.was_due |= (is_led || can_lead) && now >= self.calm;
         if is_led || !can_lead || now < self.calm {
             self.vacant = None;
-        } else if now.since(*self.vacant.get_or_insert(now)) > self.patience {
+        } else if now.since(*self.vacant.get_or_insert(now)) > self.vacancy_max {
             self.vacant = Some(now);
-            self.absent.add(|| format!("{now}: nobody led for {:?}", self.patience));
+            self.absent.add(|| format!("{now}: nobody led for {:?}", self.vacancy_max));
         }
     }
 

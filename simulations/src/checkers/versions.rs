@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_displaced_process_may_go_back_and_only_to_another_process() {
+    fn a_version_may_fall_only_when_a_displaced_process_reports_another_instance() {
         let (displaced, joined) =
             (reported(EventKind::Displaced, 200, 0), reported(EventKind::Joined, 200, 0));
         let same_process = reported(EventKind::Updated, 100, 0);

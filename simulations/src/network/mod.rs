@@ -384,7 +384,7 @@ mod tests {
     const DROPPED: Fate = Fate::Drop(DropReason::Loss);
 
     #[test]
-    fn a_fault_does_not_shift_the_luck_of_other_datagrams() {
+    fn a_fault_does_not_change_the_fate_of_unaffected_datagrams() {
         let jitter = Latency::Uniform { from: MS, to: 9 * MS };
         let fates = |effect: Option<Effect>| {
             let mut network = Network::new(jitter, 0.3, 5);
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_concerns_its_protocol_and_open_streams_go_on() {
+    fn a_block_affects_only_its_protocol_and_spares_open_streams() {
         let blocked = Fate::Drop(DropReason::Blocked);
         for (effect, datagram, opening) in [
             (Effect::BlockDatagrams, blocked, Fate::after(MS)),

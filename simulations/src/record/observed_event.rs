@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_journal_keeps_the_latest() {
+    fn the_journal_keeps_the_latest_events() {
         let mut journal = Journal::new(2);
         (1..=3).for_each(|secs| journal.add(event(secs, 0, EventKind::Joined, 1)));
         let kept: Vec<u64> = journal.iter().map(|s| s.at.as_millis() / 1_000).collect();

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn news_of_a_successor_counts_as_its_start_and_as_the_end_before_it() {
+    fn a_restart_event_reports_both_the_new_process_and_the_end_of_the_old_one() {
         let mut truth = cluster(2);
         truth.ended(at(10), 1, Ending::Crashed);
         truth.started(at(12), 1, member(1), instance(7));

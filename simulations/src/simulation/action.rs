@@ -167,7 +167,7 @@ pub(crate) struct SeatMessage {
 
 #[derive(Clone, Debug)]
 pub(crate) enum SeatContent {
-    Claim(Ask),
+    Claim(ClaimRequest),
     Answer {
         number: u64,
         answer: Result<Answer, ArbiterError>,
@@ -199,12 +199,12 @@ pub(crate) enum SeatContent {
 pub(crate) enum AppendReason {
     Heartbeat,
     /// The Raft leader confirms its leadership before it answers a claim.
-    Confirm(Ask),
-    Grant(Ask, Option<Token>),
+    Confirm(ClaimRequest),
+    Grant(ClaimRequest, Option<Token>),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct ClaimRequest {
     pub(crate) node: usize,
     pub(crate) number: u64,
     pub(crate) claim: Claim,

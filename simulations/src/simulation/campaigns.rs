@@ -12,7 +12,7 @@ use headcount_lead::{
 use headcount_state::Time;
 
 use crate::network::SegmentKind;
-use crate::simulation::action::{Action, AppendReason, Ask, SeatContent, SeatMessage};
+use crate::simulation::action::{Action, AppendReason, ClaimRequest, SeatContent, SeatMessage};
 use crate::simulation::world::World;
 
 /// The hosts of the first nodes are the voters.
@@ -28,10 +28,10 @@ const STEP: Duration = Duration::from_millis(50);
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
 /// The first voter starts an election after this long without a Raft leader. The n-th voter waits n times as long.
-const PATIENCE: Duration = Duration::from_millis(700);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A voter that has heard from a Raft leader within this time refuses to vote.
-const LOYALTY: Duration = Duration::from_millis(400);
+const LEADER_STICKINESS: Duration = Duration::from_millis(400);
 
 /// The state of one candidate.
 #[derive(Debug)]
@@ -67,13 +67,13 @@ struct Voter {
     /// When the voter last heard from a Raft leader, or received a claim as the leader, by its own clock.
     heard: Time,
     /// When the voter last started an election.
-    stood: Time,
-    leads: Option<Leads>,
+    last_election: Time,
+    leads: Option<RaftLeader>,
 }
 
 /// The state of a voter while it is the Raft leader.
 #[derive(Debug)]
-struct Leads {
+struct RaftLeader {
     desk: Desk,
     /// The latest applied grant. Answers arrive in any order, but a state machine never goes back.
     applied: Option<GrantedSeat>,
@@ -114,7 +114,7 @@ impl Seats {
     }
 
     /// Adds an entry to the log. A leader that was replaced cannot do that any more.
-    fn grant(&mut self, term: u64, ask: &Ask, replaces: Option<Token>) {
+    fn grant(&mut self, term: u64, ask: &ClaimRequest, replaces: Option<Token>) {
         let token = self.seat.as_ref().map(|seat| seat.token);
         if term == self.term && token == replaces {
             self.last_token += 1;
@@ -128,7 +128,7 @@ impl Seats {
         let Some(running) = &world.nodes[index].running else { return };
         if let Some(voter) = self.voters.get_mut(index) {
             let now = running.clock.local(world.now);
-            *voter = Voter { term: voter.term, heard: now, stood: now, leads: None };
+            *voter = Voter { term: voter.term, heard: now, last_election: now, leads: None };
         }
         if index < CANDIDATES {
             self.candidacies[index] = Some(self.candidacy(index, index % VOTERS));
@@ -173,11 +173,11 @@ impl Seats {
     fn send_claim(&mut self, world: &mut World, index: usize, own: &mut Candidacy, claim: Claim) {
         let number = self.number();
         own.asked = number;
-        let (voter, patience) = (own.voter, own.campaign.answer_timeout().min(self.lease));
+        let (voter, timeout) = (own.voter, own.campaign.answer_timeout().min(self.lease));
         let problem = Err(ArbiterError::Unreachable("timeout".to_owned()));
         let late = SeatContent::Answer { number, answer: problem };
-        deliver(world, patience, SeatMessage { to: index, from: index, content: late });
-        post(world, index, voter, SeatContent::Claim(Ask { node: index, number, claim }));
+        deliver(world, timeout, SeatMessage { to: index, from: index, content: late });
+        post(world, index, voter, SeatContent::Claim(ClaimRequest { node: index, number, claim }));
     }
 
     fn step_voter(&mut self, world: &mut World, index: usize) {
@@ -189,8 +189,10 @@ impl Seats {
                 leads.next_heartbeat = now + HEARTBEAT;
                 self.append(world, index, AppendReason::Heartbeat);
             }
-        } else if now.since(voter.heard.max(voter.stood)) > PATIENCE * (index as u32 + 1) {
-            (voter.term, voter.stood) = (voter.term + 1, now);
+        } else if now.since(voter.heard.max(voter.last_election))
+            > ELECTION_TIMEOUT * (index as u32 + 1)
+        {
+            (voter.term, voter.last_election) = (voter.term + 1, now);
             let vote = SeatContent::Vote { term: voter.term };
             post_to_voters(world, index, &vote);
         }
@@ -226,7 +228,7 @@ impl Seats {
                 voter.heard = now;
                 self.append(world, to, AppendReason::Confirm(ask));
             }
-            SeatContent::Claim(Ask { node, number, .. }) => {
+            SeatContent::Claim(ClaimRequest { node, number, .. }) => {
                 let answer = Err(ArbiterError::Unreachable("it does not lead".to_owned()));
                 post(world, to, node, SeatContent::Answer { number, answer });
             }
@@ -259,7 +261,7 @@ impl Seats {
             }
             SeatContent::Vote { term } => {
                 let silence = now.since(voter.heard);
-                if term > voter.term && voter.leads.is_none() && silence > LOYALTY {
+                if term > voter.term && voter.leads.is_none() && silence > LEADER_STICKINESS {
                     voter.term = term;
                     post(world, to, from, SeatContent::Voted { term, silence });
                 }
@@ -269,7 +271,8 @@ impl Seats {
                     let heard = voter.heard.max(now - silence);
                     let heard = if self.forgets_renewals { Time::ZERO } else { heard };
                     let (desk, waiting) = (Desk::new(heard), BTreeSet::new());
-                    voter.leads = Some(Leads { desk, applied: None, next_heartbeat: now, waiting });
+                    voter.leads =
+                        Some(RaftLeader { desk, applied: None, next_heartbeat: now, waiting });
                     self.term = term;
                 }
             }
@@ -277,7 +280,13 @@ impl Seats {
     }
 
     /// Carries out the Raft leader's decision about a claim.
-    fn carry_out(&mut self, world: &mut World, voter: usize, ask: Ask, decision: Decision) {
+    fn carry_out(
+        &mut self,
+        world: &mut World,
+        voter: usize,
+        ask: ClaimRequest,
+        decision: Decision,
+    ) {
         match decision {
             Decision::Answer(answer) => {
                 let answer = SeatContent::Answer { number: ask.number, answer: Ok(answer) };

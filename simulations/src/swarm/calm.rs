@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::dice::Dice;
+use super::generator::Generator;
 use crate::checkers::completeness::FAILED_AFTER;
 use crate::scenario::{Fault, Scenario};
 
@@ -10,7 +10,7 @@ use crate::scenario::{Fault, Scenario};
 const MEMBERS_MIN: usize = 3;
 
 /// Adds the phase, if the guarantees of `docs/detection.md` apply to it.
-pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
+pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     let has_settled = scenario.expect.converge_within.is_some();
     // `leader_found` is judged only after the last fault, so a late crash would weaken that check.
     let fits = has_settled && scenario.engine.detector.is_none() && scenario.lease.is_none();
@@ -18,7 +18,7 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
         return;
     }
     let config = scenario.engine.config();
-    let at = scenario.duration + config.period * dice.below(100) as u32 / 100;
+    let at = scenario.duration + config.period * generator.below(100) as u32 / 100;
     scenario.calm_from = Some(scenario.duration);
     scenario.faults.push(Fault::Crash { at, nodes: Vec::new(), random: 1, silent: true });
     // Keys are compared after five seconds of equal views.

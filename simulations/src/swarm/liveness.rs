@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::dice::Dice;
+use super::generator::Generator;
 use super::{END_S, SETTLING_S};
 use crate::checkers::completeness::NOT_SERVING_AFTER;
 use crate::scenario::{ExtraFaultKind, Fault, FreezeFault, Scenario, Targets};
@@ -12,9 +12,9 @@ pub(super) fn is_drawn_by(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
 
-pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
+pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     // Survivors must agree only if all of them are connected, which few random networks allow.
-    if dice.below(2) == 0 {
+    if generator.below(2) == 0 {
         scenario.network.loss = 0.0;
         scenario.faults.retain(|fault| !affects_both_protocols(fault));
         scenario
@@ -30,12 +30,13 @@ pub(super) fn add(scenario: &mut Scenario, dice: &mut Dice) {
         }
     }
     // The other faults have had some time to settle, or almost none.
-    let at = Duration::from_secs(END_S as u64) + Duration::from_millis(dice.below(40_000) as u64);
-    let silent = dice.below(5) > 0;
+    let at =
+        Duration::from_secs(END_S as u64) + Duration::from_millis(generator.below(40_000) as u64);
+    let silent = generator.below(5) > 0;
     scenario.faults.push(Fault::Crash { at, nodes: Vec::new(), random: 1, silent });
     scenario.duration = at + scenario.engine.config().detection_time * (NOT_SERVING_AFTER + 2);
-    if dice.below(3) == 0 {
-        add_stalls(scenario, dice, at);
+    if generator.below(3) == 0 {
+        add_stalls(scenario, generator, at);
     }
 }
 
@@ -50,12 +51,12 @@ pub(super) fn heal(scenario: &mut Scenario) {
 }
 
 /// From shortly before the crash to the end of the phase, some or all members stall briefly, again and again.
-fn add_stalls(scenario: &mut Scenario, dice: &mut Dice, crash: Duration) {
+fn add_stalls(scenario: &mut Scenario, generator: &mut Generator, crash: Duration) {
     let config = scenario.engine.config();
-    let frozen = (config.detection_time - config.period) * (1 + dice.below(100) as u32) / 100;
-    let open = frozen.max(config.period * 2) + config.period * dice.below(100) as u32 / 100;
-    let count = (1 + dice.below(scenario.nodes * 2)).min(scenario.nodes);
-    let at = crash - Duration::from_millis(1 + dice.below(30_000) as u64);
+    let frozen = (config.detection_time - config.period) * (1 + generator.below(100) as u32) / 100;
+    let open = frozen.max(config.period * 2) + config.period * generator.below(100) as u32 / 100;
+    let count = (1 + generator.below(scenario.nodes * 2)).min(scenario.nodes);
+    let at = crash - Duration::from_millis(1 + generator.below(30_000) as u64);
     let freeze = FreezeFault::new(at, scenario.duration, Targets::random(count));
     scenario.faults.push(Fault::Freeze(FreezeFault { frozen: Some(frozen), open, ..freeze }));
 }

@@ -8,8 +8,8 @@
 
 mod bandwidth;
 mod calm;
-mod dice;
 mod faults;
+mod generator;
 mod liveness;
 mod outages;
 
@@ -22,8 +22,8 @@ use crate::report::{Check, Report};
 use crate::scenario::{
     ExtraFaultKind, Fault, HangUp, MetricRule, Scenario, ScenarioError, SeedsFault, WriteFault,
 };
-use dice::Dice;
 use faults::{EXTRA_FAULTS, FAULTS, LASTING_FAULTS, REPLACEMENTS};
+use generator::Generator;
 
 /// The faults begin this many seconds after the start, when the cluster has formed.
 const QUIET_S: usize = 15;
@@ -63,12 +63,12 @@ expect.allows_back_off = true
 /// # Errors
 /// The scenario is invalid. That is a bug of this function.
 pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
-    let mut dice = Dice::new(seed);
-    let nodes = dice.nodes();
-    let most = dice.one_of(&[(3, 5), (1, 12)]);
-    let count = 1 + dice.below(most);
-    let mut faults = draw_faults(&mut dice, FAULTS, count);
-    let mut extra_dice = dice.fork(seed);
+    let mut generator = Generator::new(seed);
+    let nodes = generator.nodes();
+    let most = generator.one_of(&[(3, 5), (1, 12)]);
+    let count = 1 + generator.below(most);
+    let mut faults = draw_faults(&mut generator, FAULTS, count);
+    let mut extra_dice = generator.fork(seed);
     let count = extra_dice.one_of(&[(3, 0), (2, 1), (1, 2)]);
     let extra_faults = draw_faults(&mut extra_dice, EXTRA_FAULTS, count);
     let has_liveness = liveness::is_drawn_by(seed);
@@ -85,9 +85,9 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         extra_faults.join(",\n"),
         SETTINGS.replace("$nodes", &nodes.to_string()).replace("$short", short_times),
     );
-    let mut scenario = Scenario::from_toml(&dice.alternatives(&text))?;
+    let mut scenario = Scenario::from_toml(&generator.alternatives(&text))?;
     shorten_reloads(&mut scenario);
-    let misled = restore_seeds(&mut scenario);
+    let may_lack_seeds = restore_seeds(&mut scenario);
     if has_liveness {
         liveness::add(&mut scenario, &mut extra_dice);
     }
@@ -99,14 +99,14 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
             _ => outages::heal_one_protocol(&mut scenario, &mut extra_dice),
         }
     }
-    let detector = dice.below(10);
+    let detector = generator.below(10);
     // Only `observers` gives these guarantees.
     let needs_observers = has_liveness || tests_rejoining;
     choose_detector(&mut scenario, if needs_observers { usize::MAX } else { detector });
     scenario.completeness = scenario.promises_completeness();
-    let electorate = dice.below(5);
+    let electorate = generator.below(5);
     // A node that finds nobody has no majority.
-    if !misled {
+    if !may_lack_seeds {
         choose_electorate(&mut scenario, electorate);
     }
     if bandwidth::is_drawn_by(seed) {
@@ -115,26 +115,26 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     bound_traffic(&mut scenario);
     // Keys and leaders need a network that heals soon.
     if !has_liveness && seed % 12 != 2 {
-        add_writes(&mut scenario, &mut dice);
-        scenario.lease = choose_lease(&scenario, dice.below(6));
+        add_writes(&mut scenario, &mut generator);
+        scenario.lease = choose_lease(&scenario, generator.below(6));
     }
-    add_wills(&mut scenario, &mut dice);
+    add_wills(&mut scenario, &mut generator);
     if has_liveness {
         liveness::heal(&mut scenario);
     }
-    calm::add(&mut scenario, &mut dice);
+    calm::add(&mut scenario, &mut generator);
     // A limited link has the rate and the queue for the default mode without encryption.
     if nodes <= SMALL_MAX && !bandwidth::is_drawn_by(seed) {
-        scenario.gossip = dice.one_of(&[(2, GossipMode::Changes), (1, GossipMode::Tables)]);
-        scenario.sealed = dice.below(3) == 0;
+        scenario.gossip = generator.one_of(&[(2, GossipMode::Changes), (1, GossipMode::Tables)]);
+        scenario.sealed = generator.below(3) == 0;
     }
     Ok(scenario)
 }
 
-fn draw_faults(dice: &mut Dice, all: &[(usize, &str)], count: usize) -> Vec<String> {
+fn draw_faults(generator: &mut Generator, all: &[(usize, &str)], count: usize) -> Vec<String> {
     let draw = |_| {
-        let fault = dice.one_of(all);
-        dice.fault(fault, QUIET_S * 1_000, END_S * 1_000)
+        let fault = generator.one_of(all);
+        generator.fault(fault, QUIET_S * 1_000, END_S * 1_000)
     };
     (0..count).map(draw).collect()
 }
@@ -151,16 +151,16 @@ fn shorten_reloads(scenario: &mut Scenario) {
 
 /// Enables fast crash detection in most scenarios. Proxies close its connections at the worst time: just after a fault
 /// has begun.
-fn add_wills(scenario: &mut Scenario, dice: &mut Dice) {
-    scenario.wills.enabled = dice.below(5) > 0;
+fn add_wills(scenario: &mut Scenario, generator: &mut Generator) {
+    scenario.wills.enabled = generator.below(5) > 0;
     if !scenario.wills.enabled {
         return;
     }
     for fault in &scenario.faults {
-        let at = fault.at() + Duration::from_millis([0, 1, 30, 700][dice.below(4)]);
-        let (nodes, down) = match dice.below(8) {
+        let at = fault.at() + Duration::from_millis([0, 1, 30, 700][generator.below(4)]);
+        let (nodes, down) = match generator.below(8) {
             0..=3 => (vec![format!("n0-n{}", scenario.nodes - 1)], Duration::ZERO),
-            4 if !fault.targets().0.is_empty() && !spares_members(fault) => {
+            4 if !fault.targets().0.is_empty() && !preserves_membership(fault) => {
                 (fault.targets().0[..1].to_vec(), Duration::from_millis(200))
             }
             _ => continue,
@@ -170,7 +170,7 @@ fn add_wills(scenario: &mut Scenario, dice: &mut Dice) {
 }
 
 /// Whether this fault should leave the membership unchanged.
-fn spares_members(fault: &Fault) -> bool {
+fn preserves_membership(fault: &Fault) -> bool {
     match fault {
         Fault::Partition(_) | Fault::Cut { .. } => false,
         Fault::Seeds(_) | Fault::Streams(_) | Fault::Write(_) => true,
@@ -183,11 +183,12 @@ fn spares_members(fault: &Fault) -> bool {
 /// more.
 fn bound_traffic(scenario: &mut Scenario) {
     let all_started = scenario.start.interval * scenario.nodes as u32;
-    let has_no_news = |fault: &Fault| spares_members(fault) && fault.at() >= all_started;
+    let causes_no_updates =
+        |fault: &Fault| preserves_membership(fault) && fault.at() >= all_started;
     // An idle node sends a ping and an ack in each period.
     let wide_search = (scenario.most_nodes() - 1).min(WIDE_SEARCH) as f64 / 2.0;
     let (name, most) =
-        match scenario.faults.iter().all(has_no_news) && scenario.extra_faults.is_empty() {
+        match scenario.faults.iter().all(causes_no_updates) && scenario.extra_faults.is_empty() {
             true => ("fault_traffic", 3.0),
             false => ("fault_probes", wide_search.max(16.0)),
         };
@@ -196,21 +197,21 @@ fn bound_traffic(scenario: &mut Scenario) {
 }
 
 /// In most scenarios, nodes write and delete keys.
-fn add_writes(scenario: &mut Scenario, dice: &mut Dice) {
-    let writers = dice.below(4);
+fn add_writes(scenario: &mut Scenario, generator: &mut Generator) {
+    let writers = generator.below(4);
     for delete in [false, true].into_iter().take(writers) {
-        let keys = [1, 5, 50][dice.below(3)];
+        let keys = [1, 5, 50][generator.below(3)];
         let seconds = Duration::from_secs;
         scenario.faults.push(Fault::Write(WriteFault {
             at: seconds(QUIET_S as u64),
             until: Some(seconds(END_S as u64)),
-            nodes: vec![format!("n0-n{}", dice.below(scenario.nodes.min(SMALL_MAX)))],
-            interval: Some(Duration::from_millis([300, 2_000, 20_000][dice.below(3)])),
+            nodes: vec![format!("n0-n{}", generator.below(scenario.nodes.min(SMALL_MAX)))],
+            interval: Some(Duration::from_millis([300, 2_000, 20_000][generator.below(3)])),
             keys,
-            batch: 1 + dice.below(keys.min(3)),
-            bytes: [10, 100, 3_000][dice.below(3)],
+            batch: 1 + generator.below(keys.min(3)),
+            bytes: [10, 100, 3_000][generator.below(3)],
             delete,
-            shared: dice.below(3) == 0,
+            shared: generator.below(3) == 0,
             ..WriteFault::default()
         }));
     }
@@ -231,14 +232,14 @@ fn choose_lease(scenario: &Scenario, drawn: usize) -> Option<Duration> {
 /// Gives all nodes working seeds after the faults, if some may have none, because convergence requires a seed. Returns
 /// whether nodes may have wrong seeds until then.
 fn restore_seeds(scenario: &mut Scenario) -> bool {
-    let misleads = |fault: &Fault| match fault {
+    let invalidates_seeds = |fault: &Fault| match fault {
         Fault::Seeds(_) => true,
         Fault::Restart(restart) => restart.new_address,
         _ => false,
     };
     let moves = |kind| matches!(kind, ExtraFaultKind::AddressChange | ExtraFaultKind::LoadBalancer);
-    let misled = scenario.start.seeds < scenario.nodes
-        || scenario.faults.iter().any(misleads)
+    let may_lack_seeds = scenario.start.seeds < scenario.nodes
+        || scenario.faults.iter().any(invalidates_seeds)
         || scenario.extra_faults.iter().any(|fault| moves(fault.kind));
     // Newcomers have the first nodes as seeds, which may all be gone.
     let most_nodes = scenario.most_nodes();
@@ -249,7 +250,7 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
     });
     let mut names: BTreeMap<&String, usize> = BTreeMap::new();
     taken.for_each(|name| *names.entry(name).or_insert(1) += 1);
-    if misled || most_nodes > scenario.nodes || !names.is_empty() {
+    if may_lack_seeds || most_nodes > scenario.nodes || !names.is_empty() {
         let others = names
             .iter()
             .flat_map(|(name, count)| (2..=*count).map(move |number| format!("{name}#{number}")));
@@ -257,7 +258,7 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
         let at = Duration::from_secs(END_S as u64);
         scenario.faults.push(Fault::Seeds(SeedsFault { at, seeds, ..SeedsFault::default() }));
     }
-    misled
+    may_lack_seeds
 }
 
 fn choose_detector(scenario: &mut Scenario, drawn: usize) {
@@ -340,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn the_news_of_members_that_still_start_is_exempt() {
+    fn only_probes_are_bounded_if_a_fault_begins_before_all_nodes_have_started() {
         for (interval, metric) in [("1s", "fault_traffic"), ("10s", "fault_probes")] {
             let faults = "faults = [{ kind = 'loss', at = '20s', rate = 0.1 }]";
             let text = format!(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::dice::Dice;
+use super::generator::Generator;
 use crate::checkers::reconnection::BY_STREAMS;
 use crate::scenario::{
     BlockFault, Direction, Fault, FreezeFault, PartitionFault, Protocol, Scenario, Targets,
@@ -13,14 +13,14 @@ const TUNNELED_NODES_MAX: usize = 20;
 
 /// After the other faults, one node has two to five outages. In a third of the scenarios several nodes have them together.
 /// The run gets longer by their time.
-pub(super) fn repeat(scenario: &mut Scenario, dice: &mut Dice, after: Duration) {
+pub(super) fn repeat(scenario: &mut Scenario, generator: &mut Generator, after: Duration) {
     let tenth = scenario.engine.config().detection_time / 10;
-    let first = dice.below(scenario.nodes);
-    let last = if dice.below(3) == 0 { scenario.nodes - 1 } else { first };
+    let first = generator.below(scenario.nodes);
+    let last = if generator.below(3) == 0 { scenario.nodes - 1 } else { first };
     let nodes: Vec<String> = (first..=last).map(|node| format!("n{node}")).collect();
-    let (kind, mut at) = (dice.below(4), after + tenth * 40);
-    for _ in 0..2 + dice.below(4) {
-        let end = at + tenth * (8 + dice.below(30) as u32);
+    let (kind, mut at) = (generator.below(4), after + tenth * 40);
+    for _ in 0..2 + generator.below(4) {
+        let end = at + tenth * (8 + generator.below(30) as u32);
         let (until, nodes) = (Some(end), nodes.clone());
         scenario.faults.push(match kind {
             0 => Fault::Cut { at, until, from: Some(nodes), to: None },
@@ -31,18 +31,19 @@ pub(super) fn repeat(scenario: &mut Scenario, dice: &mut Dice, after: Duration) 
                 Fault::Partition(PartitionFault { at, until, sides, ..Default::default() })
             }
         });
-        at = end + tenth * (21 + dice.below(20) as u32);
+        at = end + tenth * (21 + generator.below(20) as u32);
     }
     scenario.duration += at - after;
 }
 
 /// At the end of the run the cluster is partitioned, and then only one protocol returns.
-pub(super) fn heal_one_protocol(scenario: &mut Scenario, dice: &mut Dice) {
+pub(super) fn heal_one_protocol(scenario: &mut Scenario, generator: &mut Generator) {
     let detection_time = scenario.engine.config().detection_time;
     let at = scenario.duration;
-    let healed = at + detection_time * (2 + dice.below(10) as u32);
-    let sides = vec![(0..=dice.below(scenario.nodes / 2)).map(|it| format!("n{it}")).collect()];
-    let blocks_udp = dice.below(3) > 0 && scenario.nodes <= TUNNELED_NODES_MAX;
+    let healed = at + detection_time * (2 + generator.below(10) as u32);
+    let sides =
+        vec![(0..=generator.below(scenario.nodes / 2)).map(|it| format!("n{it}")).collect()];
+    let blocks_udp = generator.below(3) > 0 && scenario.nodes <= TUNNELED_NODES_MAX;
     scenario.faults.extend([
         Fault::Partition(PartitionFault { at, until: Some(healed), sides, ..Default::default() }),
         Fault::Block(BlockFault {

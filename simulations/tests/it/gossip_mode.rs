@@ -60,7 +60,7 @@ fn a_small_cluster_reports_the_mtu_exactly_if_its_tables_exceed_it() {
 }
 
 #[test]
-fn a_round_trip_of_more_than_a_period_is_no_small_mtu() {
+fn a_round_trip_longer_than_a_period_is_not_mistaken_for_a_small_mtu() {
     let text = "name = 'x'\nnodes = 12\nduration = '90s'\nengine.gossip = 'tables'\nnetwork.latency = '550ms'\n\
                 expect.events = [{ kind = 'large_datagrams_lost', at_most = 0 }]";
     let report = Simulation::new(&Scenario::from_toml(text).unwrap(), 1).unwrap().run();

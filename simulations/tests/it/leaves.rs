@@ -16,7 +16,7 @@ fn failures(old: usize, after: Duration, seed: u64) -> f64 {
 }
 
 #[test]
-fn a_newcomer_sees_no_failure_when_all_that_it_knows_leave() {
+fn a_newcomer_reports_no_failure_when_all_its_peers_leave() {
     for (old, seeds) in [(2, 10), (3, 10), (8, 5), (30, 2)] {
         for after_ms in [3, 5, 7, 20, 100, 300] {
             for seed in 0..seeds {

@@ -62,7 +62,7 @@ fn run(first: u64, many: usize, detector: Detector) -> Counts {
 
 /// Asserts that the runs exercised the checks: partitions, majorities during them, and majorities required beside
 /// impaired and cut-off nodes. With up to ten scenarios, each count only has to be above zero.
-fn assert_not_in_vain(counts: &Counts, scenarios: usize) {
+fn assert_checks_exercised(counts: &Counts, scenarios: usize) {
     let scenarios = if scenarios > 10 { scenarios as f64 } else { 0.0 };
     for (name, least) in [
         ("quorum_looks_while_parted", 50.0),
@@ -104,18 +104,18 @@ fn late_answers_do_not_extend_a_majority_beyond_a_cut() {
 }
 
 #[test]
-fn observers_have_right_majorities() {
-    assert_not_in_vain(&run(1_000, many(), Detector::Observers), many());
+fn quorum_checks_pass_with_observers() {
+    assert_checks_exercised(&run(1_000, many(), Detector::Observers), many());
 }
 
 #[test]
-fn lifeguard_has_right_majorities() {
-    assert_not_in_vain(&run(3_000, many(), Detector::Lifeguard), many());
+fn quorum_checks_pass_with_lifeguard() {
+    assert_checks_exercised(&run(3_000, many(), Detector::Lifeguard), many());
 }
 
 #[test]
-fn swim_has_right_majorities() {
-    assert_not_in_vain(&run(5_000, many(), Detector::Swim), many());
+fn quorum_checks_pass_with_swim() {
+    assert_checks_exercised(&run(5_000, many(), Detector::Swim), many());
 }
 
 /// Bytes per node and second in a calm cluster, with IP and UDP headers, and pings per node and

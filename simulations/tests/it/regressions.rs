@@ -32,7 +32,7 @@ fn fixed_bugs_stay_fixed() {
 }
 
 #[test]
-fn a_relapse_is_noticed() {
+fn a_regression_that_fails_again_is_noticed() {
     let secs = Duration::from_secs;
     let impatient = Expect { detect_within: Some(secs(1) / 10), ..Expect::default() };
     let mut scenario = Scenario::new("relapse", 3, secs(30))

@@ -100,6 +100,6 @@ fn memory_per_member_is_measured() {
 }
 
 #[test]
-fn the_same_seed_measures_the_same() {
+fn the_same_seed_gives_the_same_measurements() {
     assert_eq!(run("change-20-loss-5"), run("change-20-loss-5"));
 }

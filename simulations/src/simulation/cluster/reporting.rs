@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn late_claims_may_arrive_after_the_end_and_nothing_else_counts_then() {
+    fn the_grace_periods_after_a_run_count_only_for_late_claims() {
         let scenario = with_late_change("");
         let mut stopped = Simulation::new(&scenario, 1).unwrap();
         stopped.run_until(Time::ZERO + scenario.duration);

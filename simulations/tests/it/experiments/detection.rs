@@ -23,7 +23,7 @@ fn get(row: &DetectionRow, name: &str) -> f64 {
 }
 
 #[test]
-fn a_crash_is_known_to_one_before_all_and_causes_no_false_positives() {
+fn first_detection_precedes_full_dissemination_without_false_positives() {
     for name in ["crash-1-of-10", "kill-10"] {
         for_each_detector(name, |row| {
             assert_eq!(row.runs, 10, "{row:?}");
@@ -87,7 +87,7 @@ fn undetected_nodes_have_no_detection_time() {
 }
 
 #[test]
-fn the_same_seed_measures_the_same() {
+fn the_same_seed_gives_the_same_measurements() {
     let measure = || row("first-probe-20-loss-5", Detector::Lifeguard);
     assert_eq!(measure(), measure());
 }

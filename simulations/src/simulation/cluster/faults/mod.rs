@@ -3,7 +3,7 @@
 mod churn;
 mod extra;
 mod links;
-mod met;
+mod node_states;
 mod operator;
 mod restart;
 

@@ -8,23 +8,23 @@ use crate::util::random::Random;
 /// that long after a fault.
 const DELAYS_MS: [usize; 9] = [1, 30, 200, 700, 1_500, 3_000, 6_000, 12_000, 25_000];
 
-pub(super) struct Dice {
+pub(super) struct Generator {
     random: Random,
     nodes: usize,
     /// When earlier faults begin and end, in milliseconds, and the nodes that they strike.
     earlier: Vec<(usize, Vec<usize>)>,
 }
 
-impl Dice {
-    pub(super) fn new(seed: u64) -> Dice {
+impl Generator {
+    pub(super) fn new(seed: u64) -> Generator {
         let random = Random::new(seed, "swarm");
-        Dice { random, nodes: 0, earlier: Vec::new() }
+        Generator { random, nodes: 0, earlier: Vec::new() }
     }
 
     /// A generator that knows the same earlier faults, but has its own random sequence.
-    pub(super) fn fork(&self, seed: u64) -> Dice {
+    pub(super) fn fork(&self, seed: u64) -> Generator {
         let random = Random::new(seed, "swarm extras");
-        Dice { random, nodes: self.nodes, earlier: self.earlier.clone() }
+        Generator { random, nodes: self.nodes, earlier: self.earlier.clone() }
     }
 
     /// Draws the number of nodes. Small clusters run fast, and expose most bugs. A fifth of the clusters have more than
@@ -69,11 +69,12 @@ impl Dice {
         let at = if at < end - 100 { at } else { anywhere.min(end - 100) };
         let until = at + 50 + self.below(end - at - 50);
         let between = at + self.below(until - at);
-        let (few, many) = (self.some(self.nodes / 3, &near), self.some(self.nodes, &near));
+        let (few, many) =
+            (self.pick_nodes(self.nodes / 3, &near), self.pick_nodes(self.nodes, &near));
         self.earlier.extend([(at, few.clone()), (until, few.clone())]);
         let count = 1 + self.below(1 + self.nodes / 2);
         let ms = |time: usize| format!("'{time}ms'");
-        let blanks = [
+        let placeholders = [
             ("$links", "nodes = $few<|, direction = '<in|out>'>".to_owned()),
             ("$all", format!("['n0-n{}']", self.nodes - 1)),
             ("$at", ms(at)),
@@ -84,8 +85,9 @@ impl Dice {
             ("$one", format!("n{}", few[0])),
             ("$count", count.to_string()),
         ];
-        let filled =
-            blanks.iter().fold(text.to_owned(), |text, (blank, value)| text.replace(blank, value));
+        let filled = placeholders
+            .iter()
+            .fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value));
         self.alternatives(&filled)
     }
 
@@ -102,7 +104,7 @@ impl Dice {
     }
 
     /// Picks 1 to `most` distinct nodes, and prefers the nodes in `near`.
-    fn some(&mut self, most: usize, near: &[usize]) -> Vec<usize> {
+    fn pick_nodes(&mut self, most: usize, near: &[usize]) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.nodes).collect();
         self.random.shuffle(&mut all);
         all.sort_by_key(|node| !near.contains(node));

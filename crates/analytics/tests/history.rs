@@ -323,7 +323,7 @@ fn the_member_that_left_longest_ago_makes_room_but_its_sums_remain() {
 }
 
 #[test]
-fn a_member_is_given_up_after_an_outage_of_seven_days() {
+fn an_outage_stops_counting_as_downtime_after_seven_days() {
     let history = history_of_a(&[(0, Joined), (1_440, Failed)]);
     let day = 1_440;
     let a = at(&history, "a", 7 * day);

@@ -53,7 +53,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_log_grows_older_over_restarts() {
+    fn the_age_of_a_log_accumulates_across_restarts() {
         let (mut first, mut saved) = (Age::new(Some(Duration::ZERO)), Duration::ZERO);
         assert_eq!(first.at(Time::from_millis(9_000)), Duration::ZERO, "there is no log yet");
         let saves = (9..=109).filter_map(|s| first.advance(Time::from_millis(s * 1_000)));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_the_first_release_is_old() {
+    fn a_log_without_a_stored_age_has_the_maximum_age() {
         let mut age = Age::new(None);
         assert_eq!(age.advance(Time::ZERO), None);
         assert_eq!(age.at(Time::ZERO), Duration::MAX);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_networks_and_disks_make_heartbeats_longer_and_quick_ones_shorter_again() {
+    fn the_heartbeat_interval_grows_and_shrinks_with_network_and_disk_latency() {
         for (call_ms, write_ms, beats) in
             [(1, 5, 1), (10, 30, 2), (25, 1, 1), (100, 5, 4), (9_000, 0, 256)]
         {

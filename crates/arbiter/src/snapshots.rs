@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_early_and_foreign_parts_never_enter_a_snapshot() {
+    fn duplicate_out_of_order_and_other_term_parts_never_enter_a_snapshot() {
         let incoming = IncomingSnapshot::default();
         let add = |term, offset, text: &str| {
             let part =

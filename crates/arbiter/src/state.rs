@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seat_is_granted_only_as_it_was_decided() {
+    fn a_grant_applies_only_if_the_lease_and_the_raft_leader_are_unchanged() {
         let mut state = State::default();
         let first = state.run(leader(1), grant("a", None, leader(1), NOW));
         assert_eq!(first, Some(Token(NOW)));

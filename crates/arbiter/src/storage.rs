@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn openraft_s_own_tests_of_a_storage_pass() {
+    fn the_openraft_storage_test_suite_passes() {
         Suite::test_all(Builder).unwrap();
     }
 }

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_of_the_own_voter_is_no_refusal() {
+    async fn a_stopped_local_voter_returns_unreachable_instead_of_refused() {
         let (voters, folder) = (Voters::new(["a"]).unwrap(), tempfile::tempdir().unwrap());
         let voter = Voter::start("a", voters, folder.path(), Alone).await.unwrap();
         voter.order("g", &Order::Look).await.unwrap();

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn doubted_subjects_stay_and_others_are_added() {
+    fn a_doubted_subject_is_kept_and_a_spare_subject_is_added() {
         let table = table(30, &[]);
         let ring = Ring::new(&table, 4);
         let own = table.own_id();

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_a_voter_that_does_not_count_yet_prevents_lost() {
+    fn an_answer_from_a_voter_without_a_vote_yet_gives_minority_instead_of_lost() {
         let word = Some(at(9_000));
         let mut asked = [];
         let count = VoterAnswers {

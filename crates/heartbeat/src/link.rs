@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_by_another_way_does_not_change_the_latency() {
+    fn an_answer_without_a_round_trip_time_does_not_change_the_latency() {
         let mut meter = LinkMeter::default();
         meter.answered(Some(ms(100)));
         meter.answered(None);

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seat_passes_on_a_full_lease_after_the_last_renewal() {
+    fn another_candidate_must_wait_a_full_lease_after_the_last_renewal() {
         let (mut desk, a, b) = (Desk::new(at(0)), claim("a"), claim("b"));
         assert_eq!(desk.decide(at(0), &a, None), Decision::Grant { replaces: None });
         let seat = seat("a", 5);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_first_server_counts_the_lease_from_the_last_renewal() {
+    fn a_new_raft_leader_counts_the_lease_from_the_last_renewal() {
         let (mut desk, b, seat) = (Desk::new(at(0)), claim("b"), seat("a", 5));
         for ms in [500, 999] {
             let decision = desk.decide(at(ms), &b, Some(&seat));

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_leader_is_refused_once_a_later_one_was_here() {
+    fn an_older_token_is_refused_after_a_newer_one_was_seen() {
         let fence = Fence::default();
         for token in [3, 3, 5] {
             assert_eq!(fence.check(Token(token)), Ok(()));

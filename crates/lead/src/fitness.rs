@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn an_invalid_number_is_refused() {
         for text in ["", "99,5", "lag: 3", "nan", "inf", "1e30"] {
             assert_eq!(text.parse::<Fitness>(), Err(NotANumber(text.to_owned())));
         }
     }
 
     #[test]
-    fn a_whole_number_is_written_as_one() {
+    fn a_whole_number_is_displayed_without_a_decimal_point() {
         for text in ["7", "-3", "99.5", "-0.25"] {
             assert_eq!(fitness(text).to_string(), text);
         }

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_from_the_prime_on_wrap_around() {
+    fn numbers_are_reduced_modulo_the_prime() {
         assert_eq!([PRIME - 1, PRIME, u32::MAX].map(reduce), [PRIME - 1, 0, 4]);
     }
 }

@@ -217,7 +217,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_file_has_keys_comments_and_words() {
+    fn a_key_file_is_parsed_with_comments_and_the_keywords_plain_and_revoked() {
         let text = format!(
             "# new\n{}\n\n{} # old\nplain\nrevoked 3f\n",
             key(1).to_text(),

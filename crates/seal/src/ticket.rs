@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_found_as_people_copy_it() {
+    fn a_ticket_is_parsed_despite_shell_syntax_comments_and_line_breaks() {
         let text = ticket().to_text();
         let (one, two) = text.split_at(72);
         for copied in [

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_leave_sync_alone_are_not_remembered() {
+    fn changes_that_do_not_affect_the_sync_hash_are_not_remembered() {
         let mut changes = recent(&[5]);
         (0..20).for_each(|_| changes.add(id(9), 0));
         assert_eq!(changes.summing_to(5), Some(1));

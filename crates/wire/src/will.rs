@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_will_is_no_other_request() {
+    fn wills_and_other_requests_do_not_decode_as_each_other() {
         let cluster = ClusterId::of("test");
         let bytes = &will().encode_request(cluster)[REQUEST_HEAD_BYTES..];
         assert_eq!(Will::decode_request(bytes), Some(will()));

@@ -199,7 +199,7 @@ async fn a_member_that_cannot_announce_itself_lets_another_lead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_with_room_only_for_their_candidacy_let_a_less_fit_one_lead() {
+async fn candidates_whose_stores_are_too_full_to_announce_a_leader_let_a_less_fit_one_lead() {
     let (cluster, _disk, elections) = start().await;
     for (name, elections) in VOTERS.iter().zip(&elections).take(2) {
         cluster.node(name).store().set("candidate/g", "9").unwrap();

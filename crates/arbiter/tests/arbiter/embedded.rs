@@ -15,13 +15,13 @@ const ABC: [&str; 3] = ["a", "b", "c"];
 const NOTICE: Duration = Duration::from_secs(1);
 
 #[tokio::test(start_paused = true)]
-async fn three_voters_do_what_every_arbiter_must() {
+async fn three_voters_pass_the_arbiter_test_suite() {
     let cluster = Cluster::start(&ABC).await;
     all(&cluster.client("d")).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_voter_does_it_too() {
+async fn a_single_voter_passes_the_arbiter_test_suite() {
     let cluster = Cluster::start(&["a"]).await;
     all(&cluster.voter("a").unwrap()).await;
 }
@@ -47,7 +47,7 @@ async fn seats_and_tokens_survive_a_restart_of_all_voters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_takes_no_longer_if_the_voters_lose_their_leader_too() {
+async fn losing_the_raft_leader_does_not_delay_the_expiry_of_a_lease() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee) = (cluster.client("d"), Referee::default());
     let first = wait(&client, &referee, &claim("g", "a", 1)).await;
@@ -115,7 +115,7 @@ async fn voters_that_do_not_reach_each_other_say_so_until_they_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_majority_is_told_and_comes_back() {
+async fn claims_fail_with_the_reason_until_the_majority_is_restored() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee, a) = (cluster.client("d"), Referee::default(), claim("g", "a", 1));
     let token = wait(&client, &referee, &a).await;
@@ -164,7 +164,7 @@ async fn a_voter_without_its_log_votes_only_after_the_others_admitted_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_that_arrives_after_its_seat_was_given_back_takes_it_from_nobody() {
+async fn a_late_claim_for_a_released_lease_is_refused_and_blocks_no_other_claim() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee, x) = (cluster.client("d"), Referee::default(), claim("g", "x", 1));
     let token = wait(&client, &referee, &x).await;
@@ -300,7 +300,7 @@ async fn the_log_of_a_newer_program_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_configuration_is_told() {
+async fn an_invalid_configuration_is_refused_with_the_reason() {
     let refused = Voters::new(["a", "b"]).unwrap_err().to_string();
     assert!(refused.starts_with("2 voters are no good choice: name 3"), "{refused}");
 
@@ -328,7 +328,7 @@ async fn a_wrong_configuration_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_that_leads_again_knows_no_renewal_of_the_time_between() {
+async fn a_reelected_raft_leader_does_not_expire_a_lease_that_was_renewed_in_between() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee) = (cluster.client("d"), Referee::default());
     let (x, y) = (claim("g", "x", 1), claim("g", "y", 1));
@@ -354,7 +354,7 @@ async fn a_voter_that_leads_again_knows_no_renewal_of_the_time_between() {
 
 /// Each member is a voter and a candidate, and asks the voter in its own process.
 #[tokio::test(start_paused = true)]
-async fn no_two_lead_while_voters_and_the_network_fail() {
+async fn there_are_never_two_leaders_under_voter_and_network_faults() {
     let cluster = Cluster::start(&ABC).await;
     let referee = Referee::default();
     let candidate = async |name: &str| {

@@ -16,7 +16,7 @@ use crate::suite::LEASE;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 #[tokio::test(start_paused = true)]
-async fn one_of_several_values_wins_and_outlasts_snapshots_and_restarts_as_a_pause_does() {
+async fn set_if_absent_has_one_winner_and_values_and_pauses_survive_snapshots_and_restarts() {
     let cluster = Cluster::start(&NAMES).await;
     let client = cluster.client("x");
     let set = async |value: &str| {

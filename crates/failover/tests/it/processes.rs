@@ -457,7 +457,7 @@ fn run(seeds: std::ops::Range<u64>, fences: bool, freezes: bool) -> Seen {
 }
 
 #[test]
-fn a_fenced_service_never_leads_beside_another_and_always_leads_in_time() {
+fn with_fencing_there_are_never_two_leaders_and_a_leader_appears_in_time() {
     let seen = run(0..seeds(), true, false);
     assert!(seen.leaders > seeds() && seen.fenced > seeds() / 4, "{seen:?}");
     assert!(seen.killed > seeds() && seen.stops > seeds() / 4, "{seen:?}");
@@ -470,7 +470,7 @@ fn without_a_fence_a_demotion_that_fails_is_noticed() {
 }
 
 #[test]
-fn a_guard_that_stands_still_is_replaced() {
+fn a_stalled_guard_is_replaced() {
     let seen = run(0..seeds(), true, true);
     assert!(seen.leaders > seeds(), "{seen:?}");
 }
@@ -497,7 +497,7 @@ fn a_demotion_that_fails_is_tried_again_with_growing_pauses() {
 }
 
 #[test]
-fn a_service_that_was_left_alone_after_its_lease_is_soon_fenced() {
+fn a_service_still_promoted_long_after_its_lease_expired_is_soon_fenced() {
     let (now, token) = (Time::from_millis(60_000), Token(7));
     let [until, free_at] = [800, 1_000].map(Time::from_millis);
     let seat = Record { term: 1, token, until, free_at, is_promoted: true };

@@ -318,7 +318,7 @@ fn no_acknowledged_row_is_lost_and_writes_go_on_after_all_faults() {
 }
 
 #[test]
-fn replicas_that_go_on_receiving_after_they_told_their_position_lose_rows() {
+fn replicas_that_keep_replicating_after_reporting_their_position_lose_rows() {
     assert!((0..SEEDS).any(|seed| {
         let mut world = World { seals: false, ..World::new(seed) };
         world.suffer(true);
@@ -365,7 +365,7 @@ fn a_host_with_older_data_waits_for_a_replica_or_the_former_primary() {
 }
 
 #[test]
-fn an_accepted_loss_holds_for_one_vacancy() {
+fn accepting_data_loss_applies_to_one_election_only() {
     let mut world = only_the_oldest_is_back();
     world.order(&Order::AcceptLoss);
     world.run(500);
@@ -412,7 +412,7 @@ fn a_leader_that_dies_during_a_pause_is_replaced_only_by_force() {
 }
 
 #[test]
-fn a_pause_at_any_moment_of_a_failover_names_the_primary_or_nobody() {
+fn a_pause_at_any_moment_of_a_failover_reports_only_the_actual_primary_as_leader() {
     let mut vacancies = 0;
     for delay_ms in (0..1200).step_by(20) {
         let mut world = World::new(delay_ms);
@@ -433,7 +433,7 @@ fn a_pause_at_any_moment_of_a_failover_names_the_primary_or_nobody() {
 }
 
 #[test]
-fn a_leader_that_boots_into_a_pause_as_a_replica_is_not_named() {
+fn a_leader_that_restarts_as_a_replica_during_a_pause_is_not_reported_as_leader() {
     let mut world = World::new(0);
     world.restart(2, world.now + LEASE);
     world.order(&Order::Pause);

@@ -125,7 +125,7 @@ fn a_timeline_is_given_out_once_and_outranks_longer_logs() {
 }
 
 #[test]
-fn a_founder_needs_no_other_host_until_one_has_a_copy() {
+fn the_first_primary_can_be_reelected_alone_until_it_has_a_replica() {
     for is_copied in [false, true] {
         let mut group = Group::new(1, None);
         if is_copied {
@@ -227,7 +227,7 @@ fn values_are_bounded_and_forgotten_only_with_a_paused_group_that_nobody_runs() 
 }
 
 #[test]
-fn a_group_stays_new_if_its_first_seat_lapses_unheard() {
+fn a_group_stays_new_if_its_first_lease_expires_without_a_report_from_the_leader() {
     let mut group = Group::granted(Group::new(1, None).rule);
     group.now += LEASE;
     assert_eq!(group.tell("b", 1, 0, None).outlook, Outlook::New);

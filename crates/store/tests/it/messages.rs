@@ -43,7 +43,7 @@ fn received_messages_outlive_their_publisher() {
 }
 
 #[test]
-fn old_messages_of_a_publisher_that_returns_are_not_new() {
+fn a_new_subscription_skips_the_old_messages_of_a_returning_publisher() {
     for end in ENDS {
         let (mut owner, mut reader) = pair(Limits::default());
         publish(&mut owner, &mut reader, "a");

@@ -380,7 +380,7 @@ fn rules() -> Rules {
 }
 
 #[test]
-fn readers_see_only_what_owners_had_and_in_the_end_the_last() {
+fn readers_see_only_states_that_the_owner_had_and_converge_on_the_latest() {
     for seed in 0..SCHEDULES {
         run(seed, rules()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
@@ -444,7 +444,7 @@ fn has_exact_room(living: &[Keys], overhead: usize, fits: impl Fn(&str, Bytes) -
 }
 
 #[test]
-fn whatever_was_written_and_deleted_living_entries_have_their_room() {
+fn live_entries_can_use_the_full_capacity_after_any_writes_and_deletions() {
     let limits = Limits { member_bytes: ROOM_BYTES, shared_bytes: ROOM_BYTES, ..Limits::default() };
     for seed in 0..SCHEDULES / 20 {
         let mut world = World::with_limits(seed, rules(), MEMBERS, limits);

@@ -16,7 +16,7 @@ fn fill(store: &mut Store, prefix: &str) {
 }
 
 #[test]
-fn a_member_whose_keys_are_full_can_write_those_of_leader_election() {
+fn a_member_with_a_full_store_can_still_write_leader_election_keys() {
     let (mut owner, mut reader) = pair(Limits::default());
     fill(&mut owner, "k");
     for key in ["candidate/db", "leader/db", "resign/db", "ledger/db"] {

@@ -64,7 +64,7 @@ fn a_process_that_gets_its_name_back_has_its_keys_at_once() {
 }
 
 #[test]
-fn members_agree_although_only_one_knows_a_dead_third() {
+fn the_keys_of_a_dead_member_are_excluded_from_the_store_checksum() {
     let (mut a, mut b, mut dead) = (store("a"), store("b"), store("dead"));
     dead.set(Time::ZERO, "k", "v").unwrap();
     meet(&mut a, "dead", 1, true);

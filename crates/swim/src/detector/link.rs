@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn any_detection_time_that_may_be_set_gives_a_time_to_answer() {
+    fn every_valid_detection_time_gives_a_timeout_between_floor_and_ceiling() {
         for periods in [4, 15, 16, 30] {
             let usual = config();
             let config = Config { detection_time: usual.period * periods, ..usual };
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_answer_is_a_lost_ping_and_one_by_stream_says_nothing_of_datagrams() {
+    fn a_late_answer_counts_as_loss_and_an_answer_over_a_stream_is_not_sampled() {
         let peer = MemberId::of("x");
         let mut links = Records::new(&config());
         let late = Answer { timeout: ms(600), ..answer(Time::ZERO, ms(3_500)) };

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn swim_and_tiny_clusters_wait_the_least_from_the_start() {
+    fn plain_swim_and_tiny_clusters_start_with_the_minimum_suspicion_timeout() {
         let swim =
             Config { detector: config::Detector::Swim, ..Config::new(ClusterId::of("test")) };
         assert_eq!(SuspicionTimeout::new(&swim, 100).after(0), Duration::from_secs(10));
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn only_new_accusers_of_the_same_version_count_and_only_so_many() {
+    fn confirmations_are_bounded_and_need_a_new_accuser_of_the_same_version() {
         let mut suspicions = Suspicions::default();
         let subject = id("x");
         suspicions.start(Time::ZERO, subject, version(), Some(id("a")), Some(lifeguard(100)));

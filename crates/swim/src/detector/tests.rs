@@ -247,7 +247,7 @@ fn an_ack_ends_the_investigation() {
 }
 
 #[test]
-fn a_process_that_stands_aside_counts_as_silent_and_not_as_replaced() {
+fn a_displaced_process_counts_as_silent_and_not_as_replaced() {
     let mut cluster = Cluster::new(9);
     cluster.ping_subject();
     let nonce = cluster.shared.pings.nonces().next().expect("the ping");

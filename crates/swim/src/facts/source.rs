@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_peer_that_started_clearly_earlier_surpasses_the_source() {
+    fn only_a_peer_that_started_clearly_earlier_is_a_better_source_of_facts() {
         let (mut source, later) = (FactsSource::default(), Time::from_millis(60_000));
         assert!(source.is_surpassed_by(Time::ZERO, &running_for(0)));
         source.record(Time::ZERO, &running_for(100));

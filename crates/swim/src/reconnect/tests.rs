@@ -21,7 +21,7 @@ fn a_seed_is_pinged_unless_it_is_a_member_and_joined_only_without_peers() {
 }
 
 #[test]
-fn every_seed_that_is_no_member_keeps_its_turn_at_streams() {
+fn every_seed_that_is_not_a_member_address_keeps_getting_streams() {
     let balancers: Vec<SocketAddr> = (1..3).map(|it| ([10, 9, 9, it], 7_946).into()).collect();
     let (mut shared, mut reconnect) = (shared_state(3), Reconnect::default());
     reconnect.set_seeds(balancers.clone(), attributes(0, 1).address);
@@ -112,7 +112,7 @@ fn each_of_105_silent_members_gets_a_ping_in_15_rounds_and_a_stream_in_64() {
 }
 
 #[test]
-fn members_that_refused_fade_after_ten_minutes_but_never_entirely() {
+fn members_that_refused_are_retried_less_often_after_ten_minutes_but_not_dropped() {
     let rates = |silent, refused, ms| Node::with_losses(silent, refused).rates(ms);
     assert_eq!(rates(0, 1, RECENT_MS - 1), (1, 15));
     assert_eq!(rates(0, 1, RECENT_MS), (1, 4));
@@ -133,7 +133,7 @@ fn among_more_than_eight_losses_the_latest_four_are_pinged_in_every_other_round(
 }
 
 #[test]
-fn a_new_refusal_has_a_member_try_the_next_silent_address_at_once() {
+fn a_new_refusal_opens_a_stream_to_the_next_silent_address_at_once() {
     let Node { mut shared, mut reconnect } = Node::with_losses(1, 1);
     for (is_news, leaving, streams) in [(true, false, 1), (false, false, 0), (true, true, 0)] {
         shared.leaving = leaving;
@@ -144,7 +144,7 @@ fn a_new_refusal_has_a_member_try_the_next_silent_address_at_once() {
 }
 
 #[test]
-fn only_remembered_seeds_fade_and_only_while_the_node_has_peers() {
+fn retries_slow_down_only_for_remembered_seeds_and_only_while_the_node_has_peers() {
     let seeds = [address(8), address(9)];
     let rates = |members, configured: &[_], refused: &[_], ms| {
         let mut node = Node::with_seeds(members, &seeds);

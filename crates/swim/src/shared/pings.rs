@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ping_is_reported_late_once_and_its_ack_counts_while_patience_lasts() {
+    fn a_ping_is_reported_late_once_and_its_ack_counts_until_the_ping_expires() {
         let mut pings = PendingPings::default();
         let at = Time::from_millis;
         pings.insert(1, ping("x"));

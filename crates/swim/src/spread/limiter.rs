@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_starts_after_the_delay_and_the_next_one_after_another() {
+    fn each_exchange_waits_for_the_exchange_delay() {
         let mut limiter = limiter();
         assert!(!limiter.exchange_due(at(0), id("a")));
         assert!(!limiter.exchange_due(at(1_499), id("b")));

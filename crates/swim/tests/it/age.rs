@@ -74,7 +74,7 @@ fn addresses_that_refuse_cost_little_traffic() {
 }
 
 #[test]
-fn a_crash_that_looked_like_silence_fades_within_seconds() {
+fn a_crash_that_looked_like_silence_is_reclassified_within_seconds() {
     let mut net = without_seeds(3);
     lose(&mut net, 0..110);
     net.run(SECOND * 70);

@@ -40,7 +40,7 @@ fn differences(net: &Net) -> Vec<i64> {
 }
 
 #[test]
-fn the_difference_comes_with_a_wrong_step_and_goes_with_its_correction() {
+fn a_clock_difference_is_reported_after_a_clock_jump_and_cleared_after_its_correction() {
     let mut net = cluster(&[0; 4]);
     for (ahead_ms, expected) in [(HOUR_MS, -1), (0, 0), (-2 * HOUR_MS, 2)] {
         set_clock(&mut net, 3, ahead_ms);

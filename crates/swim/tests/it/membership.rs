@@ -136,7 +136,7 @@ fn settle_a_name_conflict((generation, instance): (u64, u64)) {
 }
 
 #[test]
-fn a_newcomer_stands_aside_while_the_owner_of_its_name_answers() {
+fn a_newcomer_is_displaced_while_the_owner_of_its_name_answers() {
     for (generation, instance) in [(1, 5_000), (1_000_000, 1)] {
         let mut net = Net::converged(4, &config());
         let own = identity(&name(3), address(7), generation, instance);
@@ -167,7 +167,7 @@ fn a_newcomer_stands_aside_while_the_owner_of_its_name_answers() {
 }
 
 #[test]
-fn a_namesake_that_stopped_two_minutes_ago_is_not_shown() {
+fn a_name_conflict_is_cleared_two_minutes_after_the_other_process_stops() {
     let mut net = Net::converged(4, &config());
     let own = identity(&name(3), address(7), 1, 5_000);
     net.engines.push(Some(Engine::new(config(), own, 5, net.now).expect("an engine")));
@@ -352,7 +352,7 @@ fn a_leave_reaches_a_member_that_is_still_leaving() {
 }
 
 #[test]
-fn a_restart_at_the_same_address_takes_no_name() {
+fn a_restart_at_the_same_address_is_not_reported_as_a_name_takeover() {
     let mut net = Net::converged(4, &config());
     net.kill(3);
     // An older generation must take the name over explicitly.

@@ -64,7 +64,7 @@ fn streams_are_given_up_when_datagrams_pass_again() {
 }
 
 #[test]
-fn datagrams_are_not_said_to_pass_to_a_dead_host() {
+fn udp_is_not_reported_as_restored_when_the_peer_dies() {
     let mut net = without_datagrams(3);
     net.run(secs(30));
     assert!(net.engine(0).member(id(1)).expect("known").has_lost_datagrams());

@@ -47,7 +47,7 @@ fn news_beyond_two_bursts_in_a_period_is_batched() {
 }
 
 #[test]
-fn changes_that_leave_together_cost_one_burst() {
+fn changes_that_are_sent_together_cost_one_burst() {
     let mut net = Net::warmed_up(NODES);
     let now = net.now;
     net.engine(1).set_own(now, OwnAttributes::Serving(Serving::Draining)).expect("it fits");

@@ -53,7 +53,7 @@ fn the_first_joiner_receives_the_missing_members_of_the_state_file() {
 }
 
 #[test]
-fn a_host_that_has_stayed_alone_sends_the_members_that_have_not_returned() {
+fn a_node_that_stayed_alone_sends_its_missing_members_to_a_joiner_of_an_older_release() {
     let mut net = Net::new(1, &config());
     let missing = Name::new(&name(9)).expect("a name");
     net.engine(0).restore_member((missing, address(9), String::new(), Duration::ZERO), None);

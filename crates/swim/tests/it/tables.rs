@@ -136,7 +136,7 @@ fn each_period_the_whole_table_goes_to_random_peers_that_have_not_failed() {
 }
 
 #[test]
-fn a_large_table_rotates_behind_its_newest_records() {
+fn a_large_table_sends_its_newest_records_first_and_rotates_through_the_rest() {
     let (mut engine, mut sent) = (engine(0, 1..1_000), BTreeSet::new());
     for period in 1..=3 {
         set_tag(&mut engine, Time::ZERO + PERIOD * period, period);
@@ -271,7 +271,7 @@ fn tombstones_are_sent_for_at_most_half_their_lifetime_and_then_expire() {
 }
 
 #[test]
-fn equal_tables_are_sent_too_and_get_no_answer_from_the_other_mode() {
+fn table_gossip_sends_equal_tables_and_nodes_without_table_gossip_do_not_answer() {
     let mut net = cluster(6, 3, &config());
     net.run(PERIOD * 10);
     let sent = |node| {

@@ -71,7 +71,7 @@ async fn a_leader_that_cannot_renew_stops_before_another_begins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_seat_that_is_given_back_while_an_answer_travels_is_taken_at_once() {
+async fn a_lease_released_while_a_reply_is_in_flight_is_acquired_at_once() {
     let ((cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let lease = Duration::from_secs(30);
     let seat = group(&a, &arbiter).lease(lease).campaign().await;
@@ -122,7 +122,7 @@ async fn any_member_asks_the_leader_to_resign() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_of_the_application_names_no_leader() {
+async fn an_application_key_is_not_mistaken_for_a_leader_announcement() {
     let cluster = Cluster::start(2).await;
     let (own, other) = (cluster.node("n0"), cluster.node("n1"));
     own.store().set("leader/db", r#"{"token":9,"since_ms":1}"#).unwrap();

@@ -346,7 +346,7 @@ fn check(seed: u64, omitted: Omitted) -> Result<usize, String> {
 }
 
 #[test]
-fn there_is_one_leader_and_one_value() {
+fn no_schedule_has_two_leaders_or_a_stale_value() {
     let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 1_000 } else { 200 };
     let mut changes = 0;
     for seed in 0..seeds {
@@ -357,7 +357,7 @@ fn there_is_one_leader_and_one_value() {
 }
 
 #[test]
-fn each_rule_is_needed() {
+fn omitting_any_safety_rule_causes_a_violation() {
     let rules = [Omitted::NewDesk, Omitted::LastRenewal, Omitted::Replaces, Omitted::Deadline];
     for omitted in rules {
         let problem = (0..1_000).find_map(|seed| check(seed, omitted).err()).unwrap_or_default();

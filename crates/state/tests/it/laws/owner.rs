@@ -290,7 +290,7 @@ fn a_new_table_has_a_single_record_of_its_owner() {
 }
 
 #[test]
-fn others_accept_what_an_isolated_owner_that_backs_off_says_of_its_name() {
+fn peers_accept_the_own_record_of_an_isolated_owner_in_back_off() {
     let mut table = table();
     assert!(table.back_off(NOW, &own(10, 0, Status::Failed)));
     table.drop_stale_records(NOW);
@@ -301,7 +301,7 @@ fn others_accept_what_an_isolated_owner_that_backs_off_says_of_its_name() {
 }
 
 #[test]
-fn an_owner_that_backs_off_supersedes_all_it_heard_of_its_name_when_it_leaves_or_returns() {
+fn an_owner_that_leaves_or_returns_from_back_off_supersedes_all_claims_about_its_name() {
     let ttl = Duration::from_secs(100);
     let limits = headcount_state::Limits { tombstone_ttl: ttl, ..Default::default() };
     for expires in [false, true] {
@@ -371,7 +371,7 @@ fn an_owner_that_meets_its_clone_takes_a_new_instance() {
 }
 
 #[test]
-fn only_a_member_backs_off_and_only_for_a_new_failure_of_its_life() {
+fn back_off_starts_once_and_only_for_an_unrefuted_failure_of_the_current_life() {
     let mut table = table();
     merge(&mut table, &own(10, 0, Status::Suspect));
     for other in
@@ -384,7 +384,7 @@ fn only_a_member_backs_off_and_only_for_a_new_failure_of_its_life() {
 }
 
 #[test]
-fn an_owner_that_backs_off_adopts_only_deaths_of_its_life_and_returns_above_all() {
+fn an_owner_in_back_off_adopts_only_deaths_of_its_life_and_returns_with_a_higher_generation() {
     let failed = own(10, 0, Status::Failed);
     for (received, is_adopted, returns_in) in [
         (own(10, 0, Status::Closed), true, 11),

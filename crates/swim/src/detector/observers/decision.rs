@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_case_has_its_decision() {
+    fn the_decision_follows_from_the_findings_and_the_time() {
         let (at, secs) = (|secs: u64| Time::from_millis(secs * 1_000), Duration::from_secs);
         let timing = Timing { period: secs(1), detection_time: secs(5) };
         let silent = Findings {

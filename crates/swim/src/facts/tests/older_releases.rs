@@ -95,7 +95,7 @@ fn a_hello_brings_settings_of_a_larger_epoch_and_tells_whether_its_sender_is_est
 }
 
 #[test]
-fn a_failure_stays_out_of_the_table_if_it_has_no_life_or_is_old_and_of_a_stranger() {
+fn a_failure_of_an_unknown_life_or_an_old_one_of_an_unknown_member_stays_out_of_the_table() {
     let table = table(&[1]);
     let old_ms = table.limits().tombstone_ttl.as_millis() as u64;
     let failure = |place, age_ms| claim(place, 0, Status::Failed, age_ms);

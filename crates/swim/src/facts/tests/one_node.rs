@@ -28,7 +28,7 @@ fn a_ban_ends_at_its_time_but_is_sent_until_it_has_ended_for_all_peers() {
 }
 
 #[test]
-fn a_ban_that_ends_now_makes_room_before_later_liftings() {
+fn at_the_limit_a_just_expired_ban_is_dropped_before_newer_unbans() {
     let mut facts = SettingFacts::default();
     facts.merge_ban(&fact(0, ban(0, 5)));
     (1..=BAN_FACTS_MAX).for_each(|place| facts.merge_ban(&fact(1, ban(place, 0))));
@@ -37,7 +37,7 @@ fn a_ban_that_ends_now_makes_room_before_later_liftings() {
 }
 
 #[test]
-fn a_full_list_takes_only_names_that_it_has() {
+fn a_full_ban_list_refuses_new_names_and_updates_existing_bans() {
     let mut node = node();
     (0..64).for_each(|place| node.ban(at(0), 1, ban(place, 9)).unwrap());
     assert_eq!(node.ban(at(0), 1, ban(64, 9)), Err(BanError::TooMany));
@@ -55,7 +55,7 @@ fn the_epoch_follows_the_clock_and_leaves_room_for_further_commands() {
 }
 
 #[test]
-fn a_merge_keeps_a_peers_epoch_only_if_it_is_larger_and_the_result_is_the_peers() {
+fn a_merge_adopts_the_epoch_of_a_peer_only_if_it_is_larger_and_the_result_equals_its_facts() {
     for (own, theirs, expected) in
         [(Facts::default(), 4, 4), (Facts::default(), 3, 4), (banning(2, 0), 4, 5)]
     {

@@ -105,7 +105,7 @@ fn distance_is_learned_at_once_but_only_slowly_during_congestion() {
 }
 
 #[test]
-fn a_prompt_answer_takes_twice_the_base_and_a_margin_but_at_most_a_period_per_round_trip() {
+fn the_limit_for_a_prompt_answer_follows_the_base_latency_up_to_one_period_per_round_trip() {
     let limit_ms = |(base_ms, round_trips)| {
         let path = Path { base: Some(Duration::from_millis(base_ms)), ..Path::default() };
         path.prompt_within(round_trips, Duration::from_secs(1)).as_millis()
@@ -214,7 +214,7 @@ fn a_prompt_answer_on_a_stream_frees_streams_until_an_answer_is_overdue() {
 }
 
 #[test]
-fn slow_acks_within_a_period_pay_for_rechecks_unless_most_pings_are_lost() {
+fn slow_acks_within_a_period_add_to_the_recheck_budget_unless_most_pings_are_lost() {
     let credit = |(lost, answered, took_ms)| {
         examined(after_pings(lost, 1, answered, took_ms), 4_000).recheck_credit
     };

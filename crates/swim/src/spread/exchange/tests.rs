@@ -108,7 +108,7 @@ fn a_peer_gets_the_change_that_it_misses_but_its_gossip_is_answered_only_after_a
 }
 
 #[test]
-fn a_failed_member_gets_one_in_eight_of_the_exchanges_of_another_stranger() {
+fn a_failed_member_gets_an_eighth_as_many_exchanges_as_a_member_that_left() {
     for (status, expected) in [(Status::Left, 400..401), (Status::Failed, 20..80)] {
         let (mut spread, mut shared) = node(2);
         set_status(&mut shared, 1, status);

@@ -122,7 +122,7 @@ fn an_ack_ends_a_port_probe() {
 }
 
 #[test]
-fn silence_proves_nothing() {
+fn an_unanswered_port_probe_fails_no_member() {
     let mut net = cluster();
     net.streams_hang = true;
     net.kill(WATCHED);
@@ -132,7 +132,7 @@ fn silence_proves_nothing() {
 }
 
 #[test]
-fn a_watcher_that_stood_still_does_nothing() {
+fn a_watcher_that_stalled_during_a_port_probe_fails_no_member() {
     let mut net = cluster();
     net.kill(WATCHED);
     let stream = end_stream(&mut net, true);
@@ -151,7 +151,7 @@ fn only_the_will_of_a_live_peer_is_taken() {
 }
 
 #[test]
-fn wills_are_taken_back_at_a_goodbye_and_when_descriptors_run_short() {
+fn wills_are_withdrawn_on_leave_and_when_file_descriptors_run_short() {
     for end in [Engine::leave, Engine::suspend_wills] {
         let mut net = cluster();
         let (now, streams) = (net.now, given(&mut net));
@@ -208,7 +208,7 @@ fn a_made_up_instance_with_its_own_secret_and_a_larger_generation_fails_nobody()
 }
 
 #[test]
-fn the_true_secret_proves_no_claim_with_an_old_number() {
+fn a_valid_secret_does_not_prove_the_failure_of_a_refuted_version() {
     for refuted in [Status::Suspect, Status::Failed] {
         let mut net = cluster();
         let old = failure(life(&mut net));
@@ -242,7 +242,7 @@ fn a_lying_watcher_fails_the_watched_process_once() {
 }
 
 #[test]
-fn a_secret_serves_once_even_if_its_process_never_hears_it() {
+fn a_secret_proves_only_one_failure_even_if_its_process_never_learns_that_it_was_used() {
     let mut net = cluster();
     let first = life(&mut net);
     send(&mut net, 0, &failure(first), Some(&will(WATCHED)));

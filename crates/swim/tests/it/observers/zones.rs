@@ -153,14 +153,14 @@ fn a_verdict_is_accepted_if_a_witnessed_suspicion_preceded_the_last_pings() {
 }
 
 #[test]
-fn such_a_verdict_is_verified_after_any_refutation() {
+fn a_verdict_with_a_witnessed_suspicion_is_verified_after_any_refutation() {
     let mut bystander = Bystander::new();
     bystander.receive_refutations(1);
     assert!(!bystander.accepts_verdict(2, 700));
 }
 
 #[test]
-fn such_a_verdict_is_verified_if_the_member_was_heard() {
+fn a_verdict_with_a_witnessed_suspicion_is_verified_if_the_member_was_heard() {
     let mut bystander = Bystander::new();
     let Bystander { net, node, last_datagram, .. } = &mut bystander;
     let now = net.now;
@@ -169,7 +169,7 @@ fn such_a_verdict_is_verified_if_the_member_was_heard() {
 }
 
 #[test]
-fn such_a_verdict_is_verified_if_its_accuser_is_suspected() {
+fn a_verdict_with_a_witnessed_suspicion_is_verified_if_its_accuser_is_suspected() {
     let mut bystander = Bystander::new();
     bystander.receive_accusation(bystander.observers[0], Status::Suspect, 1);
     assert!(!bystander.accepts_verdict(3, 700));

@@ -58,7 +58,7 @@ fn a_request_names_its_cluster_and_is_no_frame() {
 }
 
 #[test]
-fn what_no_store_says_is_refused() {
+fn an_invalid_store_message_is_refused() {
     let refused = |change: &dyn Fn(&mut Message)| {
         let mut odd = message();
         change(&mut odd);

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::pace::Latencies;
+use crate::heartbeat_tuner::Latencies;
 
 /// The entries of the log, by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");

@@ -12,9 +12,9 @@ use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
-use crate::inner::Inner;
 use crate::network::Network;
 use crate::published::{compare_lists, publish};
+use crate::shared::SharedState;
 use crate::start::StartError;
 use crate::voter::Voter;
 use crate::voters::Voters;
@@ -38,7 +38,7 @@ pub struct Elections {
 #[derive(Clone, Debug)]
 enum Role {
     /// Only the task [`run`] owns the voter, so that its file is closed when the node stops.
-    Voter(Weak<Inner<Streams>>),
+    Voter(Weak<SharedState<Streams>>),
     Client(Arc<Client<Streams>>),
 }
 
@@ -153,7 +153,7 @@ fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
     }
 }
 
-fn running(voter: &Weak<Inner<Streams>>) -> Result<Voter<Streams>, ArbiterError> {
+fn running(voter: &Weak<SharedState<Streams>>) -> Result<Voter<Streams>, ArbiterError> {
     voter.upgrade().map(Voter).ok_or_else(stopped)
 }
 

@@ -5,9 +5,9 @@
 
 use tokio::time::{sleep, timeout};
 
-use crate::inner::Inner;
 use crate::message::{Request, VoterRequest};
 use crate::network::Network;
+use crate::shared::SharedState;
 
 /// The most voters of which two are a majority.
 const TRANSFER_VOTERS_MAX: usize = 3;
@@ -15,7 +15,7 @@ const TRANSFER_VOTERS_MAX: usize = 3;
 /// Heartbeats after which a transfer is abandoned.
 const TRANSFER_HEARTBEATS: u32 = 20;
 
-impl<N: Network> Inner<N> {
+impl<N: Network> SharedState<N> {
     /// Transfers the leadership if that can succeed. Otherwise this voter keeps deciding requests.
     pub(crate) async fn hand_over(&self) {
         if !self.is_raft_leader() {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::inner::Inner;
 use crate::network::Network;
+use crate::shared::SharedState;
 
 /// A follower lags if it lacks an entry that was committed at the previous check. It is behind after this many such checks
 /// in a row, which are at least two heartbeats apart.
@@ -15,7 +15,7 @@ pub(crate) struct Lag(BTreeMap<String, (Option<u64>, u32)>);
 
 impl Lag {
     /// Returns the followers that are behind. A check does not count for a silent follower.
-    pub(crate) fn check<N: Network>(&mut self, voter: &Inner<N>) -> Vec<String> {
+    pub(crate) fn check<N: Network>(&mut self, voter: &SharedState<N>) -> Vec<String> {
         if !voter.is_raft_leader() {
             self.0.clear();
         }

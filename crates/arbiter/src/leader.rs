@@ -10,10 +10,10 @@ use headcount_state::Time;
 use openraft::Raft;
 use openraft::error::{Fatal, RaftError};
 
-use crate::inner::Inner;
 use crate::message::{Ask, Reply, Request};
 use crate::network::{CallError, Network};
 use crate::running::Running;
+use crate::shared::SharedState;
 use crate::state::{Command, LeaderId, Types};
 
 /// Why this voter cannot decide a request.
@@ -48,7 +48,7 @@ struct Decided<T> {
     replaces: Option<Token>,
 }
 
-impl<N: Network> Inner<N> {
+impl<N: Network> SharedState<N> {
     pub(crate) async fn serve_as_leader(&self, ask: Ask) -> Result<Reply, Failure> {
         match ask {
             Ask::Claim(claim) => self.claim(&claim).await,

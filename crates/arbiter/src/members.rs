@@ -12,14 +12,14 @@ use openraft::error::Fatal;
 
 use crate::age::AGE_KEY;
 use crate::dialer::Dialer;
-use crate::inner::Inner;
+use crate::heartbeat_tuner::MEASURE_INTERVAL;
 use crate::lag::Lag;
 use crate::leader::Failure;
 use crate::message::{Reply, Request, VoterRequest};
 use crate::network::{Network, format_silent};
-use crate::pace::MEASURE_INTERVAL;
 use crate::problem::VoterProblem;
 use crate::running::Running;
+use crate::shared::SharedState;
 
 /// A missing Raft leader or voter is reported after this many checks in a row, which are at least two heartbeats apart.
 const PROBLEM_CHECKS: u32 = 10;
@@ -28,7 +28,7 @@ const PROBLEM_CHECKS: u32 = 10;
 const LEASE_HEARTBEATS: u32 = 20;
 
 /// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or openraft fails.
-pub(crate) async fn maintain<N: Network>(voter: Weak<Inner<N>>) {
+pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
     let (mut known, mut leaderless, mut incomplete) = (None, 0, 0);
     let mut lag = Lag::default();
     while let Some(voter) = voter.upgrade() {
@@ -76,17 +76,17 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<Inner<N>>) {
 
 /// Writes to a slow disk periodically to measure it, until the voter is dropped. The disk may only have been busy, and
 /// an idle voter has too few writes to show that it has recovered.
-pub(crate) async fn measure_disk<N: Network>(voter: Weak<Inner<N>>) {
+pub(crate) async fn measure_disk<N: Network>(voter: Weak<SharedState<N>>) {
     loop {
         tokio::time::sleep(MEASURE_INTERVAL).await;
         let Some(voter) = voter.upgrade() else { return };
-        if voter.pace.has_slow_disk() {
+        if voter.tuner.has_slow_disk() {
             voter.save_age(voter.age()).await;
         }
     }
 }
 
-impl<N: Network> Inner<N> {
+impl<N: Network> SharedState<N> {
     async fn maintain_once(&self, hears_leader: bool) -> Result<(), Failure> {
         if !hears_leader && !self.running().raft.is_initialized().await? {
             return self.bootstrap().await;
@@ -116,7 +116,7 @@ impl<N: Network> Inner<N> {
     /// Restarts openraft with a longer or shorter heartbeat, if the measured latencies call for it.
     async fn adapt_heartbeat(&self) -> io::Result<()> {
         let present = self.running();
-        let Some(heartbeat) = self.pace.change(present.heartbeat) else { return Ok(()) };
+        let Some(heartbeat) = self.tuner.change(present.heartbeat) else { return Ok(()) };
         tracing::info!(
             "this voter adapts to what calls and writes to the disk take: if the one that leads the voters fails, another \
              does so after about {:?}",

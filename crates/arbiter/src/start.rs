@@ -15,13 +15,13 @@ use crate::age::{AGE_KEY, Age};
 use crate::contact::Contact;
 use crate::dialer::Dialer;
 use crate::disk::Disk;
-use crate::inner::Inner;
+use crate::heartbeat_tuner::{HeartbeatTuner, measure};
 use crate::members::{maintain, measure_disk};
 use crate::message::Request;
 use crate::network::{Network, Peers};
-use crate::pace::{Pace, measure};
 use crate::problem::CurrentProblem;
 use crate::running::Running;
+use crate::shared::SharedState;
 use crate::snapshots::IncomingSnapshot;
 use crate::state::LeaderId;
 use crate::voter::Voter;
@@ -121,12 +121,12 @@ impl<N: Network> Voter<N> {
         let contact = Arc::new(Contact::new());
         let dialer = Dialer { peers: peers.clone(), contact: contact.clone() };
         let running = Running::start(identity.id, disk.clone(), dialer, voters.heartbeat).await;
-        let pace = Arc::new(Pace::new(voters.heartbeat, disk.writes.clone()));
+        let tuner = Arc::new(HeartbeatTuner::new(voters.heartbeat, disk.writes.clone()));
         for other in voters.names.iter().filter(|other| **other != identity.name) {
             let hello = Request::Hello { voters: voters.names.clone() };
-            tokio::spawn(measure(Arc::downgrade(&pace), peers.clone(), hello, other.clone()));
+            tokio::spawn(measure(Arc::downgrade(&tuner), peers.clone(), hello, other.clone()));
         }
-        let voter = Arc::new(Inner {
+        let voter = Arc::new(SharedState {
             id: identity.id,
             name: identity.name,
             voters,
@@ -134,7 +134,7 @@ impl<N: Network> Voter<N> {
             running: RwLock::new(running.map_err(failed)?),
             peers,
             contact,
-            pace,
+            tuner,
             age: Mutex::new(Age::new(age)),
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),

@@ -11,16 +11,16 @@ use openraft::Vote;
 use tokio::task::spawn_blocking;
 
 use crate::client::ask_voters;
-use crate::inner::Inner;
 use crate::leader::Failure;
 use crate::message::{Ask, Reply, Request, SnapshotPart, VoterRequest};
 use crate::network::{CallError, Network, UNREADABLE};
 use crate::problem::VoterProblem;
+use crate::shared::SharedState;
 use crate::state::State;
 use crate::storage::snapshot;
 
 /// One of the voters that grant seats. Stops when all of its clones are dropped.
-pub struct Voter<N: Network>(pub(crate) Arc<Inner<N>>);
+pub struct Voter<N: Network>(pub(crate) Arc<SharedState<N>>);
 
 impl<N: Network> Clone for Voter<N> {
     fn clone(&self) -> Voter<N> {
@@ -76,7 +76,7 @@ impl<N: Network> Voter<N> {
     }
 
     async fn ask(&self, ask: Ask) -> Result<Reply, ArbiterError> {
-        let Inner { name, voters, peers, .. } = &*self.0;
+        let SharedState { name, voters, peers, .. } = &*self.0;
         let own = voters.names.iter().position(|voter| voter == name).unwrap_or_default();
         let limit = ask.limit(voters);
         let request = Request::Ask(ask.clone());
@@ -114,7 +114,7 @@ impl<N: Network> Keeper for Voter<N> {
     }
 }
 
-impl<N: Network> Inner<N> {
+impl<N: Network> SharedState<N> {
     async fn reply(&self, request: Request) -> Reply {
         match request {
             Request::Hello { voters } if voters != self.voters.names => {
@@ -124,7 +124,7 @@ impl<N: Network> Inner<N> {
                 Ok(has_log) => Reply::Hello {
                     id: self.id,
                     is_new: !has_log,
-                    needs: Some(self.pace.needs()),
+                    needs: Some(self.tuner.needs()),
                     keeps_ledgers: true,
                 },
                 Err(fatal) => stopped(&fatal),

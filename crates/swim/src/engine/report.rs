@@ -39,10 +39,10 @@ impl Engine {
         }
     }
 
-    pub(super) fn report_full_parts(&mut self) {
+    pub(super) fn report_capacity_warnings(&mut self) {
         for part in self.occupancy() {
             let Part { name, len, bound } = part;
-            if self.view.full_parts.becomes_full(part) {
+            if self.view.capacity_warnings.becomes_full(part) {
                 self.events.push_back(Event::NearlyFull { what: name, len, bound });
             }
         }

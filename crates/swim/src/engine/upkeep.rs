@@ -117,7 +117,7 @@ impl Engine {
         self.enforce_bans(now);
         self.follow_wills(now);
         self.follow_wall_clock(now);
-        self.report_full_parts();
+        self.report_capacity_warnings();
     }
 
     /// Forgets expired records.

@@ -2,8 +2,8 @@
 
 mod accusations;
 pub(crate) mod agreement;
+mod capacity_warnings;
 mod census;
-mod full_parts;
 pub(crate) mod health;
 pub(crate) mod partition;
 mod recovery;
@@ -18,8 +18,8 @@ use crate::lifecycle::life_cycle_of;
 use crate::view::accusations::Accusations;
 pub(crate) use crate::view::accusations::MEMBERS_MAX as ACCUSED_MAX;
 use crate::view::agreement::ViewAgreement;
+use crate::view::capacity_warnings::CapacityWarnings;
 use crate::view::census::CensusTaker;
-use crate::view::full_parts::FullParts;
 use crate::view::health::HealthState;
 use crate::view::partition::{IsolationEnd, Losses};
 use crate::view::recovery::Recovery;
@@ -41,7 +41,7 @@ pub(crate) struct View {
     pub(crate) wall_clock: WallClock,
     pub(crate) losses: Losses,
     pub(crate) isolation_end: IsolationEnd,
-    pub(crate) full_parts: FullParts,
+    pub(crate) capacity_warnings: CapacityWarnings,
     pub(crate) census: CensusTaker,
 }
 
@@ -60,7 +60,7 @@ impl View {
             wall_clock: WallClock::default(),
             losses: Losses::default(),
             isolation_end: IsolationEnd::default(),
-            full_parts: FullParts::default(),
+            capacity_warnings: CapacityWarnings::default(),
             census: CensusTaker::default(),
         }
     }

@@ -20,7 +20,7 @@ pub(crate) const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// This voter's measured latencies, and the heartbeats that the other voters need.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct HeartbeatTuner {
     shortest: Duration,
     calls: Mutex<BTreeMap<String, Peer>>,
     writes: Latencies,
@@ -53,10 +53,10 @@ impl Latencies {
     }
 }
 
-impl Pace {
+impl HeartbeatTuner {
     /// `shortest` is the configured heartbeat, and `writes` are the latencies of this voter's disk.
-    pub(crate) fn new(shortest: Duration, writes: Latencies) -> Pace {
-        Pace { shortest, calls: Mutex::default(), writes }
+    pub(crate) fn new(shortest: Duration, writes: Latencies) -> HeartbeatTuner {
+        HeartbeatTuner { shortest, calls: Mutex::default(), writes }
     }
 
     /// The heartbeat that this voter needs for its own calls and writes.
@@ -107,29 +107,29 @@ impl Pace {
     }
 }
 
-/// Measures the latency of calls to the voter `name`, until `pace` is dropped.
+/// Measures the latency of calls to the voter `name`, until `tuner` is dropped.
 pub(crate) async fn measure<N: Network>(
-    pace: Weak<Pace>,
+    tuner: Weak<HeartbeatTuner>,
     peers: Arc<Peers<N>>,
     hello: Request,
     name: String,
 ) {
-    while pace.strong_count() > 0 {
+    while tuner.strong_count() > 0 {
         let begun = Instant::now();
         // This timeout differs from Raft's, so the result must not change which voters count as silent.
         let answer = peers.call_untracked(&name, &hello, MEASURE_INTERVAL).await;
-        let Some(pace) = pace.upgrade() else { return };
+        let Some(tuner) = tuner.upgrade() else { return };
         let mut pause = MEASURE_INTERVAL;
         if let Ok(Reply::Hello { needs, .. }) = answer {
-            let mut calls = pace.calls();
+            let mut calls = tuner.calls();
             let peer = calls.entry(name.clone()).or_default();
             peer.calls.add(begun.elapsed());
             peer.needs = needs.unwrap_or_default();
             if peer.calls.range().0.is_zero() {
-                pause = pace.shortest;
+                pause = tuner.shortest;
             }
         }
-        drop(pace);
+        drop(tuner);
         sleep(pause).await;
     }
 }
@@ -140,17 +140,18 @@ mod tests {
 
     const BEAT: Duration = Duration::from_millis(50);
 
-    fn pace(call_ms: u64, write_ms: u64) -> Pace {
-        let pace = Pace::new(BEAT, Latencies::default());
+    fn tuner(call_ms: u64, write_ms: u64) -> HeartbeatTuner {
+        let tuner = HeartbeatTuner::new(BEAT, Latencies::default());
         for _ in 0..MEASUREMENTS {
-            pace.calls()
+            tuner
+                .calls()
                 .entry("b".to_owned())
                 .or_default()
                 .calls
                 .add(Duration::from_millis(call_ms));
-            pace.writes.add(Duration::from_millis(write_ms));
+            tuner.writes.add(Duration::from_millis(write_ms));
         }
-        pace
+        tuner
     }
 
     #[test]
@@ -158,20 +159,20 @@ mod tests {
         for (call_ms, write_ms, beats) in
             [(1, 5, 1), (10, 30, 2), (25, 1, 1), (100, 5, 4), (9_000, 0, 256)]
         {
-            let longer = pace(call_ms, write_ms).change(BEAT);
+            let longer = tuner(call_ms, write_ms).change(BEAT);
             assert_eq!(longer, (beats > 1).then_some(BEAT * beats), "{call_ms} and {write_ms} ms");
         }
-        assert_eq!(pace(25, 0).change(BEAT * 2), None, "it would soon be too short again");
-        assert_eq!(pace(20, 0).change(BEAT * 2), Some(BEAT));
+        assert_eq!(tuner(25, 0).change(BEAT * 2), None, "it would soon be too short again");
+        assert_eq!(tuner(20, 0).change(BEAT * 2), Some(BEAT));
     }
 
     #[test]
     fn one_slow_call_changes_nothing_and_a_slow_voter_slows_all() {
-        let pace = pace(1, 1);
-        pace.calls().get_mut("b").expect("measured").calls.add(Duration::from_secs(1));
-        assert_eq!((pace.change(BEAT), pace.change(BEAT * 2)), (None, None));
-        pace.calls().get_mut("b").expect("measured").needs = BEAT * 3;
-        assert_eq!(pace.change(BEAT), Some(BEAT * 4));
-        assert!(pace.needs() < BEAT, "it tells others only what it needs itself");
+        let tuner = tuner(1, 1);
+        tuner.calls().get_mut("b").expect("measured").calls.add(Duration::from_secs(1));
+        assert_eq!((tuner.change(BEAT), tuner.change(BEAT * 2)), (None, None));
+        tuner.calls().get_mut("b").expect("measured").needs = BEAT * 3;
+        assert_eq!(tuner.change(BEAT), Some(BEAT * 4));
+        assert!(tuner.needs() < BEAT, "it tells others only what it needs itself");
     }
 }

@@ -6,11 +6,11 @@ use crate::lifecycle::Part;
 
 /// The bounded parts that have been reported as nearly full.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FullParts {
+pub(crate) struct CapacityWarnings {
     reported: BTreeSet<&'static str>,
 }
 
-impl FullParts {
+impl CapacityWarnings {
     /// True once when a part reaches 70 % of its bound, and again only after it was below half.
     pub(crate) fn becomes_full(&mut self, part: Part) -> bool {
         let Part { name, len, bound } = part;
@@ -27,9 +27,9 @@ mod tests {
 
     #[test]
     fn a_part_is_reported_as_nearly_full_once_until_it_was_below_half() {
-        let mut parts = FullParts::default();
+        let mut warnings = CapacityWarnings::default();
         let reported = [69, 70, 90, 60, 75, 49, 70]
-            .map(|len| parts.becomes_full(Part { name: "outbox", len, bound: 100 }));
+            .map(|len| warnings.becomes_full(Part { name: "outbox", len, bound: 100 }));
         assert_eq!(reported, [false, true, false, false, false, false, true]);
     }
 }

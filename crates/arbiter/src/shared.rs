@@ -9,15 +9,15 @@ use headcount_lead::ledger::Clerk;
 use crate::age::Age;
 use crate::contact::Contact;
 use crate::disk::Disk;
+use crate::heartbeat_tuner::HeartbeatTuner;
 use crate::network::{Network, Peers};
-use crate::pace::Pace;
 use crate::problem::CurrentProblem;
 use crate::running::Running;
 use crate::snapshots::IncomingSnapshot;
 use crate::state::LeaderId;
 use crate::voters::Voters;
 
-pub(crate) struct Inner<N: Network> {
+pub(crate) struct SharedState<N: Network> {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) voters: Voters,
@@ -25,7 +25,7 @@ pub(crate) struct Inner<N: Network> {
     pub(crate) running: RwLock<Running>,
     pub(crate) peers: Arc<Peers<N>>,
     pub(crate) contact: Arc<Contact>,
-    pub(crate) pace: Arc<Pace>,
+    pub(crate) tuner: Arc<HeartbeatTuner>,
     pub(crate) age: Mutex<Age>,
     /// The last term in which this voter decided requests as the Raft leader, and the clerk of that term.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
@@ -46,7 +46,7 @@ pub(crate) struct Follower {
     pub(crate) matched: Option<u64>,
 }
 
-impl<N: Network> Inner<N> {
+impl<N: Network> SharedState<N> {
     pub(crate) fn running(&self) -> Running {
         self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
     }

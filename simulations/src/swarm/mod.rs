@@ -68,12 +68,12 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let most = generator.one_of(&[(3, 5), (1, 12)]);
     let count = 1 + generator.below(most);
     let mut faults = draw_faults(&mut generator, FAULTS, count);
-    let mut extra_dice = generator.fork(seed);
-    let count = extra_dice.one_of(&[(3, 0), (2, 1), (1, 2)]);
-    let extra_faults = draw_faults(&mut extra_dice, EXTRA_FAULTS, count);
+    let mut extra_generator = generator.fork(seed);
+    let count = extra_generator.one_of(&[(3, 0), (2, 1), (1, 2)]);
+    let extra_faults = draw_faults(&mut extra_generator, EXTRA_FAULTS, count);
     let has_liveness = liveness::is_drawn_by(seed);
-    faults.extend(draw_faults(&mut extra_dice, LASTING_FAULTS, usize::from(has_liveness)));
-    faults.extend(draw_faults(&mut extra_dice, REPLACEMENTS, usize::from(seed % 12 == 5)));
+    faults.extend(draw_faults(&mut extra_generator, LASTING_FAULTS, usize::from(has_liveness)));
+    faults.extend(draw_faults(&mut extra_generator, REPLACEMENTS, usize::from(seed % 12 == 5)));
     // A short detection time multiplies the work of a run, as the number of nodes does.
     let short_times = if nodes > SMALL_MAX { "5s|4s" } else { "1s|2s" };
     let text = format!(
@@ -89,14 +89,18 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     shorten_reloads(&mut scenario);
     let may_lack_seeds = restore_seeds(&mut scenario);
     if has_liveness {
-        liveness::add(&mut scenario, &mut extra_dice);
+        liveness::add(&mut scenario, &mut extra_generator);
     }
     let tests_rejoining = seed % 6 == 1 || seed % 12 == 2;
     if tests_rejoining {
         scenario.network.loss = 0.0;
         match seed % 6 {
-            1 => outages::repeat(&mut scenario, &mut extra_dice, Duration::from_secs(END_S as u64)),
-            _ => outages::heal_one_protocol(&mut scenario, &mut extra_dice),
+            1 => outages::repeat(
+                &mut scenario,
+                &mut extra_generator,
+                Duration::from_secs(END_S as u64),
+            ),
+            _ => outages::heal_one_protocol(&mut scenario, &mut extra_generator),
         }
     }
     let detector = generator.below(10);
@@ -110,7 +114,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         choose_electorate(&mut scenario, electorate);
     }
     if bandwidth::is_drawn_by(seed) {
-        bandwidth::add(&mut scenario, &mut extra_dice);
+        bandwidth::add(&mut scenario, &mut extra_generator);
     }
     bound_traffic(&mut scenario);
     // Keys and leaders need a network that heals soon.

@@ -3,7 +3,7 @@
 export HEADCOUNT_TICKET=$(python -m headcount ticket --cluster web --seed 127.0.0.1:7946)
 URL=http://127.0.0.1:8001 uvicorn web_service:app --port 8001 --workers 3
 URL=http://127.0.0.1:8002 uvicorn web_service:app --port 8002 --workers 3
-curl http://127.0.0.1:8001/workers
+curl --noproxy '*' http://127.0.0.1:8001/workers
 """
 
 import os

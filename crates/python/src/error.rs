@@ -27,7 +27,8 @@ pub(crate) fn of_node(error: NodeError) -> PyErr {
     match error {
         NodeError::Bind { source, .. } => BindError::new_err((source.raw_os_error(), text)),
         NodeError::NoKey { .. } => ConfigError::new_err(
-            "members on other hosts need a key; pass ticket= (`python -m headcount ticket` makes one), \
+            "members on other hosts need a key; pass ticket= \
+             (`python -m headcount ticket --cluster NAME --seed HOST:PORT` makes one), \
              or plain=True: then every host that reaches this node can read and change the member list",
         ),
         NodeError::UnknownMember(_) => {

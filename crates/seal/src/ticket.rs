@@ -35,7 +35,9 @@ pub struct Ticket {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
     /// The text does not start with `hc1_`, the prefix of every ticket (join token).
-    #[error("is not a ticket; `headcount ticket` prints one, which begins with {PREFIX}")]
+    #[error(
+        "is not a ticket; `headcount ticket --new --seed HOST:PORT` prints one, which begins with {PREFIX}"
+    )]
     NotATicket,
     /// The ticket (join token) is damaged: some characters are wrong or missing.
     #[error("is damaged or incomplete; copy the whole line")]

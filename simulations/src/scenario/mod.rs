@@ -378,7 +378,10 @@ impl Scenario {
     /// The command that runs it with this seed.
     pub fn replay(&self, seed: u64) -> String {
         let file = self.file.as_deref().unwrap_or(&self.name);
-        let setting = |setting: &String| format!(" --set '{setting}'");
+        let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+        let is_word = file.chars().all(|c| c.is_alphanumeric() || "-_.:/@+,".contains(c));
+        let file = if is_word { file.to_owned() } else { quoted(file) };
+        let setting = |setting: &String| format!(" --set {}", quoted(setting));
         let settings: String = self.settings.iter().map(setting).collect();
         format!("headcount sim run {file} --seed {seed}{settings}")
     }

@@ -179,6 +179,8 @@ mod tests {
         let scenario = with(&["nodes=7", "engine.period=2s"]).unwrap();
         let expected = "headcount sim run base --seed 3 --set 'nodes=7' --set 'engine.period=2s'";
         assert_eq!(scenario.replay(3), expected);
+        let scenario = Scenario { file: Some("it's mine.toml".to_owned()), ..scenario };
+        assert!(scenario.replay(3).starts_with(r"headcount sim run 'it'\''s mine.toml' --seed 3"));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
 /// Parses a duration with its unit: `200ms`, `5s`, `1m 30s`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let text = text::clean(text);
-    // Only if it means nothing as it stands: `M` is a month, and `m` a minute.
+    // Lower case is only a fallback, because `M` is a month and `m` a minute.
     humantime::parse_duration(text)
         .or_else(|error| humantime::parse_duration(&text.to_lowercase()).map_err(|_| error))
         .map_err(|error| format!("{error}; write a number with its unit, for example 200ms or 5s"))

@@ -1,4 +1,4 @@
-//! The arbiter of an agent: the voters among the members grant each group's seat to one leader at a time.
+//! Leader election in an agent: the voters grant each group's lease to one leader at a time.
 
 use std::sync::Arc;
 

@@ -23,7 +23,7 @@ const CONNECTIONS_MAX: usize = 512;
 /// Idle timeout of a connection. It does not count while a request is being answered: a claim may wait for two leases.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client has this long to send its request before it must make room for another.
+/// A client has this long to send its request before its connection may be closed to admit another.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// A listener that serves a limited number of connections.
@@ -39,7 +39,7 @@ impl<L: Listener> Connections<L> {
         Connections { listener, permits, open: Vec::new() }
     }
 
-    /// Waits for a place, and frees one if all are taken.
+    /// Waits for a connection permit. If all are taken, closes a connection.
     async fn make_room(&mut self) -> OwnedSemaphorePermit {
         loop {
             self.open.retain(|activity| !activity.lock().closed);
@@ -52,8 +52,8 @@ impl<L: Listener> Connections<L> {
         }
     }
 
-    /// Closes the connection that has been idle longest. Failing that, closes one whose request is stuck, if requests
-    /// take most places.
+    /// Closes the connection that has been idle longest. If none is idle and more than half of the limit is busy,
+    /// closes a connection whose request is stuck.
     fn close_quietest(&self) {
         let all = || self.open.iter().map(SharedActivity::lock);
         let mostly_busy = all().filter(|it| it.phase != Phase::Idle).count() > CONNECTIONS_MAX / 2;
@@ -105,7 +105,7 @@ struct Activity {
     waker: Waker,
 }
 
-/// What a connection, its requests and its listener know of each other.
+/// The activity of a connection, shared with its requests and its listener.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedActivity(Arc<Mutex<Activity>>);
 
@@ -127,7 +127,7 @@ impl<L: Listener> Connected<IncomingStream<'_, Connections<L>>> for SharedActivi
     }
 }
 
-/// Tells a connection of its requests. Without this layer, a long request counts as idle.
+/// Records the phase of each request in its connection. Without this layer, a long request counts as idle.
 pub(crate) async fn track_requests(
     ConnectInfo(activity): ConnectInfo<SharedActivity>,
     request: Request,
@@ -151,7 +151,8 @@ pub(crate) struct Connection<S> {
 }
 
 impl<S> Connection<S> {
-    /// Passes on the result of an I/O operation. Fails if the idle timeout has passed, or the place is needed.
+    /// Passes on the result of an I/O operation. Fails after the idle timeout, or if the listener evicts the
+    /// connection.
     fn with_idle_timeout<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -275,7 +276,7 @@ mod tests {
             self.send(&format!("GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n")).await
         }
 
-        /// More clients than there are places. Each sends this text.
+        /// Connects more clients than the limit allows. Each sends this text.
         async fn crowd(&self, text: &str) -> Vec<DuplexStream> {
             futures_util::future::join_all((0..640).map(|_| self.send(text))).await
         }

@@ -20,7 +20,7 @@ impl DrainFile {
         &self.0
     }
 
-    /// In doubt it exists, because a member under maintenance must not get work.
+    /// Also true if the file cannot be examined, because a member under maintenance must not get work.
     pub(crate) fn exists(&self) -> bool {
         !fs::symlink_metadata(&self.0).is_err_and(|error| {
             use ErrorKind::{InvalidFilename, NotADirectory, NotFound};

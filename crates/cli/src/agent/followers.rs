@@ -10,16 +10,16 @@ use crate::agent::groups::{self, NO_LEADER, PAUSED};
 use crate::agent::warnings;
 use crate::api::leaders::LeaderView;
 
-/// Candidates stand again soon after a change of the leader. So a group counts only if it has none twice in a row.
+/// A leader has no followers just after its election, so that is reported only if two polls in a row find it.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Every failover leaves a group without a replica for a moment. So that, too, counts only twice in a row.
+/// Every failover briefly leaves a group without a replica, so that too is reported only at the second poll in a row.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A group without a leader counts after this many earlier looks.
+/// A group without a leader is reported if this many earlier polls have found none either.
 const VACANT_LOOKS: u32 = 2;
 
-/// After this many, it is not an ordinary failover, and the remedy may be to accept a loss.
+/// After this many polls without a leader, the failover is stuck, and the remedy may be to accept data loss.
 const STUCK_LOOKS: u32 = 5;
 
 /// Reports the problems of groups and the warnings of their hooks, until the node stops.

@@ -1,4 +1,4 @@
-//! What all members know of groups from gossip, and what is wrong with them. It decides nothing.
+//! The status and the problems of groups, as known from gossip. Elections do not depend on this module.
 
 use std::collections::BTreeMap;
 
@@ -60,8 +60,8 @@ fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
     )
 }
 
-/// What to show beside a group at once. A group has no leader during every switchover, so the remedy for that comes only
-/// with the agent's problem, once it has lasted.
+/// The warning beside a group. Every switchover briefly leaves a group without a leader, so the remedy for that is
+/// added only once the agent reports it as a lasting problem.
 fn warning(node: &Node, group: &str, status: &Status) -> Option<String> {
     let problem = problem(group, status, false)?;
     if problem.kind != NO_LEADER {

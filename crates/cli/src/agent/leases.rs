@@ -1,4 +1,4 @@
-//! Whether a service on this host leads, for load balancers. Gossip would tell that too late.
+//! Tracks whether a service on this host is a leader, for load balancers. Gossip would be too slow for that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,14 +7,14 @@ use headcount_lead::ledger::Report;
 use headcount_lead::{Claim, Token, lease_margin};
 use headcount_state::Time;
 
-/// What has passed through this agent, by group. Clones are the same.
+/// The leases and reports that this agent has relayed, by group. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leases(Arc<Mutex<BTreeMap<String, Passed>>>);
 
 #[derive(Debug, Default)]
 struct Passed {
     lease: Option<Lease>,
-    /// The last one. Only `headcount lead` reports.
+    /// The latest report. Only `headcount lead` sends reports.
     report: Option<Report>,
     /// The voters have said that this member leads the paused group.
     is_confirmed: bool,
@@ -28,7 +28,7 @@ struct Lease {
 }
 
 impl Leases {
-    /// The lease counts from before the holder asked.
+    /// Records a lease. Its time counts from `asked`, just before the request.
     pub(crate) fn granted(&self, asked: Time, claim: &Claim, token: Token) {
         let until = asked + (claim.lease - lease_margin(claim.lease));
         let lease = Lease { term: claim.candidate.term, token, until };
@@ -45,7 +45,8 @@ impl Leases {
         self.groups().entry(group.to_owned()).or_default().report = Some(report.clone());
     }
 
-    /// During a pause no lease ends, and `headcount lead` need not run. Then the seat counts while it `is_kept`.
+    /// Whether the service leads `group`. In a paused group, leases do not expire and `headcount lead` need not run, so
+    /// the service leads while `is_kept` accepts its token.
     pub(crate) fn leads(&self, now: Time, group: &str, is_kept: impl Fn(Token) -> bool) -> bool {
         let groups = self.groups();
         let Some(Passed { lease, report, .. }) = groups.get(group) else { return false };
@@ -57,7 +58,7 @@ impl Leases {
             || paused.is_some_and(is_kept)
     }
 
-    /// Whether a lease or a report has passed since this agent started. Otherwise only the voters know who leads.
+    /// Whether this agent has relayed a lease or a report since its start. Otherwise only the voters know who leads.
     pub(crate) fn knows(&self, group: &str) -> bool {
         self.groups().get(group).is_some_and(|it| it.lease.is_some() || it.report.is_some())
     }

@@ -14,20 +14,20 @@ use crate::log_queue::{self, Format};
 
 const OPENRAFT: &str = "openraft";
 
-/// What is logged if nobody says otherwise.
+/// The filter that applies unless one is configured.
 pub(crate) fn default_filter() -> Targets {
     without_openraft(Targets::new().with_default(Level::INFO))
 }
 
-/// The voters say themselves who leads them and who is missed. openraft would log each call that fails.
+/// openraft would log every failed call. The voters already log the Raft leader and any missing voter.
 fn without_openraft(filter: Targets) -> Targets {
     filter.with_target(OPENRAFT, LevelFilter::OFF)
 }
 
 /// Parses a level, or a filter with levels for some modules.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
-    // A word that is no level would be the name of a module, and only its lines would be logged. No word
-    // would be the level error.
+    // `Targets` would take a misspelt level for a module name, and log only that module. It would take an empty string
+    // for the level `error`.
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
     let is_clear = |part: &str| part.contains('=') || is_level(part.trim());
     let filter = text.parse::<Targets>().ok().filter(|_| text.split(',').all(is_clear));

@@ -1,4 +1,4 @@
-//! What probes, load balancers and scrapers ask. Nothing here changes the node, or names a member.
+//! The routes for health probes, load balancers and scrapers. None changes the node, or names a member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +91,7 @@ async fn leads(
     }
 }
 
-/// For an agent that has restarted during a pause, while `headcount lead` is stopped.
+/// Whether this member leads a paused group. Needed after a restart of the agent while `headcount lead` is stopped.
 async fn leads_paused_group(app: &App, group: &str) -> bool {
     let is_own = |leader: &Option<String>| leader.as_deref() == Some(app.node.name());
     if !GroupView::of(&app.node, group).is_some_and(|it| it.paused && is_own(&it.leader)) {

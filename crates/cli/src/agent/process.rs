@@ -31,7 +31,7 @@ impl Collector for ProcessCollector {
             }
         }
         if let Ok(open) = fs::read_dir("/proc/self/fd") {
-            // One of them is the folder that is read.
+            // Reading the folder takes one descriptor, which does not count.
             let open = ConstGauge::new(open.count().saturating_sub(1));
             encode(&mut encoder, "open_fds", "Open file descriptors of the process", &open)?;
         }

@@ -19,7 +19,7 @@ pub(crate) async fn reload(
             .with_remedy("correct the file, and send SIGHUP again")
     });
     if problem.is_some() {
-        // Each refused signal gets its line in the log.
+        // Clear the problem first, so that every failed reload is logged.
         reporter.set_without_log(None);
     }
     reporter.set(problem);
@@ -53,7 +53,7 @@ async fn apply(
     for key in &update.keys {
         let result = match key.as_str() {
             "tag" => change_tags(node, &before, after).await,
-            // Without seeds, a node that starts begins a cluster.
+            // An empty list means "start a new cluster", so it takes effect only after a restart.
             "seed" if !after.seeds().is_empty() => node.set_seeds(after.seeds()).await,
             "check"
             | "check_header"
@@ -91,7 +91,7 @@ async fn apply(
 /// Changes the tags that differ. Those that were set while the agent ran remain.
 async fn change_tags(node: &Node, before: &Options, after: &Options) -> Result<(), NodeError> {
     let (before, after) = (before.tags(), after.tags());
-    // A node that is no member for now is not in its own view.
+    // A node that is currently not a member is missing from its own view.
     let mut tags = match node.own() {
         Some(own) => own.tags().clone(),
         None => before.iter().cloned().collect(),

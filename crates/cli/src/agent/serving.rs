@@ -70,7 +70,7 @@ fn decide(
     }
 }
 
-/// The only writer of the member's serving state. Clones are the same.
+/// The only writer of the member's serving state. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct ServingControl(Arc<Shared>);
 
@@ -216,8 +216,8 @@ impl ServingControl {
         self.change(|inputs| inputs.is_drained = is_drained)
     }
 
-    /// Changes the drain or the requested state. If the checks decide again afterwards, they start again, because the
-    /// service may have restarted since their last pass. Returns whether they have.
+    /// Changes the drain or the requested state. If the serving state then depends on the checks again, restarts them,
+    /// because the service may have restarted since their last pass. Returns whether it has restarted them.
     fn change(&self, change: impl FnOnce(&mut Inputs)) -> bool {
         let checks_decide = |it: &Inputs| !it.is_drained && it.requested == Serving::Serving;
         let inputs = &mut *self.inputs();

@@ -64,7 +64,7 @@ impl Socket {
         for path in default_paths {
             match Socket::bind(path).await {
                 Ok(socket) => return Ok(Some(socket)),
-                // The program would ask the other agent.
+                // Do not try the next path: client commands would reach the agent that has this one.
                 Err(in_use) if in_use.kind() == ErrorKind::AddrInUse => {
                     return Err(error(path, in_use));
                 }
@@ -90,7 +90,7 @@ impl Socket {
             // The bind would report a path in use, and the next default path would not be tried.
             return Err(ErrorKind::PermissionDenied.into());
         }
-        // Nobody listens. A file that is no socket is refused too, and must stay.
+        // Connecting to a file that is not a socket is refused too, and such a file must not be removed.
         let refused = kind == Some(ErrorKind::ConnectionRefused);
         if refused && fs::symlink_metadata(path)?.file_type().is_socket() {
             fs::remove_file(path)?;

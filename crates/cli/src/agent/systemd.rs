@@ -30,7 +30,7 @@ pub(crate) async fn notify(node: Node) {
         if let Err(error) = &sent
             && !has_failed
         {
-            // This cannot last, because systemd restarts an agent that stays silent.
+            // Only logged, because systemd restarts an agent that stays silent.
             event!(Level::WARN, "cannot notify systemd: {error}; check the path in NOTIFY_SOCKET");
         }
         has_failed = sent.is_err();

@@ -19,7 +19,7 @@ const LIFETIME: Duration = Duration::from_secs(5);
 /// Replaces the findings of this member in a group.
 pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Duration) {
     let (store, key) = (node.store(), format!("{PREFIX}{group}"));
-    // A full store costs only the display.
+    // A full store is ignored, because the findings are only for display.
     if *findings != Findings::default() {
         let text = serde_json::to_string(findings).unwrap_or_default();
         let _ = store.set_for(key, text, LIFETIME + lease);

@@ -4,7 +4,7 @@ use headcount_lead::ledger::{Report, Rule};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The most hosts of a group. Their names are in the voters' log.
+/// Maximum number of hosts in a group. Their names are in the voters' log.
 const HOSTS_MAX: usize = 64;
 
 /// The longest name of a host.

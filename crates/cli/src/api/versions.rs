@@ -10,7 +10,7 @@ use headcount_state::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What a member sees, with its version vector. Clients know it as [`RemoteDocument`], which cannot grow itself.
+/// A member's view with its version vector. It extends [`RemoteDocument`], a public type that cannot gain fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VersionedView {
     #[serde(flatten)]

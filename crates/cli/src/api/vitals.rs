@@ -7,7 +7,7 @@ use headcount::inspector::VitalsView;
 use headcount::view::View;
 use serde::{Deserialize, Serialize};
 
-/// A view with the vitals of its members. Clients know it as [`View`], which cannot grow itself.
+/// A view with the vitals of its members. It extends [`View`], a public type that cannot gain fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ViewWithVitals {
     #[serde(flatten)]

@@ -45,7 +45,8 @@ pub(crate) struct Descendants {
     started_ticks: u64,
     /// The inode numbers of its standard output and standard error.
     pipes: Vec<u64>,
-    /// Whether the id of the group cannot have been reused. Nothing reserves the id for a stored value.
+    /// True if the process group id cannot have been reused. False after deserialization, since nothing reserves the
+    /// id.
     #[serde(skip)]
     owns_group: bool,
 }
@@ -90,7 +91,7 @@ impl Descendants {
             boot_id: boot_id(),
             mark,
             group: leader.id,
-            // Not that of the leader, which may have started a session already.
+            // The session of this process, because `leader` may already have started a new one.
             session: Process::read(std::process::id().cast_signed())?.session,
             started_ticks: leader.started_ticks,
             pipes: pipes.map(|pipe| pipe.st_ino).collect(),
@@ -144,7 +145,8 @@ impl Descendants {
                 }
             }
             if found.len() == known {
-                // Under `sudo`, only the group tells. A stored group id is good enough for a report.
+                // Under `sudo`, only the process group identifies a descendant. Its id may have been reused, which is
+                // acceptable for a warning.
                 let is_in_group =
                     |it: &&Process| (it.group, it.session) == (self.group, self.session);
                 let in_group = others.iter().filter(is_in_group);

@@ -50,7 +50,7 @@ impl Child {
         on_stdout: impl FnMut(&[u8]) + Send + 'static,
         on_stderr: impl FnMut(&[u8]) + Send + 'static,
     ) -> io::Result<Child> {
-        // Each `RandomState` has other keys.
+        // Each `RandomState` has different random keys.
         let mark = format!("{:016x}", RandomState::new().hash_one(()));
         command.env(MARK, &mark).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.process_group(0).spawn()?;

@@ -286,7 +286,7 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8], agent: &Agen
         return no_answer(address, &format!("{cause}: {status}"));
     };
     let flags = agent.flags();
-    // Here, commands help more than paths.
+    // The agent's remedies name HTTP routes. Suggest commands instead.
     let command = match error.code {
         Code::UnknownMember => Some(format!("`headcount members --all{flags}` lists all")),
         Code::UnknownKey => Some(format!("`headcount state list{flags}` lists all")),

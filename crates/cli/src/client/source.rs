@@ -119,7 +119,7 @@ impl Source {
         }
     }
 
-    /// What a suggested command needs at its end to ask the same node. Each flag begins with a blank.
+    /// The flags that a suggested command needs to reach the same node. Each begins with a space.
     pub(crate) fn flags(&self) -> String {
         match self {
             Source::Agent(agent) => agent.flags(),

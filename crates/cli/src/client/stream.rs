@@ -41,7 +41,7 @@ pub(crate) async fn follow(
                 }
                 output::note("the agent ended the connection; trying again");
             }
-            // It never answered, or is away for too long.
+            // Give up if the agent has never answered, or has been unreachable for too long.
             Err(failure @ Failure::NoAnswer(_)) => {
                 let lost_at = lost_at.get_or_insert_with(Instant::now);
                 if last_id.is_none() || lost_at.elapsed() > RETRY_FOR {

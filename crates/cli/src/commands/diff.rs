@@ -1,4 +1,4 @@
-//! `headcount diff`: in what the views of two members differ.
+//! `headcount diff`: how the views of two members differ.
 
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ impl Newer {
     }
 }
 
-/// Prints in what the views of two members differ.
+/// Prints how the views of two members differ.
 ///
 /// # Errors
 /// The source or one of the two members does not answer, or their views differ.
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if well { Ok(()) } else { Err(Failure::Reported) }
 }
 
-/// In what the views of two members differ, and why.
+/// How the views of two members differ, and why.
 fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> String {
     let found = differences(one, other);
     let order = order(&found, one, other);

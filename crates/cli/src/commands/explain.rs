@@ -64,7 +64,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             None => problem.map(|problem| summary::explain(problem, &terminal)),
         };
         let bans = source.bans().await?;
-        // The node itself says already that it is evicted.
+        // An evicted node already reports its own ban as a problem.
         let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
         let ban = ban.map(|ban| terminal.wrap(&banned(ban), 2));
         let lines: Vec<String> = known.into_iter().chain(ban).collect();
@@ -116,7 +116,7 @@ fn text(
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;
     let mut lines: Vec<String> = summary::doubt(view, terminal).into_iter().collect();
-    // In doubt, a node cannot say of itself that it is up. The record may be that of a namesake.
+    // A node whose view cannot be trusted is not shown as up. The record may belong to another process with its name.
     if is_sure(view) || *name != view.node {
         let sign = state.sign().to_string();
         let sentence = terminal.wrap(&format!("{sign} {}", sentence(member)), 2);

@@ -80,7 +80,7 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     } else {
         let all = view.problems.iter().map(|problem| describe(problem, &view.members, &terminal));
         output::line(&match doubt(&view, &terminal) {
-            // What it says of others follows from its own problems.
+            // The node's problems with other members follow from its own, so they are omitted.
             Some(doubt) => doubt,
             None if view.problems.is_empty() => "no problems found".to_owned(),
             None => all.collect::<Vec<_>>().join("\n"),

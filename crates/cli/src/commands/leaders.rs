@@ -1,4 +1,4 @@
-//! `headcount leaders`: who leads, how far the others are, and what a group waits for.
+//! `headcount leaders`: the leader of each group, the lag of its replicas, and what the group waits for.
 
 use headcount::Problem;
 use headcount::view::View;

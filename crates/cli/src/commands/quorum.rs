@@ -66,7 +66,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         output::json(&quorum)?;
     } else {
         let doubt = summary::doubt(&view, &terminal);
-        // Outside its cluster, what a node hears means nothing.
+        // The quorum of a node that has not joined is meaningless.
         let text = view.joined.then(|| text(&quorum, &terminal));
         output::line(&doubt.into_iter().chain(text).collect::<Vec<_>>().join("\n"))?;
     }

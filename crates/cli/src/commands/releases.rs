@@ -28,7 +28,7 @@ const NAMES_WIDTH: usize = 40;
 pub(super) struct Releases(BTreeMap<String, Option<String>>);
 
 impl Releases {
-    /// Asks the live ones of these members, for this time in all.
+    /// Asks those of the members that are live. The time limit covers all requests together.
     pub(super) async fn ask<'a>(
         source: &Source,
         view: &View,

@@ -253,7 +253,7 @@ async fn watch(args: &ListArgs) -> Result<(), Failure> {
 fn shown(key: &KeyValue) -> String {
     let binary = || format!("(Base64) {}", key.value_base64.as_deref().unwrap_or_default());
     match &key.value {
-        // Nobody's value may control the terminal.
+        // Escaped, so that a value cannot control the terminal.
         Some(text) if text.chars().any(char::is_control) => text.escape_debug().to_string(),
         Some(text) => text.clone(),
         None => binary(),

@@ -155,7 +155,7 @@ fn evidence(views: &Views, census: &CensusView) -> Evidence {
     let has_heard_all = census.silent == 0 && census.agree + census.differ >= views.live_len();
     Evidence {
         views: tables.views.max(1 + census.other_views),
-        // The tables do not prove it for a view that only the census has seen.
+        // The tables prove no partition if the census has found a view that they lack.
         separated: tables.separated && tables.views > census.other_views,
         silent: tables.silent && !has_heard_all,
         ..tables

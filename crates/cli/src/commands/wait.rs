@@ -28,7 +28,7 @@ const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Longer timeouts are cut to this, which no clock overflows with.
+/// Longer timeouts are capped, so that the deadline cannot overflow.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Lists of names in a message are at most this wide.

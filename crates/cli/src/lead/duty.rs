@@ -24,7 +24,7 @@ fn parse(text: &str) -> Option<Duty> {
 #[derive(Debug)]
 pub(super) struct DutyFile {
     path: PathBuf,
-    /// The user has named no file. This one is in a folder of all users, and exists only during a pause.
+    /// True without `--state`. The default file is in a world-writable folder, and exists only during a pause.
     is_default: bool,
     pub(super) saved: Duty,
 }

@@ -1,4 +1,4 @@
-//! The guard: runs the commands and holds the seat. Demotes the service if `headcount lead` dies.
+//! The guard (watchdog): runs the commands and holds the lease. Demotes the service if `headcount lead` dies.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -28,7 +28,7 @@ use crate::child::Survivors;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
-/// How often the guard looks whether an earlier one has ended.
+/// How often the guard checks whether the previous guard has exited.
 const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// After this time an agent that did not answer is asked again.
@@ -77,7 +77,7 @@ struct Guard {
 /// At its start, no agent answers. Or the lock cannot be used.
 pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     log_queue::start(Format::Text)?;
-    // A signal to all processes of a unit must not end it: `headcount lead` says when to stop.
+    // A signal to all processes of a unit must not end the guard: `headcount lead` tells it when to stop.
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
     }
@@ -138,7 +138,7 @@ fn open_state(
 ) -> io::Result<(Duty, Saver)> {
     let mut file = DutyFile::open(path, is_default)?;
     let duty = file.saved;
-    // A service that may have led must get to its demotion, whatever the state of the disk.
+    // A disk error must not prevent the demotion of a service that may have been the leader.
     if duty == Duty::New && !has_seat {
         file.check_writable()?;
     }
@@ -156,8 +156,8 @@ fn open_state(
     Ok((duty, saver))
 }
 
-/// Carries out what the service asks for, and tells it what happens. If the guard `may_fail`, an agent that does
-/// not answer at first ends it.
+/// Runs the actions of `service`, and passes events to it. With `may_fail`, the guard exits if the service is demoted
+/// and the agent does not answer the first request.
 async fn serve(
     mut guard: Guard,
     mut service: Service,
@@ -197,7 +197,7 @@ async fn serve(
                     tokio::spawn(guard.seats.clone().watch(member, to));
                 }
             }
-            // The error is told at once, while the user still looks.
+            // Fail at the start, while the user is still watching.
             Event::Member(Err(failure)) if may_fail && service.is_demoted() => {
                 return Err(failure);
             }
@@ -299,7 +299,7 @@ impl Guard {
                 };
                 self.report = Some(Box::pin(async move {
                     if !saver.is_saved_within(report.lease / 2).await {
-                        // A restart would undo what it confirms.
+                        // Do not confirm a pause that is not on disk, because a restart would lose it.
                         report.pause_id = 0;
                     }
                     seats.report(&ReportRequest { report, findings }).await
@@ -350,7 +350,7 @@ impl Guard {
     fn write(&mut self, service: &Service) {
         let Some(lock) = &self.lock else { return };
         self.saver.set(service.duty());
-        // At every moment, one of the two files has a leader's seat.
+        // The lock file keeps a leader's lease until the `--state` file has it.
         if !(service.duty().is_paused() && self.saver.is_writing()) {
             self.seat = service.seat();
         }
@@ -360,7 +360,7 @@ impl Guard {
     }
 }
 
-/// Waits for the guard of an earlier `headcount lead`, and for its commands. `None`: this one must stop before that.
+/// Waits for the guard of an earlier `headcount lead`, and for its commands. `None` if told to stop meanwhile.
 async fn wait_for_lock(
     paths: &Paths,
     group: &str,
@@ -400,7 +400,7 @@ async fn ended(running: &mut Option<(Hook, Running)>) -> Result<String, String> 
     }
 }
 
-/// Waits for the result of a future, which is gone then.
+/// Waits for the result of the future, and then clears the option.
 async fn next<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     let result = match future {
         Some(future) => future.await,

@@ -45,7 +45,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts a command with these variables. If it `is_heard`, its standard error also goes to that of this process.
+    /// Starts a command with these variables. With `logs_stderr`, its standard error is copied to the log.
     pub(super) fn start(
         command: &str,
         variables: &[(&str, String)],

@@ -19,10 +19,10 @@ const FOLDERS: [&str; 2] = ["/dev/shm", "/tmp"];
 pub(super) struct Paths {
     /// Locked by `headcount lead`, whoever runs it.
     pub(super) program: PathBuf,
-    /// Locked by the processes that run commands. Says which seat the service may still use. Other users must not
-    /// write that, so each has a file.
+    /// Locked by the processes that run commands. Records the lease that the service may still hold. Each user has a
+    /// separate file, because other users must not write it.
     pub(super) commands: PathBuf,
-    /// Names the member that the agent has last been.
+    /// Records the agent's last known member.
     pub(super) member: PathBuf,
     /// Identifies the processes of the running hook.
     pub(super) hook: PathBuf,
@@ -76,7 +76,7 @@ impl Lock {
         self.file.try_clone()
     }
 
-    /// Writes down which seat the service may still use.
+    /// Records the lease that the service may still hold.
     pub(super) fn write(&self, at: Time, record: Option<Record>) -> io::Result<()> {
         let text = record.map(|record| Written { at, record }.to_string()).unwrap_or_default();
         self.write_text(&text)
@@ -87,9 +87,9 @@ impl Lock {
         self.file.set_len(text.len() as u64)
     }
 
-    /// Removes the file, because nothing is left to say.
+    /// Removes the file, once the next process needs nothing from it.
     pub(super) fn remove(self) {
-        // It may belong to another user. It does no harm.
+        // Fails if another user owns the file. A leftover file is harmless.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn read_text(path: &Path) -> Option<String> {
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
-    // Linux forbids to open files of others for creation in such folders.
+    // In a sticky folder, Linux may refuse to open another user's file with `O_CREAT`.
     match options.clone().write(true).open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return options.open(path),
@@ -126,7 +126,7 @@ fn open(path: &Path) -> io::Result<File> {
     }
     match options.write(true).create_new(true).open(path) {
         Ok(file) => {
-            // Other users may lock it, too, whatever the mask of this process.
+            // Other users must be able to lock the file, whatever the umask of this process.
             file.set_permissions(Permissions::from_mode(0o644))?;
             Ok(file)
         }

@@ -1,7 +1,7 @@
 //! `headcount lead`: makes a service on this host the leader of a group, or a follower.
 //!
-//! It is two processes. The *guard* runs the commands and holds the seat. `headcount lead` itself starts another guard
-//! if that dies or stands still. If `headcount lead` dies, the guard demotes the service and ends.
+//! It runs as two processes. The *guard* runs the commands and holds the lease. `headcount lead` itself replaces a
+//! guard that dies or stalls. If `headcount lead` dies, the guard demotes the service and exits.
 
 mod command;
 mod duty;
@@ -38,15 +38,15 @@ pub(crate) use hook::run_command;
 use lock::{Lock, Paths};
 use member_lock::MemberLock;
 
-/// How often the guard is watched.
+/// How often the supervisor checks the guard.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A guard that cannot start is tried again after this time.
 const RESTART_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The first line to a guard: the service goes on to lead if it does.
+/// The first line to a replacement guard: a service that is the leader stays the leader.
 const RESUME: &str = "resume";
-/// The first line to a guard: the service is demoted at first, whatever it was.
+/// The first line to the first guard: it begins by demoting the service, whatever its role.
 const BEGIN: &str = "begin";
 
 /// Why a program stops that finds the lock of its member taken after its start.
@@ -82,7 +82,7 @@ pub(crate) struct Args {
     cleanup: bool,
 }
 
-/// Competes for a seat until a signal comes.
+/// Runs as a candidate in leader election until a signal arrives.
 ///
 /// # Errors
 /// No agent answers, or another `headcount lead` has the service.
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Ok(guard) => guard,
             Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
-                // A command could not start either. The next guard demotes the service if the lease is over.
+                // A hook could not start either. The next guard demotes the service if the lease has expired.
                 say(group, &format!("cannot start the watchdog: {error}"));
                 supervisor.pause().await?;
                 continue;
@@ -163,7 +163,7 @@ struct Supervisor<'a> {
 }
 
 impl Supervisor<'_> {
-    /// Waits until a guard has ended. Passes signals on to it, and kills it if it stands still.
+    /// Waits until a guard has exited. Passes signals on to it, and kills it if it stalls.
     async fn wait_for(
         &mut self,
         mut process: Child,
@@ -227,7 +227,7 @@ impl Supervisor<'_> {
     }
 }
 
-/// Waits until the guard is to be watched again.
+/// Waits until the next check of the guard.
 async fn next_look() {
     let begun = time_since_boot();
     sleep(LOOK_INTERVAL).await;
@@ -242,7 +242,7 @@ async fn start_guard(order: &str, stops: Option<&str>) -> io::Result<(Child, Chi
     let mut command = Command::new(program()?);
     command.arg("lead-guard").args(std::env::args_os().skip(2));
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    // Signals to the group of `headcount lead` are for that alone.
+    // Signals to the process group of `headcount lead` must not reach the guard.
     let mut process = command.process_group(0).spawn()?;
     let mut orders = process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let lines: String =

@@ -1,4 +1,4 @@
-//! Asks the agent for seats, and who leads.
+//! Asks the agent for leases, and for the current leader.
 
 use std::time::Duration;
 
@@ -22,10 +22,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// When a leader is gone, a follower asks this often at first. A new primary may accept no writes until it has a replica.
 const QUICK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The number of these quick looks.
+/// The number of polls at [`QUICK_INTERVAL`].
 const QUICK_LOOKS: u32 = 100;
 
-/// The arbiter that the agent knows.
+/// A client for leader election through the agent.
 #[derive(Clone)]
 pub(super) struct Seats {
     agent: Agent,
@@ -46,7 +46,7 @@ impl Seats {
         self.agent.get("/v1/health").await.map(|Health { node }| node)
     }
 
-    /// Tells who leads, again and again. `None`: nobody, or this member.
+    /// Polls the group's leader and sends it to `to`. Sends `None` if there is no leader, or if this member leads.
     pub(super) async fn watch(self, member: String, to: mpsc::Sender<Option<Leader>>) {
         let mut quick_looks = 0;
         loop {
@@ -111,7 +111,7 @@ impl Seats {
     pub(super) async fn release(&self, token: Token) {
         let path = format!("/v1/leaders/{}/release", escape(&self.group));
         let request = SeatToken { token: token.0 };
-        // If this fails, the seat is free when the lease is over.
+        // If this fails, the lease expires by itself.
         let _ = self.agent.send::<SeatToken>(Method::POST, &path, &request).await;
     }
 }

@@ -23,7 +23,7 @@ pub(crate) const CLUSTER: &str = "local";
 /// Each node needs three file descriptors, and many systems allow 1,024 per process.
 pub(crate) const NODES_MAX: usize = 256;
 
-/// File descriptors that a node with fast crash detection needs: nine for good, and some for short connections.
+/// File descriptors that a node with fast crash detection needs: nine permanently, and some for short connections.
 const FILES_PER_NODE: u64 = 20;
 
 /// Number of peers that watch each node for fast crash detection.
@@ -213,7 +213,7 @@ impl Cluster {
         seeds: usize,
     ) -> Result<(), NodeError> {
         let builder = self.template().name(&self.slots[host].name).seeds(self.seeds(host, seeds));
-        // With another detector it has no effect, until `headcount set` changes the detector.
+        // Enabled whatever the detector, because `headcount set` may switch to a detector that uses it.
         let will = self.slots.len() as u64 * FILES_PER_NODE <= self.files_max;
         let node = builder.will(will).start_on(transport).await?;
         // As an agent does, the node answers when `headcount explain` asks for its checks.

@@ -11,7 +11,7 @@ use crate::local::observations::Change;
 use crate::show::names::ranges;
 use crate::show::terminal::Terminal;
 
-/// The table is shown when no view has changed for a period, but at most for this long.
+/// The table is shown once no view has changed for a protocol period, or for this time if that is shorter.
 const QUIET_MAX: Duration = Duration::from_secs(1);
 
 /// After an action or a quiet time, this many events of each kind get a line. Further events are summarized.
@@ -20,7 +20,7 @@ const LINES_PER_KIND: usize = 5;
 /// An event waits at most this long for its summary.
 const SUMMARY_DELAY: Duration = Duration::from_secs(2);
 
-/// What has been told so far.
+/// What has been printed so far.
 pub(crate) struct Commentary {
     /// The latest change of each member.
     changes: BTreeMap<String, Change>,

@@ -19,7 +19,7 @@ impl LowDescriptors {
         LowDescriptors(copies.collect())
     }
 
-    /// Lets the next files that this process opens have the numbers.
+    /// Frees the descriptors for the next files that this process opens.
     pub(crate) fn release(&mut self) {
         self.0.clear();
     }

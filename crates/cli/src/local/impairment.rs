@@ -32,7 +32,7 @@ pub(crate) enum LinkChange {
 
 impl LinkChange {
     pub(crate) fn loss(text: &str) -> Result<LinkChange, String> {
-        // Without its sign, `1` could mean all packets, as it does in a scenario.
+        // The percent sign is required, because `1` could mean all packets, as it does in a scenario.
         let number = text.strip_suffix('%').or((text == "0").then_some(text));
         match number.map(|number| number.trim().parse()) {
             Some(Ok(percent @ 0..=100)) => Ok(LinkChange::LossPercent(percent)),

@@ -22,9 +22,9 @@ pub(crate) enum Power {
     /// The process runs. Without a process, the host refuses datagrams and connections.
     #[default]
     On,
-    /// The process stands still. Its sockets still take datagrams and connections.
+    /// The process is frozen. Its sockets still accept datagrams and connections.
     Paused,
-    /// The process stands still, and nothing arrives.
+    /// The process is frozen, and nothing arrives.
     Off,
     /// The process runs only to release its sockets. Nothing arrives or leaves.
     Stopping,
@@ -62,7 +62,7 @@ impl Hosts {
         self.get(Some(host)).link
     }
 
-    /// Whether the process of this host stands still.
+    /// Whether the process of this host is paused or powered off.
     pub(crate) fn is_frozen(&self, host: HostId) -> bool {
         matches!(self.power(host), Power::Paused | Power::Off)
     }

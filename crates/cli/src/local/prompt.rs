@@ -18,7 +18,7 @@ use crate::local::shared::SharedCluster;
 use crate::output;
 use crate::show::terminal::fitted;
 
-/// Interval between two looks at the cluster.
+/// Interval between two polls of the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs typed commands, and shows how the cluster reacts. Returns when the user types `quit` or Ctrl-C.

@@ -232,7 +232,7 @@ async fn ask_first(State(server): State<Server>, request: Request) -> Response {
 }
 
 async fn pass_on(api: Router, mut request: Request) -> Response {
-    // They hold the path parameters of this server's routes, which the node's routes would take for their own.
+    // The extensions hold this server's path parameters, which the node's routes would mistake for their own.
     request.extensions_mut().clear();
     Handler::call(any_service(api), request, ()).await
 }

@@ -25,7 +25,7 @@ use log::say;
 /// The upper limit of the durations in flags.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// How long a killed command of `serve` keeps its turn while it exits.
+/// How long a killed command of `serve` counts towards the concurrency limit while it exits.
 const EXIT_TIME: Duration = Duration::from_millis(100);
 
 pub(crate) struct Command {

@@ -40,7 +40,7 @@ impl State {
         }
     }
 
-    /// The state of a member in a view. Nobody is up for sure if the node cannot speak for the cluster.
+    /// The state of a member in a view. No member counts as up if the view cannot be trusted.
     pub(crate) fn in_view(member: &MemberView, view: &View) -> State {
         match State::of(member) {
             State::Up if !is_sure(view) => State::Impaired,

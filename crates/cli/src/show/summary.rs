@@ -13,7 +13,7 @@ use crate::show::table::{Cell, flow};
 use crate::show::terminal::{Colour, Terminal};
 use crate::show::verdict::{Counts, Doubt};
 
-/// The first lines of a screen: the cluster, or why this node cannot speak for it.
+/// The first lines of a screen: a summary of the cluster, or why this node's view cannot be trusted.
 pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
     heading_with(view, &agreement(view.agree, view.of, view), terminal)
 }
@@ -81,14 +81,14 @@ pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
     }
 }
 
-/// Says why this node cannot speak for the cluster, and what to do. `None` if it can.
+/// Says why this node's view cannot be trusted, and what to do. `None` if it can.
 pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
     let (View { node, problems, .. }, doubt) = (view, Doubt::of(view)?);
     let title = terminal.paint(doubt.title(), Some(Colour::Red));
     let mut lines = vec![terminal.wrap(&format!("{title}  {}", doubt.sentence(view)), 2)];
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
         match &problem.remedy {
-            // The first line says the rest.
+            // The first line already describes the problem.
             Some(remedy) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
             }

@@ -12,7 +12,7 @@ use crate::show::state::{State, replaced_count, successor};
 /// A verdict names at most this many members of one state.
 const NAMES_MAX: usize = 3;
 
-/// Why a node cannot speak for its cluster.
+/// Why a node's view of its cluster cannot be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
     NotJoined,
@@ -26,13 +26,13 @@ impl Doubt {
         Doubt::all(view).next()
     }
 
-    /// The gravest first.
+    /// The doubts that apply to a view, the most serious first.
     pub(crate) fn all(view: &View) -> impl Iterator<Item = Doubt> {
         let has = |kind: &str| view.problems.iter().any(|problem| problem.kind == kind);
         let doubts = [
             (Doubt::NotJoined, !view.joined),
             (Doubt::Stalled, has("stalled")),
-            // The last member that is up has nobody to hear.
+            // Hearing no peer is normal for the only live member.
             (Doubt::Isolated, has("isolated") && view.live > 1),
             (Doubt::NotReached, has("not_reached")),
         ];
@@ -59,7 +59,7 @@ impl Doubt {
     }
 }
 
-/// Whether a node can speak for its cluster.
+/// Whether a node's view of its cluster can be trusted.
 pub(crate) fn is_sure(view: &View) -> bool {
     Doubt::of(view).is_none()
 }
@@ -101,7 +101,7 @@ impl Counts {
     }
 }
 
-/// The worst that a view tells.
+/// The most serious finding in a view.
 #[derive(Debug, Serialize)]
 pub(crate) struct Verdict {
     /// The state whose colour it has: down, suspect or up.
@@ -156,7 +156,7 @@ impl Verdict {
                 format!("explain {}", shell_operand(name)),
             )
         } else if view.agree < view.of {
-            // The verdict on the views stands beside this text.
+            // The text omits the disagreement, because the convergence verdict is shown beside it.
             let next = Some("headcount view --census".to_owned());
             return Verdict { tone: State::Suspect, text, next };
         } else {

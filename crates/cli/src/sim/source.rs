@@ -121,7 +121,7 @@ impl Changes {
 /// Loads a scenario without changes: a file, or else a built-in scenario of that name.
 pub fn read(file: &Path) -> Result<Scenario, Failure> {
     let mut scenario = read_unescaped(file)?;
-    // Many commands print these two.
+    // Many commands print these two fields, so they must not contain terminal escapes.
     scenario.name = text::escape_controls(&scenario.name);
     scenario.expected_to_fail = scenario.expected_to_fail.map(|reason| escape_lines(&reason));
     Ok(scenario)

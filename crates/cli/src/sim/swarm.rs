@@ -55,7 +55,7 @@ struct Swarm {
     checks: BTreeMap<String, usize>,
     /// Number of runs in which each check had something to measure.
     judged: BTreeMap<String, usize>,
-    /// In which states the faults met the nodes that they struck.
+    /// The states that the nodes were in when faults hit them.
     met: Met,
     virtual_s: f64,
     wall_s: f64,

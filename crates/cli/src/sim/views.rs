@@ -8,10 +8,10 @@ use headcount_sim::Simulation;
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::views::{Seen, Views};
 
-/// With more different tables than this, and than sides, the verdict needs no look into them.
+/// If the distinct tables outnumber both this limit and the sides of the network, the verdict does not read them.
 const TABLES_READ_MAX: usize = 16;
 
-/// The verdict on the views of all nodes now. It is quick while they are far from equal.
+/// The verdict on the current views of all nodes. Cheap while many views differ.
 pub(super) fn verdict(simulation: &Simulation) -> Convergence {
     let running = (0..simulation.len()).filter_map(|node| Some((node, simulation.engine(node)?)));
     let (sides, tables): (BTreeSet<usize>, BTreeSet<u64>) = running

@@ -92,7 +92,7 @@ fn overwrite(path: &Path, contents: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// They hold the ACL and the SELinux label. Those that this user may not set are left out.
+/// Extended attributes hold the ACL and the SELinux label. Those that this user may not set are left out.
 #[cfg(target_os = "linux")]
 fn copy_extended_attributes(from: &Path, to: &File) {
     use rustix::fs::{XattrFlags, fsetxattr, getxattr, listxattr};

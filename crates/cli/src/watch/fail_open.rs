@@ -72,8 +72,8 @@ impl FailOpen {
         // Members that are long gone say nothing about the network now.
         members.retain(|name, member| {
             let member = &member.view;
-            // A crash soon after others gets no proof, but its host refuses connections. A firewall may do so too, so
-            // such a member counts until a partition would have shown, and in the first view.
+            // A crash soon after other crashes gets no proof, but the host refuses connections. So may a firewall. Such
+            // a member therefore counts in the first view, and until a partition would have been detected.
             let has_crashed = is_refused(member) && self.listed.is_some();
             let recent_s = if has_crashed { spread_s } else { HOLD_MAX.as_secs_f64() };
             let is_recent = member.status != FORGOTTEN && member.since_s < recent_s;
@@ -101,7 +101,7 @@ impl FailOpen {
                 Some(Some(held_since)) => *held_since,
                 // A watcher that starts during an outage assumes that the member was listed before.
                 None if is_outage => None,
-                // It was dropped before the outage showed.
+                // The member was dropped just before the outage was detected.
                 Some(None) if is_outage && is_down(member) && member.since_s < spread_s => None,
                 _ => continue,
             };
@@ -120,7 +120,7 @@ impl FailOpen {
         exceptions
     }
 
-    /// Notes whether most members are silent. Returns whether they are held for that.
+    /// Records whether most members are silent. Returns whether that outage keeps them listed.
     fn holds_for_outage(
         &mut self,
         pool: &[&MemberView],

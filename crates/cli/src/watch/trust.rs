@@ -1,4 +1,4 @@
-//! Decides whether a view describes the cluster, or only the trouble of its agent.
+//! Decides whether a view can be trusted, or only reflects a problem of the local agent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) struct Trust {
     /// The members that were down in that view, and the generation of its agent.
     down: Vec<MemberView>,
     generation: Option<u64>,
-    /// While the agent lacks some of them: how long it may take to learn of them, and since when.
+    /// While the agent's view lacks some of `peers`: the length of the grace period, and its start.
     grace: Option<(Duration, Instant)>,
     /// Members that were live or down, and then were not listed at all. A restarted agent does not learn of the members
     /// that failed or left before its start.

@@ -78,8 +78,8 @@ fn serving(agent: &Agent) -> Value {
     get(agent, "/v1/members/a")["serving"].clone()
 }
 
-/// The serving state of the new process of `a`, once it has joined `peer`. While `peer` takes the previous process for
-/// alive, the new one waits for the name, and both agents show the member of the previous process.
+/// The serving state of the new process of `a`, once it has joined `peer`. While `peer` considers the previous process
+/// alive, the new one waits for the name, and both agents show the previous process.
 fn serving_after_restart(a: &Agent, peer: &Agent) -> Value {
     let mut member = Value::Null;
     for agent in [peer, a] {

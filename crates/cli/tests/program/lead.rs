@@ -41,7 +41,7 @@ impl Voter {
         let directory = self.directory.path().display();
         let mut arguments = vec!["lead", "--group", "g", "--agent", &self.agent.http];
         let defaults = [
-            // A busy host must not cost the seat.
+            // Long enough that the lease does not expire on a busy host.
             ("--lease", "3s"),
             ("--check", "test ! -e sick"),
             ("--on-promote", "echo promoted $HEADCOUNT_GROUP $HEADCOUNT_TOKEN >> log"),

@@ -24,7 +24,7 @@ fn candidate_with(voter: &Voter, agent: &Agent, name: &str, rule: &[&str]) -> Ru
     let commands =
         commands.map(|(option, it)| format!("{option}=cd {folder} || exit 0; f={name}; {it}"));
     let state = format!("--state={folder}/{name}.state");
-    // A busy host must not cost the seat.
+    // Long enough that the lease does not expire on a busy host.
     let mut arguments = vec!["lead", "--group=g", "--lease=16s", "--command-timeout=8s", &state];
     arguments.extend(["--agent", &agent.http]);
     arguments.extend(rule);

@@ -56,7 +56,7 @@ fn leads_on_after(signal_to_guard: &str) {
     let killed = guard(&candidate).expect("it has a guard");
     assert!(signal(signal_to_guard, killed));
     eventually("it has another guard", || guard(&candidate).is_some_and(|id| id != killed));
-    // Four of them take a lease. Without renewals, the seat would be free by then.
+    // There are four checks per lease. Without renewals, the lease would expire during this wait.
     let checks = || voter.written("checks").matches(&format!("checked {token}\n")).count();
     let until = checks() + 12;
     eventually("it is checked for three leases", || checks() >= until);

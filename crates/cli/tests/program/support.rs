@@ -257,7 +257,7 @@ impl Agent {
     /// The view that `headcount members --json` prints.
     pub(crate) fn view(&self) -> Value {
         let ended = headcount(&["members", "--agent", &self.http, "--json"]);
-        // 1: the agent cannot speak for the cluster.
+        // Exit code 1: the agent's view cannot be trusted.
         assert!(matches!(ended.code, Some(0 | 1)), "{}", ended.stderr);
         ended.json()
     }

@@ -20,7 +20,7 @@ use super::feed::{CHANGES_KEPT, Changes, Source, unix_ms};
 use super::look::{RecentQuery, failed_within};
 use crate::api::leaders::LeaderView;
 
-/// Events about requests of this agent alone.
+/// Events that only answer this agent's own requests. Clients do not get them.
 const NOT_SENT: [&str; 4] = ["snapshot", "seed", "census", "departed"];
 
 /// An event of the node, as a document.

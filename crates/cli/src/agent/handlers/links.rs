@@ -109,7 +109,7 @@ where
         view.members.iter().map(|it| (state::State::of(it), &*it.name)).collect();
     shown.retain(|(state, _)| *state != state::State::Left);
     shown.sort_unstable();
-    // Members that are down answer nothing, so they leave half of the places to the others.
+    // Members that are down cannot answer, so up to half of the matrix is reserved for live members.
     let down = shown.iter().filter(|(state, _)| !state.is_live()).count();
     let down_max = MEMBERS_MAX - view.live.min(MEMBERS_MAX / 2);
     shown.drain(down.min(down_max)..down);
@@ -134,7 +134,7 @@ where
     LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent, summary }
 }
 
-/// The members that `reporter` cannot reach. Its answer does not tell them, but it publishes some by gossip.
+/// The members that `reporter` cannot reach. Its answer omits this, but it gossips some of their names.
 fn unreachable_from<'a>(reporter: &str, view: &'a View) -> BTreeSet<&'a str> {
     let members = view.members.iter().filter(|member| match reporter == view.node {
         true => is_unreachable(member, view),

@@ -220,7 +220,7 @@ async fn map_changes(
 /// The name of a map, and the lifetime of its entries.
 type MapId = (String, Option<Duration>);
 
-/// What clients that follow the same shared map share.
+/// The change feed of each shared map that clients follow.
 #[derive(Default)]
 pub(super) struct MapChanges(Mutex<BTreeMap<MapId, Arc<StateChanges>>>);
 
@@ -229,7 +229,7 @@ impl MapChanges {
         let mut maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let id = (map, lifetime);
         if maps.len() == RECORDED_MAX && !maps.contains_key(&id) {
-            // Its present readers go on. Those that resume get a snapshot.
+            // Connected readers of the evicted feed continue. Readers that resume get a snapshot.
             maps.pop_first();
         }
         maps.entry(id).or_default().clone()

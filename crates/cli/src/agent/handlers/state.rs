@@ -183,7 +183,7 @@ fn write(
         let present = store.get_with_revision(app.node.name(), key).map(|(_, revision)| revision);
         check(headers, key, present.map(etag))?;
         match store.write_if(key, present, batch.clone()) {
-            // Another client was faster. The headers may still allow it.
+            // Concurrent write: check the preconditions again.
             Err(Error::Changed(_)) => {}
             written => return Ok(written?),
         }

@@ -37,7 +37,7 @@ pub(super) async fn state_changes(
     app.state_changes.follow(&app, &headers, Origin::Members(app.node.store().clone()), prefix)
 }
 
-/// What clients that follow the same keys share.
+/// The change feed that all clients of the same keys share.
 #[derive(Default)]
 pub(super) struct StateChanges {
     feed: Feed<KeyId>,
@@ -94,7 +94,7 @@ impl Source for FollowedKeys {
         fill(event, &KeyChange::Snapshot { keys })
     }
 
-    /// Tells the present value, which may be newer than the change. Then another change follows.
+    /// Sends the current value. If that is newer than the change, another change follows.
     fn change(&self, event: sse::Event, changed: &KeyId) -> Option<sse::Event> {
         let (member, key) = changed;
         key.starts_with(&self.prefix).then(|| {
@@ -117,7 +117,7 @@ fn record<C: Send + 'static>(
     keys: Arc<Mutex<Keys>>,
     recorded: watch::Sender<Changes<KeyId>>,
 ) {
-    // Each reader has the present keys from its snapshot.
+    // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
     while let Some(change) = changes.next().now_or_never().flatten() {
         apply(&mut lock(&keys), change);
     }

@@ -76,7 +76,7 @@ fn excerpt(text: &str, chars_max: usize) -> String {
     text::escape_controls(&String::from_iter(chars))
 }
 
-/// For an unknown key, names the one that was meant instead of all.
+/// For an unknown key, suggests the most similar key instead of listing all valid keys.
 fn without_list(message: &str) -> String {
     let mut names = message.split('`').skip(1).step_by(2);
     let Some(unknown) = names.next().filter(|_| message.starts_with("unknown field")) else {

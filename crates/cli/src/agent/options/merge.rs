@@ -6,7 +6,7 @@ impl Options {
     /// Merges these options with those of a source that they override. Tags are merged key by key.
     pub(super) fn over(self, lower: Options) -> Options {
         let tags: BTreeMap<String, String> = lower.tag.into_iter().chain(self.tag).collect();
-        // Some options say the same in two ways, so that one replaces the other.
+        // Each pair sets the same thing, so either option overrides both options of the lower source.
         let (voter, expected_size) = match self.voter.is_empty() && self.expected_size.is_none() {
             true => (lower.voter, lower.expected_size),
             false => (self.voter, self.expected_size),

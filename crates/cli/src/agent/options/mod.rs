@@ -278,7 +278,7 @@ impl Options {
         &self.voter
     }
 
-    /// Where this member keeps its log as one of the voters that grant seats.
+    /// Where this member keeps its Raft log, if it is a voter in leader election.
     pub(crate) fn arbiter(&self) -> Option<&Path> {
         self.arbiter.as_deref()
     }

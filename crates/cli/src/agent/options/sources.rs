@@ -35,7 +35,7 @@ pub(crate) struct Configuration {
     fixed: Options,
     path: Option<PathBuf>,
     file: Table,
-    /// Names of environment variables that look like options and are none.
+    /// Names of environment variables that have the prefix of options, but match no option.
     pub(crate) unknown: Vec<String>,
 }
 

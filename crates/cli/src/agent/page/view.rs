@@ -15,7 +15,7 @@ const BOUND_MAX: f64 = 0.25;
 #[derive(Serialize)]
 pub(crate) struct PageView {
     verdict: Verdict,
-    /// Whether the node can speak for its cluster.
+    /// Whether the node's view can be trusted.
     sure: bool,
     counts: Counts,
     agreement: String,
@@ -27,7 +27,7 @@ pub(crate) struct PageView {
     view: View,
 }
 
-/// What commands say of a member.
+/// The descriptions of a member, worded as in the commands.
 #[derive(Serialize)]
 struct Words {
     look: State,

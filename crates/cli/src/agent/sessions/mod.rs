@@ -136,7 +136,8 @@ impl Sessions {
         // Each node uses the agent's addresses with a free port.
         let template = template
             .bind(SocketAddr::new(agent.bound().ip(), 0))
-            // Wills would take four times the file descriptors, and say nothing of the session's own process.
+            // Fast crash detection would take four times the file descriptors, and would watch the agent instead of the
+            // session's process.
             .will(false)
             .event_buffer(EVENT_BUFFER);
         let inner = Inner {

@@ -18,13 +18,13 @@ use crate::show::terminal::Terminal;
 use crate::show::verdict::{Verdict, is_sure};
 use table::Selection;
 
-/// Time between two pictures of `--watch`.
+/// Time between two frames of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// Members that have not told their release after this time count as unknown.
 const RELEASES_TIME: Duration = Duration::from_secs(30);
 
-/// Begins a second screen without a cursor; ends it, so that the terminal is as it was.
+/// The escape sequences that enter the alternate screen and hide the cursor, and that restore the terminal.
 const BEGIN: &str = "\x1b[?1049h\x1b[?25l";
 const END: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -139,7 +139,7 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     result
 }
 
-/// One picture of `--watch`: as many lines as fit the terminal, or a block that ends with an empty line.
+/// One frame of `--watch`: as many lines as fit the terminal, or a block that ends with an empty line.
 fn frame(picture: &str, terminal: &Terminal) -> String {
     let Some(height) = terminal.height else {
         return format!("{picture}\n\n");

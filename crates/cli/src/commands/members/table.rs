@@ -44,7 +44,7 @@ impl Selection<'_> {
     /// The selected members, the most urgent first. Among those that are down or have left, the latest is first.
     /// Replaced members follow the others that are down.
     fn of<'v>(&self, view: &'v View) -> Vec<(State, &'v MemberView)> {
-        // In doubt, the node does not list itself.
+        // A node whose view cannot be trusted does not list itself.
         let sure = is_sure(view);
         let shown = view.members.iter().filter(|member| sure || member.name != view.node);
         let selected = shown.filter(|member| match self {

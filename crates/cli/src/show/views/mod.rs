@@ -218,7 +218,7 @@ impl Views {
             || (has_failed(one, other) && has_failed(other, one))
     }
 
-    /// The nodes that have a view, in which they themselves have failed or left.
+    /// The nodes that their own view lists as failed or left.
     fn listed_as_gone(&self) -> Vec<&str> {
         let gone = self.groups.values().flat_map(|group| {
             let names: BTreeSet<&String> =
@@ -293,7 +293,7 @@ struct GroupDocument<'a> {
     observers: &'a [&'a str],
     /// Number of members that are alive or suspect.
     live: usize,
-    /// The members that this group sees otherwise than the first.
+    /// The members that this group sees differently from the first group.
     differences: Vec<&'a Entry>,
 }
 

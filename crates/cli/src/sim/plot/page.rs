@@ -28,7 +28,7 @@ fn failures(plot: &Plot<'_>) -> String {
         let (name, detail) = (escape(name), escape(detail).replace('\n', "<br/>"));
         format!("<p class=\"failure\"><b>FAIL {name}, seed {seed}:</b> {detail}</p>\n")
     };
-    // Later seeds mostly repeat what the first one that failed a check has found.
+    // Only the first failure of each check is expanded, because later seeds mostly repeat it.
     let mut names = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) =
         plot.failures.iter().partition(|(_, it)| names.insert(&it.name));

@@ -31,10 +31,10 @@ use crate::api::SOCKET_REMEDY;
 use crate::api::error::Code;
 use crate::api::messaging::{ANSWER_BYTES, PAYLOAD_BYTES};
 
-/// At most this many subscribers, handlers and callers are served at once. Clients of the port cannot use this room up.
+/// At most this many subscribers, handlers and callers are served at once. TCP clients do not count.
 const STREAMS_MAX: usize = 256;
 
-/// A comment after this silence shows the reader of a stream that the agent is there.
+/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is still running.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The extension of a request that has come through the Unix socket.
@@ -76,7 +76,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
         .merge(answers)
 }
 
-/// Other methods of the path keep their answer, 405.
+/// Restricts routes to the Unix socket. Other methods of the same path still get 405.
 fn guarded(
     (schemas, paths, handlers): UtoipaMethodRouter<Arc<App>>,
 ) -> UtoipaMethodRouter<Arc<App>> {

@@ -24,7 +24,7 @@ use crate::agent::handlers::feed::unix_ms;
 use crate::api::error::Code;
 use crate::api::messaging::{self, HandlerEvent, IncomingCall, PAYLOAD_BYTES, Payload};
 
-/// The part of a call's time that is kept for the way of the answer.
+/// The part of a call's timeout that is reserved for delivering the answer.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
 /// The text of a failure is cut to this length.

@@ -47,7 +47,7 @@ pub(super) struct Subscription {
     /// The members whose further messages are new.
     current: BTreeSet<Name>,
     fetching: BTreeSet<Name>,
-    /// Each gives a member, and whether this node has all its earlier messages.
+    /// Each task returns a member's name, and whether this node has all its earlier messages.
     fetches: JoinSet<(Name, bool)>,
     turns: Arc<Semaphore>,
     ready: VecDeque<TopicEvent>,
@@ -198,7 +198,8 @@ async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
         if node.condition().isolated {
             in_cluster_since = Instant::now();
         } else if in_cluster_since.elapsed() >= 2 * limit {
-            // It has outlived the detection time, so only the direct path is broken. Gossip has brought its keys.
+            // The member is live after the detection time, so only the direct path is broken, and gossip has delivered
+            // its keys.
             return (name, true);
         }
         sleep(RETRY_INTERVAL).await;

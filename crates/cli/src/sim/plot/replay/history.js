@@ -109,7 +109,7 @@ export function survey(history) {
   const views = new Views(history);
   /** @type {Mark[]} */
   const events = [];
-  // The members that some view has not shown as up since they last were up in all.
+  // The members that get an event once every view shows them as up.
   const awaited = new Set(history.members);
   for (const [at_ms] of history.frames) {
     const before = views.counts.map((counts) => counts.slice());

@@ -36,8 +36,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
-    bans, diff, events, explain, health, keys, leaders, members, operate, orders, package, quorum,
-    rtt, state, view, wait,
+    agent_admin, bans, diff, events, explain, group_admin, health, keys, leaders, members, package,
+    quorum, rtt, state, view, wait,
 };
 use crate::failure::Failure;
 use crate::show::terminal::Terminal;
@@ -114,28 +114,28 @@ enum Command {
     /// Lists the leaders of all groups
     Leaders(leaders::Args),
     /// Makes the leader of a group hand over to another candidate
-    Resign(orders::ResignArgs),
+    Resign(group_admin::ResignArgs),
     /// Puts a group into maintenance mode, in which it does not fail over
-    Pause(orders::Group),
+    Pause(group_admin::Group),
     /// Ends the maintenance mode of a group
-    Resume(orders::ResumeArgs),
+    Resume(group_admin::ResumeArgs),
     /// Prints or sets a value that the voters keep for a group
-    Value(orders::ValueArgs),
+    Value(group_admin::ValueArgs),
     /// Prints how reliable the members were: failures, MTBF, MTTR, availability
     Report(report::Args),
     /// Prints whether a running agent has quorum: recent contact with a majority
     Quorum(quorum::Args),
     /// Makes a running agent join through other seeds
-    Join(operate::JoinArgs),
+    Join(agent_admin::JoinArgs),
     /// Makes a running agent leave its cluster gracefully and exit
-    Leave(operate::LeaveArgs),
+    Leave(agent_admin::LeaveArgs),
     /// Tells all members to send the agent's member no new work
-    Drain(operate::DrainArgs),
+    Drain(agent_admin::DrainArgs),
     /// Ends a drain
-    Undrain(operate::UndrainArgs),
+    Undrain(agent_admin::UndrainArgs),
     /// Sets and removes tags of the agent's member
     #[command(subcommand)]
-    Tag(operate::Tag),
+    Tag(agent_admin::Tag),
     /// Removes a member from the cluster and bans its name for a while
     Evict(bans::EvictArgs),
     /// Lets an evicted member return
@@ -145,7 +145,7 @@ enum Command {
     /// Stops counting a dead member as missing
     Forget(bans::ForgetArgs),
     /// Changes the failure detector and the detection time of a running cluster
-    Set(operate::SetArgs),
+    Set(agent_admin::SetArgs),
     /// Prints a new encryption key for a key file
     Keygen(keys::KeygenArgs),
     /// Prints a ticket: a join token with the cluster's name, seeds and encryption keys
@@ -200,7 +200,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Local(args) => block_on(local::run(args)),
         Command::Agent(args) => block_on(agent::run(args)),
         Command::Lead(args) if args.accept_loss => {
-            block_on(orders::accept_loss(&args.agent, &args.commands.group))
+            block_on(group_admin::accept_loss(&args.agent, &args.commands.group))
         }
         Command::Lead(args) => block_on(lead::run(args)),
         Command::LeadGuard(args) => block_on(lead::guard(args)),
@@ -211,10 +211,10 @@ fn run(command: Command) -> Result<(), Failure> {
             }
         }
         Command::Leaders(args) => block_on(leaders::run(args)),
-        Command::Resign(args) => block_on(orders::resign(args)),
-        Command::Pause(args) => block_on(orders::pause(args)),
-        Command::Resume(args) => block_on(orders::resume(args)),
-        Command::Value(args) => block_on(orders::value(args)),
+        Command::Resign(args) => block_on(group_admin::resign(args)),
+        Command::Pause(args) => block_on(group_admin::pause(args)),
+        Command::Resume(args) => block_on(group_admin::resume(args)),
+        Command::Value(args) => block_on(group_admin::value(args)),
         Command::Members(args) => block_on(members::run(args)),
         Command::View(args) => block_on(view::run(args)),
         Command::Health(args) => block_on(health::health(args)),
@@ -237,16 +237,16 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Ui(args) => block_on(ui::run(args)),
         Command::Wait(args) => block_on(wait::run(args)),
         Command::Rtt(args) => block_on(rtt::run(args)),
-        Command::Join(args) => block_on(operate::join(args)),
-        Command::Leave(args) => block_on(operate::leave(args)),
-        Command::Drain(args) => block_on(operate::drain(args)),
-        Command::Undrain(args) => block_on(operate::undrain(args)),
-        Command::Tag(command) => block_on(operate::tag(command)),
+        Command::Join(args) => block_on(agent_admin::join(args)),
+        Command::Leave(args) => block_on(agent_admin::leave(args)),
+        Command::Drain(args) => block_on(agent_admin::drain(args)),
+        Command::Undrain(args) => block_on(agent_admin::undrain(args)),
+        Command::Tag(command) => block_on(agent_admin::tag(command)),
         Command::Evict(args) => block_on(bans::evict(args)),
         Command::Unban(args) => block_on(bans::unban(args)),
         Command::Bans(args) => block_on(bans::bans(args)),
         Command::Forget(args) => block_on(bans::forget(args)),
-        Command::Set(args) => block_on(operate::set(args)),
+        Command::Set(args) => block_on(agent_admin::set(args)),
         Command::Completions(args) => package::completions(args, Cli::command()),
         Command::Man(args) => package::man(args, Cli::command()),
     }

@@ -11,16 +11,16 @@ use crate::agent::warnings;
 use crate::api::leaders::LeaderView;
 
 /// A leader has no followers just after its election, so that is reported only if two polls in a row find it.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const FOLLOWER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Every failover briefly leaves a group without a replica, so that too is reported only at the second poll in a row.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group without a leader is reported if this many earlier polls have found none either.
-const VACANT_LOOKS: u32 = 2;
+const NO_LEADER_POLLS: u32 = 2;
 
 /// After this many polls without a leader, the failover is stuck, and the remedy may be to accept data loss.
-const STUCK_LOOKS: u32 = 5;
+const STUCK_POLLS: u32 = 5;
 
 /// Reports the problems of groups and the warnings of their hooks, until the node stops.
 pub(crate) async fn watch_groups(node: Node) {
@@ -29,22 +29,22 @@ pub(crate) async fn watch_groups(node: Node) {
         let mut before = std::mem::take(&mut reporters);
         let name = |group: &str, kind: &str| format!("{group}\n{kind}");
         let is_stuck = |group: &str| {
-            before.get(&name(group, NO_LEADER)).is_some_and(|(looks, _)| *looks >= STUCK_LOOKS)
+            before.get(&name(group, NO_LEADER)).is_some_and(|(polls, _)| *polls >= STUCK_POLLS)
         };
         let of_groups = groups::problems(&node, is_stuck).into_iter().map(|(group, problem)| {
             let needed = match problem.kind.as_str() {
                 PAUSED => 0,
-                NO_LEADER => VACANT_LOOKS,
+                NO_LEADER => NO_LEADER_POLLS,
                 _ => 1,
             };
             (name(&group, &problem.kind), needed, problem)
         });
         let of_hooks = warnings::problems(&node).into_iter().map(|(name, it)| (name, 0, it));
         for (name, needed, problem) in of_groups.chain(of_hooks) {
-            let (looks, reporter) =
+            let (polls, reporter) =
                 before.remove(&name).unwrap_or_else(|| (0, node.problem_reporter()));
-            reporter.set((looks >= needed).then_some(problem));
-            reporters.insert(name, (looks.saturating_add(1), reporter));
+            reporter.set((polls >= needed).then_some(problem));
+            reporters.insert(name, (polls.saturating_add(1), reporter));
         }
         before.values().for_each(|(_, reporter)| reporter.set(None));
     }
@@ -53,7 +53,7 @@ pub(crate) async fn watch_groups(node: Node) {
 /// Reports the groups whose leader has no follower, until the node stops. Only the leader's agent logs them.
 pub(crate) async fn watch(node: Node) {
     let mut alone: BTreeMap<String, ProblemReporter> = BTreeMap::new();
-    while timeout(LOOK_INTERVAL, node.stopped()).await.is_err() {
+    while timeout(FOLLOWER_INTERVAL, node.stopped()).await.is_err() {
         let mut before = std::mem::take(&mut alone);
         for leader in LeaderView::all(&node) {
             let (problem, reporter) = (leader.problem(), before.remove(&leader.group));

@@ -9,10 +9,10 @@ use headcount_state::Time;
 
 /// The leases and reports that this agent has relayed, by group. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Leases(Arc<Mutex<BTreeMap<String, Passed>>>);
+pub(crate) struct Leases(Arc<Mutex<BTreeMap<String, GroupState>>>);
 
 #[derive(Debug, Default)]
-struct Passed {
+struct GroupState {
     lease: Option<Lease>,
     /// The latest report. Only `headcount lead` sends reports.
     report: Option<Report>,
@@ -36,8 +36,8 @@ impl Leases {
     }
 
     pub(crate) fn released(&self, group: &str, token: Token) {
-        if let Some(passed) = self.groups().get_mut(group) {
-            passed.lease.take_if(|lease| lease.token == token);
+        if let Some(state) = self.groups().get_mut(group) {
+            state.lease.take_if(|lease| lease.token == token);
         }
     }
 
@@ -49,7 +49,7 @@ impl Leases {
     /// the service leads while `is_kept` accepts its token.
     pub(crate) fn leads(&self, now: Time, group: &str, is_kept: impl Fn(Token) -> bool) -> bool {
         let groups = self.groups();
-        let Some(Passed { lease, report, .. }) = groups.get(group) else { return false };
+        let Some(GroupState { lease, report, .. }) = groups.get(group) else { return false };
         let is_promoted = |lease: Lease| {
             report.as_ref().is_none_or(|it| it.term != lease.term || it.leads == Some(lease.token))
         };
@@ -71,7 +71,7 @@ impl Leases {
         self.groups().get(group).is_some_and(|it| it.is_confirmed)
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<String, Passed>> {
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<String, GroupState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,5 @@
 //! `headcount agent`: one node as a process, with an HTTP API.
 
-mod adopted;
 pub(crate) mod arbiter;
 mod checks;
 mod connections;
@@ -10,6 +9,7 @@ mod groups;
 pub(crate) mod handlers;
 pub(crate) mod hosts;
 pub(crate) mod http;
+mod ignored_settings;
 mod leases;
 mod listen;
 mod log;
@@ -96,9 +96,9 @@ async fn serve(
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
-    tokio::spawn(adopted::watch(node.clone(), options.detection_time, options.detector));
+    tokio::spawn(ignored_settings::watch(node.clone(), options.detection_time, options.detector));
     if options.period_max.is_some() {
-        tokio::spawn(adopted::watch_period_max(node.clone()));
+        tokio::spawn(ignored_settings::watch_period_max(node.clone()));
     }
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 
 impl Agent {
     /// Sends a `report` or an `order` to the arbiter.
-    pub(crate) async fn ask_keeper<T: DeserializeOwned>(
+    pub(crate) async fn ask_voters<T: DeserializeOwned>(
         &self,
         group: &str,
         kind: &str,

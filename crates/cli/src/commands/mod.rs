@@ -1,17 +1,17 @@
 //! The commands that query or change a running agent, and those that only print something.
 
+pub(crate) mod agent_admin;
 pub(crate) mod bans;
 mod confirm;
 pub(crate) mod diff;
 pub(crate) mod events;
 pub(crate) mod explain;
 mod explain_checks;
+pub(crate) mod group_admin;
 pub(crate) mod health;
 pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;
-pub(crate) mod operate;
-pub(crate) mod orders;
 pub(crate) mod package;
 pub(crate) mod quorum;
 mod releases;

@@ -128,7 +128,7 @@ impl Commands {
     }
 
     /// Whether the log gets all of a command's standard error. Commands that rewind or copy data report progress there.
-    pub(super) fn is_heard(&self, hook: &Hook) -> bool {
+    pub(super) fn logs_stderr(&self, hook: &Hook) -> bool {
         self.position.is_some() && !matches!(hook, Hook::Check(_) | Hook::Position(_))
     }
 

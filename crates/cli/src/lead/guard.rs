@@ -166,7 +166,7 @@ async fn serve(
     mut may_fail: bool,
 ) -> Result<(), Failure> {
     let (to, mut leaders) = mpsc::channel(1);
-    let (mut to, mut stops) = (Some(to), false);
+    let (mut to, mut is_stopping) = (Some(to), false);
     while guard.act_on_all(&mut service) {
         if to.is_some() && guard.member.is_none() && service.has_begun() {
             guard.ask_member(Duration::ZERO);
@@ -179,7 +179,7 @@ async fn serve(
             member = next(&mut guard.member) => Event::Member(member),
             _ = guard.saver.is_saved_within(Duration::MAX), if guard.held.is_some() => Event::Time,
             Some(leader) = leaders.recv() => Event::Leader(leader),
-            why = stop(&mut orders), if !stops => Event::Stop(why),
+            why = stop(&mut orders), if !is_stopping => Event::Stop(why),
             () = sleep(service.wake_at().since(time_since_boot())) => Event::Time,
         };
         let now = time_since_boot();
@@ -206,7 +206,7 @@ async fn serve(
                 guard.ask_member(AGENT_INTERVAL);
             }
             Event::Stop(why) => {
-                stops = true;
+                is_stopping = true;
                 service.stop(&why);
             }
             Event::Time => {}
@@ -338,7 +338,7 @@ impl Guard {
             &self.commands.variables(hook),
             lock,
             &self.paths.hook,
-            self.commands.is_heard(hook),
+            self.commands.logs_stderr(hook),
         ) {
             Ok(running) => self.running = Some((hook.clone(), running)),
             Err(error) => service.ended(time_since_boot(), Err(format!("cannot run: {error}"))),

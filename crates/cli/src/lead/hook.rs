@@ -51,7 +51,7 @@ impl Running {
         variables: &[(&str, String)],
         lock: &Lock,
         record: &Path,
-        is_heard: bool,
+        logs_stderr: bool,
     ) -> io::Result<Running> {
         let mut process = Command::new(super::program()?);
         process.args(["lead-hook", "--record"]).arg(record).args(["--", command]);
@@ -60,7 +60,7 @@ impl Running {
         let warnings = Arc::new(Mutex::new(Warnings::default()));
         let shared = Arc::clone(&warnings);
         let on_stderr = move |bytes: &[u8]| {
-            if is_heard {
+            if logs_stderr {
                 log_queue::write(bytes);
             }
             shared.lock().unwrap_or_else(PoisonError::into_inner).read(bytes);

@@ -39,7 +39,7 @@ use lock::{Lock, Paths};
 use member_lock::MemberLock;
 
 /// How often the supervisor checks the guard.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A guard that cannot start is tried again after this time.
 const RESTART_INTERVAL: Duration = Duration::from_millis(200);
@@ -106,11 +106,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         watch.stop(time_since_boot());
     }
     let member = MemberLock::take(&agent, group, &paths, lease).await?;
-    let mut supervisor = Supervisor { group, paths: &paths, member, signals, watch, stops: None };
+    let mut supervisor =
+        Supervisor { group, paths: &paths, member, signals, watch, stop_reason: None };
     let mut order = BEGIN;
     loop {
         supervisor.watch.started(time_since_boot());
-        let (process, orders) = match start_guard(order, supervisor.stops).await {
+        let (process, orders) = match start_guard(order, supervisor.stop_reason).await {
             Ok(guard) => guard,
             Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
@@ -123,7 +124,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         order = RESUME;
         let status = supervisor.wait_for(process, orders).await?;
         match status.code() {
-            Some(0) if supervisor.stops == Some(DUPLICATE) => return Err(already_led(group)),
+            Some(0) if supervisor.stop_reason == Some(DUPLICATE) => return Err(already_led(group)),
             Some(0) => {
                 supervisor.member.remove();
                 locks.into_iter().for_each(Lock::remove);
@@ -159,7 +160,7 @@ struct Supervisor<'a> {
     signals: Signals,
     watch: Watch,
     /// Why the program stops: a signal, or [`DUPLICATE`].
-    stops: Option<&'static str>,
+    stop_reason: Option<&'static str>,
 }
 
 impl Supervisor<'_> {
@@ -175,10 +176,10 @@ impl Supervisor<'_> {
             tokio::select! {
                 status = process.wait() => break status,
                 signal = self.signals.next() => self.stop_guard(signal, &mut orders).await,
-                () = self.member.refused(), if self.stops.is_none() => {
+                () = self.member.refused(), if self.stop_reason.is_none() => {
                     self.stop_guard(DUPLICATE, &mut orders).await;
                 }
-                () = next_look() => {
+                () = next_poll() => {
                     match self.watch.look(time_since_boot(), lock::read(&self.paths.commands)) {
                         Step::Wait => {}
                         Step::Kill if is_killed => {}
@@ -223,22 +224,22 @@ impl Supervisor<'_> {
 
     fn stop(&mut self, why: &'static str) {
         self.watch.stop(time_since_boot());
-        self.stops = Some(why);
+        self.stop_reason = Some(why);
     }
 }
 
 /// Waits until the next check of the guard.
-async fn next_look() {
+async fn next_poll() {
     let begun = time_since_boot();
-    sleep(LOOK_INTERVAL).await;
+    sleep(POLL_INTERVAL).await;
     // If the whole host has stalled, the guard needs a moment to show that it runs.
-    if time_since_boot().since(begun) > 2 * LOOK_INTERVAL {
-        sleep(LOOK_INTERVAL).await;
+    if time_since_boot().since(begun) > 2 * POLL_INTERVAL {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Starts a guard with the arguments of this process.
-async fn start_guard(order: &str, stops: Option<&str>) -> io::Result<(Child, ChildStdin)> {
+async fn start_guard(order: &str, stop_reason: Option<&str>) -> io::Result<(Child, ChildStdin)> {
     let mut command = Command::new(program()?);
     command.arg("lead-guard").args(std::env::args_os().skip(2));
     command.stdin(Stdio::piped()).stdout(Stdio::null());
@@ -246,7 +247,7 @@ async fn start_guard(order: &str, stops: Option<&str>) -> io::Result<(Child, Chi
     let mut process = command.process_group(0).spawn()?;
     let mut orders = process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let lines: String =
-        [Some(order), stops].into_iter().flatten().flat_map(|it| [it, "\n"]).collect();
+        [Some(order), stop_reason].into_iter().flatten().flat_map(|it| [it, "\n"]).collect();
     orders.write_all(lines.as_bytes()).await?;
     Ok((process, orders))
 }

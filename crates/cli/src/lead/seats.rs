@@ -17,13 +17,13 @@ use crate::client::{Agent, RequestError, escape};
 use crate::failure::Failure;
 
 /// How often a follower asks who leads.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// When a leader is gone, a follower asks this often at first. A new primary may accept no writes until it has a replica.
 const QUICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The number of polls at [`QUICK_INTERVAL`].
-const QUICK_LOOKS: u32 = 100;
+const QUICK_POLLS: u32 = 100;
 
 /// A client for leader election through the agent.
 #[derive(Clone)]
@@ -48,15 +48,15 @@ impl Seats {
 
     /// Polls the group's leader and sends it to `to`. Sends `None` if there is no leader, or if this member leads.
     pub(super) async fn watch(self, member: String, to: mpsc::Sender<Option<Leader>>) {
-        let mut quick_looks = 0;
+        let mut quick_polls = 0;
         loop {
-            let mut pause = LOOK_INTERVAL;
+            let mut pause = POLL_INTERVAL;
             if let Ok(leaders) = self.agent.get::<Vec<LeaderView>>("/v1/leaders").await {
                 let leader = leaders.into_iter().find(|leader| leader.group == self.group);
                 if leader.is_some() {
-                    quick_looks = QUICK_LOOKS;
-                } else if quick_looks > 0 {
-                    (quick_looks, pause) = (quick_looks - 1, QUICK_INTERVAL);
+                    quick_polls = QUICK_POLLS;
+                } else if quick_polls > 0 {
+                    (quick_polls, pause) = (quick_polls - 1, QUICK_INTERVAL);
                 }
                 let leader = leader.filter(|leader| leader.member != member);
                 let leader = leader.map(|it| Leader { member: it.member, token: Token(it.token) });
@@ -104,7 +104,7 @@ impl Seats {
 
     pub(super) async fn report(&self, request: &ReportRequest) -> Result<Advice, String> {
         let deadline = request.report.lease / 2;
-        let advice = self.agent.ask_keeper(&self.group, "report", request, deadline).await;
+        let advice = self.agent.ask_voters(&self.group, "report", request, deadline).await;
         advice.map_err(message)
     }
 

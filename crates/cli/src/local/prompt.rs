@@ -19,7 +19,7 @@ use crate::output;
 use crate::show::terminal::fitted;
 
 /// Interval between two polls of the cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs typed commands, and shows how the cluster reacts. Returns when the user types `quit` or Ctrl-C.
 ///
@@ -34,8 +34,8 @@ pub(crate) async fn run(
     let keyboard = Keyboard::open(names.subscribe(), descriptors).await.map_err(unusable)?;
     let mut commentary = Commentary::new(&*cluster.lock().await);
     let mut actions = cluster.actions();
-    let mut looks = interval(LOOK_EVERY);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut polls = interval(POLL_INTERVAL);
+    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     output::line("Type a command, such as kill, partition or help.")?;
     let mut line = pin!(keyboard.line());
     loop {
@@ -60,7 +60,7 @@ pub(crate) async fn run(
                 let message = actions.borrow().message.clone();
                 keyboard.print(painted(&[message]));
             }
-            _ = looks.tick() => {
+            _ = polls.tick() => {
                 let cluster = cluster.lock().await;
                 let lines = commentary.news(&cluster, actions.borrow().at);
                 names.send_replace(names_in(&cluster));

@@ -62,7 +62,7 @@ impl FaultyTransport {
     }
 
     /// Stops the calling task while the host is paused or off. That task runs the protocol, so its timers stop too.
-    fn stand_still(&self) {
+    fn block_while_frozen(&self) {
         if self.network.hosts().is_frozen(self.host) {
             let thawed = self.network.until(|hosts| !hosts.is_frozen(self.host));
             tokio::task::block_in_place(|| Handle::current().block_on(thawed));
@@ -90,7 +90,7 @@ impl Transport for FaultyTransport {
     }
 
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.stand_still();
+        self.block_while_frozen();
         while let Some((to, datagram)) = self.outbound.pop_due() {
             if self.reaches(to) && self.udp.send(to, &datagram).is_err() {
                 self.outbound.overflowed += 1;

@@ -62,11 +62,11 @@ pub fn run<J: Sync, T: Send>(
 
 /// Runs a scenario to its end, with all checks.
 pub fn play(job: &Job<'_>) -> Result<Report, ScenarioError> {
-    play_among(job, &Runs::default())
+    play_with_progress(job, &Runs::default())
 }
 
 /// As [`play`], and shows how far the run is.
-pub(super) fn play_among(job: &Job<'_>, runs: &Runs) -> Result<Report, ScenarioError> {
+pub(super) fn play_with_progress(job: &Job<'_>, runs: &Runs) -> Result<Report, ScenarioError> {
     let begun = Instant::now();
     let run = runs.begin(job.scenario, job.seed);
     let mut simulation = Simulation::new(job.scenario, job.seed)?;

@@ -133,7 +133,7 @@ fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
     batch::run(
         &jobs,
         memory::jobs(args.jobs, processors(), [a, b]),
-        |job| batch::play_among(job, &runs),
+        |job| batch::play_with_progress(job, &runs),
         |number, result| {
             progress.step(result.as_ref().is_ok_and(|report| report.outcome().is_good()));
             match result {

@@ -134,7 +134,8 @@ fn failing_check(scenario: &Scenario, args: &Args) -> Result<String, Failure> {
 
 pub(super) fn failed_checks(scenario: &Scenario, seed: u64) -> Vec<String> {
     let progress = Progress::new(1);
-    let result = batch::attempt(|| batch::play_among(&Job { scenario, seed }, &progress.runs()));
+    let result =
+        batch::attempt(|| batch::play_with_progress(&Job { scenario, seed }, &progress.runs()));
     progress.end();
     match result {
         Ok(report) => {

@@ -83,7 +83,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let (mut virtual_s, mut met, mut failures) = (0.0, Met::new(), Vec::new());
     let mut judged = BTreeMap::new();
     let work = |seed: &u64| {
-        batch::play_among(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)
+        batch::play_with_progress(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)
     };
     batch::run(&seeds, args.jobs.unwrap_or_else(processors), work, |number, result| {
         if let Ok(report) = &result {

@@ -155,7 +155,7 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
     let mut failures: Vec<(usize, Unexpected<'a>)> = Vec::new();
     let mut hashes = BTreeMap::new();
     let threads = memory::jobs(args.jobs, processors(), scenarios);
-    let play = |job: &Job<'_>| batch::play_among(job, &runs);
+    let play = |job: &Job<'_>| batch::play_with_progress(job, &runs);
     batch::run(&jobs, threads, play, |number, result| {
         let job = jobs[number];
         if let Some(row) = row_of(&job) {

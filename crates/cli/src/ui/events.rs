@@ -13,7 +13,7 @@ use headcount::view::MemberView;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::poll::{FRESH, Poller};
+use super::poll::{CACHE_TTL, Poller};
 use crate::agent::handlers::feed::{UNBUFFERED, unix_ms};
 use crate::show::state::reason_of;
 
@@ -24,7 +24,7 @@ pub(super) async fn events(State(poller): State<Arc<Poller>>) -> impl IntoRespon
     let snapshot = Event::default().event("snapshot").data(snapshot);
     let batches = stream::unfold((poller, first), |(poller, before)| async move {
         let before = before?;
-        sleep(FRESH).await;
+        sleep(CACHE_TTL).await;
         let after = poller.view().await.ok()?;
         let batch = changes(&before.members, &after.members);
         Some((stream::iter(batch), (poller, Some(after))))

@@ -11,7 +11,7 @@ use crate::agent::handlers::links::Links;
 use crate::client::source::Source;
 
 /// An answer serves all pages for this time.
-pub(super) const FRESH: Duration = Duration::from_millis(500);
+pub(super) const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The view of the node, or why there is none.
 type Answer = Result<Arc<View>, String>;
@@ -30,7 +30,7 @@ impl Poller {
 
     pub(super) async fn view(&self) -> Answer {
         let mut last = self.last.lock().await;
-        if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+        if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return answer.clone();
         }
         let answer = self.source.view().await.map(Arc::new);

@@ -16,6 +16,7 @@ mod doctor;
 mod events;
 mod followers;
 mod gossip;
+mod group_admin;
 mod help;
 mod inspect;
 mod lead;
@@ -31,7 +32,6 @@ mod metrics;
 mod missing;
 mod mistakes;
 mod operations;
-mod orders;
 #[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
 #[path = "../../../../tests/src/parallel.rs"]
 mod parallel;

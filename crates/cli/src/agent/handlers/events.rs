@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use super::App;
 use super::error::Refusal;
 use super::feed::{CHANGES_KEPT, Changes, Source, unix_ms};
-use super::look::{RecentQuery, failed_within};
+use super::read::{RecentQuery, failed_within};
 use crate::api::leaders::LeaderView;
 
 /// Events that only answer this agent's own requests. Clients do not get them.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
 use super::App;
-use super::look::VIEW_DEADLINE;
+use super::read::VIEW_DEADLINE;
 use crate::show::state;
 use crate::show::verdict::is_unreachable;
 use crate::show::views::{Seen, Views};
@@ -23,7 +23,7 @@ use crate::show::views::{Seen, Views};
 const MEMBERS_MAX: usize = 64;
 
 /// An answer serves all clients for this time, so that they cannot load the cluster.
-const FRESH: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// The last answer. The lock makes simultaneous clients share one round of questions.
 #[derive(Default)]
@@ -91,7 +91,7 @@ impl Links {
     /// The last answer if it is fresh, or else that of `ask`.
     pub(crate) async fn get(&self, ask: impl Future<Output = LinksView>) -> LinksView {
         let mut last = self.0.lock().await;
-        if let Some((at, view)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+        if let Some((at, view)) = last.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return LinksView { age_s: at.elapsed().as_secs_f64(), ..view.clone() };
         }
         let view = ask.await;

@@ -9,9 +9,9 @@ pub(crate) mod feed;
 mod groups;
 mod leaders;
 pub(crate) mod links;
-mod look;
 mod maps;
 pub(crate) mod messaging;
+mod read;
 mod state;
 mod state_changes;
 
@@ -116,22 +116,22 @@ impl App {
 
 pub(crate) fn routes(app: &Arc<App>) -> Router {
     Routes::new()
-        .routes(|| routes!(look::view))
-        .routes(|| routes!(look::members))
-        .routes(|| routes!(look::member))
-        .routes(|| routes!(look::proven_dead))
-        .routes(|| routes!(look::view_of))
-        .routes(|| routes!(look::release_of))
-        .routes(|| routes!(look::caught_up))
+        .routes(|| routes!(read::view))
+        .routes(|| routes!(read::members))
+        .routes(|| routes!(read::member))
+        .routes(|| routes!(read::proven_dead))
+        .routes(|| routes!(read::view_of))
+        .routes(|| routes!(read::release_of))
+        .routes(|| routes!(read::caught_up))
         .routes(|| routes!(checks::checks_of))
         .routes(|| routes!(links::links))
         .routes(|| routes!(events::events))
         .routes(|| routes!(state_changes::state_changes))
-        .routes(|| routes!(look::health))
-        .routes(|| routes!(look::quorum))
-        .routes(|| routes!(look::keys))
-        .routes(|| routes!(look::report))
-        .routes(|| routes!(look::failures))
+        .routes(|| routes!(read::health))
+        .routes(|| routes!(read::quorum))
+        .routes(|| routes!(read::keys))
+        .routes(|| routes!(read::report))
+        .routes(|| routes!(read::failures))
         .routes(|| routes!(change::parameters, change::set_parameters))
         .routes(|| routes!(change::serving, change::set_serving))
         .routes(|| {

@@ -15,13 +15,13 @@ use crate::output;
 use crate::show::format::list;
 
 /// How long a command waits for an answer, and then for its effect.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long `resign --to` waits for the next leader. A demotion and an election can each take longer than a lease.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a waiting command asks for the status.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The voters refuse more than this for all keys and values of a group.
 const VALUES_BYTES: usize = 4096;
@@ -38,9 +38,9 @@ pub(crate) struct Group {
 impl Group {
     /// Asks again while the agent or its voters restart. An order that arrives twice does no harm.
     async fn order(&self, order: Order) -> Result<Status, Failure> {
-        let until = Instant::now() + PATIENCE;
-        // Scripts may read both outputs as the answer.
-        let mut must_tell = stderr().is_terminal();
+        let until = Instant::now() + WAIT_TIMEOUT;
+        // Only on a terminal, because a script may capture the standard error together with the answer.
+        let mut must_announce_wait = stderr().is_terminal();
         let mut is_repeated = false;
         loop {
             match self.send_order(&order).await {
@@ -52,20 +52,20 @@ impl Group {
                 }
                 answer => return answer,
             }
-            if std::mem::take(&mut must_tell) {
-                output::note(&format!("waits up to {PATIENCE:?} for the agent and its voters"));
+            if std::mem::take(&mut must_announce_wait) {
+                output::note(&format!("waits up to {WAIT_TIMEOUT:?} for the agent and its voters"));
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn send_order(&self, order: &Order) -> Result<Status, Failure> {
-        self.agent.ask_keeper(&self.group, "order", order, DEADLINE).await
+        self.agent.ask_voters(&self.group, "order", order, DEADLINE).await
     }
 
-    /// The first status that meets a condition, or the last one before patience ends.
+    /// The first status that meets a condition, or the last status before [`WAIT_TIMEOUT`].
     async fn wait(&self, is_met: impl Fn(&Status) -> bool) -> Result<Status, Failure> {
-        self.wait_up_to(PATIENCE, is_met).await
+        self.wait_up_to(WAIT_TIMEOUT, is_met).await
     }
 
     async fn wait_up_to(
@@ -79,7 +79,7 @@ impl Group {
             if is_met(&status) || Instant::now() >= until {
                 return Ok(status);
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -96,7 +96,7 @@ impl Group {
         Ok(self.wait_up_to(HANDOVER_TIMEOUT, is_elected).await?.leader)
     }
 
-    /// Agents and voters of the first release cannot tell, and have no such groups.
+    /// False after an error: the first release lacks both this request and asynchronous groups.
     async fn is_asynchronous(&self) -> bool {
         let status = self.send_order(&Order::Look).await;
         status.is_ok_and(|status| status.rule.is_some_and(|rule| rule.sync == 0))
@@ -109,7 +109,7 @@ impl Group {
         let goal = first.leader.as_ref().and_then(|leader| first.members.get(leader)?.position);
         let Some(goal) = goal.filter(|_| !first.is_paused) else { return Ok(()) };
         if lagging(&first, to, goal).is_some() && stderr().is_terminal() {
-            output::note(&format!("waits up to {PATIENCE:?} for a replica to catch up"));
+            output::note(&format!("waits up to {WAIT_TIMEOUT:?} for a replica to catch up"));
         }
         let status = self.wait(|it| lagging(it, to, goal).is_none()).await?;
         let Some((bytes, member)) = lagging(&status, to, goal) else { return Ok(()) };
@@ -143,7 +143,7 @@ pub(crate) struct ResignArgs {
     to: Option<String>,
 }
 
-/// Asks a leader to give its seat back.
+/// Asks a leader to resign.
 ///
 /// # Errors
 /// No agent answers, nobody leads the group, the replicas lag, or the chosen member does not get the seat.
@@ -153,7 +153,7 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
         if of.order(Order::Look).await?.leader.as_ref() == Some(to) {
             return output::line(&format!("{to} leads {group} already"));
         }
-        // It may have just led, or begun to follow.
+        // A member that has just been demoted, or has just begun to follow, is not a candidate yet.
         of.wait(|it| it.is_paused || it.members.get(to).is_none_or(|it| it.stands || !it.runs))
             .await?;
         of.wait_for_replica(Some(to)).await?;

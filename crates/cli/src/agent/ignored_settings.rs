@@ -7,7 +7,7 @@ use headcount::{Node, Problem};
 use humantime::format_duration;
 use tokio::time::timeout;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Compares the settings once the node has joined. The warning ends with the next change of the cluster's settings,
 /// because an operator has then chosen them on purpose.
@@ -16,7 +16,7 @@ pub(super) async fn watch(
     detection_time: Option<Duration>,
     detector: Option<Detector>,
 ) {
-    let is_running = async || timeout(LOOK_INTERVAL, node.stopped()).await.is_err();
+    let is_running = async || timeout(POLL_INTERVAL, node.stopped()).await.is_err();
     while !node.condition().ready && is_running().await {}
     let (adopted, reporter) = (node.parameters(), node.problem_reporter());
     let Some(problem) = problem(adopted, detection_time, detector) else { return };
@@ -31,7 +31,7 @@ pub(super) async fn watch_period_max(node: Node) {
     let remedy = "remove it, or change the cluster with `headcount set --detector lifeguard`";
     let problem = Problem::custom("setting_ignored", message).with_remedy(remedy).without_secrets();
     let reporter = node.problem_reporter();
-    while timeout(LOOK_INTERVAL, node.stopped()).await.is_err() {
+    while timeout(POLL_INTERVAL, node.stopped()).await.is_err() {
         // Until it has joined, the agent does not know the cluster's detector.
         if node.is_ready() {
             reporter

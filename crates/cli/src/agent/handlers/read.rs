@@ -1,4 +1,4 @@
-//! What clients may ask an agent.
+//! The read-only routes for the view, the members, health, quorum, keys and reports.
 
 use std::sync::Arc;
 use std::time::Duration;

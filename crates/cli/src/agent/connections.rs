@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn idle_clients_make_room_and_requests_and_streams_stay() {
+    async fn at_the_limit_idle_connections_are_closed_but_requests_and_streams_are_not() {
         let server = Server::start();
         for text in ["", "GET / HT", "GET / HTTP/1.1\r\n\r\n"] {
             let (slow, events) = (server.get("/slow").await, server.get("/events").await);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_whose_body_never_comes_make_room_after_the_idle_timeout() {
+    async fn requests_whose_body_never_arrives_are_evicted_after_the_idle_timeout() {
         let (server, start) = (Server::start(), Instant::now());
         let _stuck = server.crowd("POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n").await;
         assert!(is_answered(server.get("/").await).await);

@@ -160,14 +160,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_agent_without_any_door_is_refused() {
+    async fn an_agent_with_neither_a_socket_nor_a_port_is_refused() {
         let refused = Socket::open(None, HttpAddress::Off, &[]).await.err();
         let text = refused.as_ref().and_then(Failure::message).expect("nobody could reach it");
         assert!(text.contains("--socket PATH"), "{text}");
     }
 
     #[tokio::test]
-    async fn only_the_own_socket_file_is_removed() {
+    async fn an_agent_removes_only_its_own_socket_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("agent.sock");
         fs::write(&path, "a document").expect("written");

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_and_incomplete_events_are_no_events() {
+    fn comments_and_incomplete_events_are_not_returned() {
         let bytes = b":\n\nid: 7-1\nevent: failed\ndata: {}\n\ndata: {\"a\":1}\n".to_vec();
         let mut buffer = Buffer { bytes, searched: 0 };
         let first = Event { id: Some("7-1".to_owned()), data: "{}".to_owned() };

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_outside_its_cluster_is_not_up_for_itself() {
+    fn a_node_outside_its_cluster_does_not_show_itself_as_up() {
         let members = vec![member("n1", "alive"), member("n2", "alive")];
         let outside = View { joined: false, ..view(members) };
         let shown = |number: usize| {

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_members_that_answer_with_different_releases_are_a_mixture() {
+    fn mixed_releases_are_reported_only_if_the_answers_differ() {
         let mixture = |releases: [Option<&str>; 3]| {
             let names = ["a", "b", "c"].map(String::from).into_iter();
             Releases(names.zip(releases.map(|it| it.map(String::from))).collect()).mixture()

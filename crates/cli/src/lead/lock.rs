@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_process_owns_a_file_and_tells_the_next_what_it_had() {
+    fn a_lock_is_exclusive_and_its_record_outlives_its_owner() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("lock");
         let lock = Lock::take(&path).expect("a file").expect("it is free");

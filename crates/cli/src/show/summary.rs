@@ -263,7 +263,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_isolated_node_does_not_speak_for_the_others() {
+    fn the_view_of_an_isolated_node_is_not_trusted() {
         let text = ["this node has no contact with any other member", "check its network"];
         let problems = vec![problem("isolated", None, text)];
         let isolated =

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_and_its_next_step_are_about_the_worst() {
+    fn the_verdict_and_its_next_step_name_the_most_serious_problem() {
         use State::{Down, Suspect, Up};
         let mut recovering = well();
         recovering.members[1].recovering = true;

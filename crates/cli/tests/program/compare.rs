@@ -35,7 +35,7 @@ fn views_of_two_members_are_compared() {
 }
 
 #[test]
-fn the_link_between_two_members_is_told_from_both_sides() {
+fn the_link_between_two_members_is_shown_in_both_directions() {
     let [a, _b] = two();
     let rtt = |more: &[&str]| headcount(&[&["rtt", "b", "a", "--agent", &a.http], more].concat());
     eventually("both have pinged", || {

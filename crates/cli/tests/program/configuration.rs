@@ -14,7 +14,7 @@ fn own(agent: &Agent) -> serde_json::Value {
 }
 
 #[test]
-fn flags_override_variables_and_these_the_file() {
+fn flags_override_variables_and_variables_override_the_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("agent.toml");
     fs::write(&file, "name = \"file\"\nzone = \"file\"\ntag = { tier = \"1\", role = \"file\" }\n")
@@ -116,7 +116,7 @@ fn sighup_reads_the_file_again() {
 }
 
 #[test]
-fn a_second_signal_ends_an_agent_that_still_leaves() {
+fn a_second_signal_interrupts_a_graceful_leave() {
     let mut a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", &a.gossip]);
     eventually("both are members", || a.members().len() == 2);

@@ -25,7 +25,7 @@ pub(crate) fn problem(agent: &Agent, kind: &str) -> String {
 }
 
 /// Waits until `doctor`, the metrics and the log all tell of a problem with this text.
-fn assert_told_everywhere(agent: &Agent, kind: &str, text: &str) {
+fn assert_reported_everywhere(agent: &Agent, kind: &str, text: &str) {
     eventually(text, || problem(agent, kind).contains(text));
     let metrics = agent.request("GET", "/metrics", "").1;
     assert!(metrics.contains(&format!("headcount_problems{{kind=\"{kind}\"}} 1")), "{metrics}");
@@ -48,9 +48,9 @@ fn a_refused_configuration_is_a_problem_until_a_good_one_is_read() {
         agent.signal("HUP");
     };
     reload("periods = 1");
-    assert_told_everywhere(&agent, "configuration", "`periods`");
+    assert_reported_everywhere(&agent, "configuration", "`periods`");
     reload(&format!("tag.x = {:?}", "v".repeat(300)));
-    assert_told_everywhere(&agent, "configuration", "keeps its tag");
+    assert_reported_everywhere(&agent, "configuration", "keeps its tag");
     reload("");
     let doctor = || headcount(&["doctor", "--agent", &agent.http]).stdout;
     eventually("it is solved", || !doctor().contains("SIGHUP"));
@@ -76,7 +76,7 @@ fn lasting_warnings_are_problems() {
         ("voters", "the first start needs all"),
         ("refused_peer", "ignores 127.0.0.1"),
     ] {
-        assert_told_everywhere(&agent, kind, text);
+        assert_reported_everywhere(&agent, kind, text);
     }
 }
 
@@ -195,7 +195,7 @@ fn replaced_members_stop_counting_after_the_configured_time() {
 }
 
 #[test]
-fn a_node_that_hears_nobody_does_not_speak_for_the_cluster() {
+fn a_node_that_hears_no_peer_reports_its_isolation() {
     let a = Agent::start("a", &[]);
     let others = ["b", "c"].map(|name| Agent::start(name, &["--seed", &a.gossip]));
     eventually("three members", || a.view()["live"] == 3);
@@ -216,7 +216,7 @@ fn a_key_that_is_listed_and_revoked_is_reported_until_the_file_is_corrected() {
     fs::write(file.path(), format!("{key}\nrevoked {id}")).expect("it is written");
     let agent = Agent::start("a", &["--key-file", file.path().to_str().expect("UTF-8")]);
     let text = format!("the key {id} is revoked but still listed");
-    assert_told_everywhere(&agent, "revoked_key", &text);
+    assert_reported_everywhere(&agent, "revoked_key", &text);
     let warns = || headcount(&["keys", "--agent", &agent.http]).stderr.contains(&text);
     assert!(warns());
     fs::write(file.path(), &key).expect("it is written");

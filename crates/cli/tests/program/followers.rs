@@ -9,7 +9,7 @@ const CLAIM: &str = r#"{"term": 1, "lease_ms": 60000}"#;
 const WARNING: &str = "a leads g, and nobody takes over if it fails";
 
 #[test]
-fn a_leader_without_followers_is_warned_of_and_nothing_fails() {
+fn a_leader_without_followers_causes_only_a_warning() {
     let directory = TempDir::new().expect("a directory");
     let path = directory.path().display().to_string();
     let a = Agent::start("a", &["--voter", "a", "--arbiter", &path]);

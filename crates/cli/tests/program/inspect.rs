@@ -257,7 +257,7 @@ fn no_path_and_no_text_of_the_application_is_sent() {
 }
 
 #[test]
-fn a_crowd_of_inspectors_is_served_and_takes_no_room_from_members() {
+fn many_inspectors_are_served_without_blocking_members() {
     let cluster = Embedded::start(&["a", "b"], |node| node);
     let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (address, deadline) = (a.address().to_string(), crate::support::HANG_TIMEOUT);

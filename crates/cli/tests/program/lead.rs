@@ -140,7 +140,7 @@ fn a_service_that_fails_its_checks_is_demoted_and_leads_again_when_it_is_well() 
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_a_remedy() {
+fn invalid_uses_of_leader_election_are_refused_with_a_remedy() {
     let agent = Agent::start("a", &[]);
     let at = ["--agent", &agent.http];
     assert_refused(&[&["resign", "g"][..], &at].concat(), &["nobody leads the group g"]);

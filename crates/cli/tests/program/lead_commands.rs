@@ -39,7 +39,7 @@ fn a_command_ends_with_the_processes_that_started_it() {
 }
 
 #[test]
-fn what_a_command_leaves_running_is_the_service() {
+fn a_process_that_a_finished_command_leaves_running_is_not_killed() {
     let voter = Voter::start();
     let starts = "sleep 1000 & echo $! > service; echo promoted >> log";
     let check = "echo \"checked $HEADCOUNT_TOKEN\" >> checks";
@@ -55,7 +55,7 @@ fn what_a_command_leaves_running_is_the_service() {
 }
 
 #[test]
-fn a_demotion_that_hangs_blocks_neither_the_seat_nor_the_end() {
+fn a_demotion_that_hangs_blocks_neither_the_release_of_the_lease_nor_the_exit() {
     let voter = Voter::start();
     let hangs = "echo demoted >> log; test ! -e promoted || sleep 1000";
     let promote = ["--on-promote", "touch promoted", "--on-demote", hangs];
@@ -92,7 +92,7 @@ fn a_command_that_fails_explains_itself_in_the_log() {
 }
 
 #[test]
-fn a_service_whose_fitness_is_no_number_does_not_stand() {
+fn a_service_whose_fitness_is_not_a_number_is_not_a_candidate() {
     let voter = Voter::start();
     voter.write("fitness", "lag: 3");
     let mut candidate = voter.candidate_with(&["--fitness", "cat fitness"]);
@@ -103,7 +103,7 @@ fn a_service_whose_fitness_is_no_number_does_not_stand() {
 }
 
 #[test]
-fn a_service_that_follows_for_long_leads_when_its_leader_has_gone() {
+fn a_service_with_a_slow_follow_hook_is_promoted_when_its_leader_is_gone() {
     let voter = Voter::start();
     let leader = voter.candidate();
     eventually("it leads", || voter.token().is_some());

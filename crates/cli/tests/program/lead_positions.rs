@@ -47,7 +47,7 @@ fn leads(agent: &Agent) -> [u16; 2] {
 }
 
 #[test]
-fn a_primary_is_taken_over_and_hands_its_seat_to_a_host_that_was_empty() {
+fn an_existing_primary_is_adopted_and_switches_over_to_a_host_that_was_empty() {
     let voter = Voter::start();
     let (a, b) =
         (&voter.agent, &Agent::start("b", &["--seed", &voter.agent.gossip, "--voter", "a"]));
@@ -77,7 +77,7 @@ fn a_primary_is_taken_over_and_hands_its_seat_to_a_host_that_was_empty() {
 }
 
 #[test]
-fn a_replica_founds_a_group_only_by_order_and_is_given_back_as_it_is() {
+fn a_replica_leads_a_new_group_only_with_accept_loss_and_stays_promoted_in_a_pause() {
     let voter = Voter::start();
     let agent = &voter.agent;
     until(agent, "value g id 7", "7");
@@ -142,7 +142,7 @@ fn an_order_waits_for_an_agent_that_restarts() {
 }
 
 #[test]
-fn a_service_below_the_least_fitness_does_not_stand() {
+fn a_service_below_the_minimum_fitness_is_not_a_candidate() {
     let voter = Voter::start();
     voter.write("fitness", "-6");
     let mut lead = voter.candidate_with(&["--fitness", "cat fitness", "--min-fitness", "-5"]);

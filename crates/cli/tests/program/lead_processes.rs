@@ -35,18 +35,18 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_killed_guard_is_replaced_and_its_service_goes_on_to_lead() {
-    leads_on_after("KILL");
+fn a_killed_guard_is_replaced_and_its_service_stays_the_leader() {
+    assert_stays_leader_after("KILL");
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_stalled_guard_is_replaced_and_its_service_goes_on_to_lead() {
-    leads_on_after("STOP");
+fn a_stalled_guard_is_replaced_and_its_service_stays_the_leader() {
+    assert_stays_leader_after("STOP");
 }
 
 #[cfg(target_os = "linux")]
-fn leads_on_after(signal_to_guard: &str) {
+fn assert_stays_leader_after(signal_to_guard: &str) {
     let voter = Voter::start();
     let check = "echo checked $HEADCOUNT_TOKEN >> checks";
     let candidate = voter.candidate_with(&["--check", check]);

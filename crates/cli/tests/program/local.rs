@@ -176,7 +176,7 @@ fn a_closed_standard_output_does_not_hide_a_failure() {
 
 #[cfg(feature = "system-tests")]
 #[test]
-fn on_a_terminal_a_reader_can_follow() {
+fn on_a_terminal_the_demo_is_slower_and_redraws_its_table() {
     let command = format!("{} local --nodes 2 --steps converge", env!("CARGO_BIN_EXE_headcount"));
     // util-linux has the program, which runs a command on a terminal of its own.
     let Ok(ended) = Command::new("script").args(["-qec", &command, "/dev/null"]).output() else {

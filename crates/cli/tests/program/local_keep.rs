@@ -143,7 +143,7 @@ fn the_suggested_node_joins_and_stays_with_the_nodes_that_no_partition_names() {
 }
 
 #[test]
-fn a_paused_node_stands_still_until_it_is_resumed_or_its_time_is_up() {
+fn a_paused_node_is_frozen_until_it_is_resumed_or_its_time_is_up() {
     let local = Local::start("3");
     assert_eq!(local.act("pause", json!({"nodes": ["n3"]}))["nodes"][2]["state"], "paused");
     local.sees("n1", "n3", "failed");

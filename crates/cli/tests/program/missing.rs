@@ -87,7 +87,7 @@ fn a_member_is_listed_only_while_it_is_missing() {
 }
 
 #[test]
-fn health_falls_together_with_a_member_that_has_no_will() {
+fn health_drops_as_soon_as_a_member_without_fast_crash_detection_fails() {
     let ([a, _b], _) = after_a_failure(&["--will", "off"]);
     let health = get(&a, "/v1/health");
     assert!(health["missing"] != 0 && health["level"] != "HEALTHY", "{health}");

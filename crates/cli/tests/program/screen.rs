@@ -113,7 +113,7 @@ fn every_line_fits_the_terminal_with_and_without_colours() {
 }
 
 #[test]
-fn what_cannot_be_undone_asks_on_a_terminal() {
+fn irreversible_commands_ask_for_confirmation_on_a_terminal() {
     // An empty variable leaves the default name.
     let mut agent = Agent::start_with(&[("HEADCOUNT_CLUSTER", "")], "a", &[]);
     let leave = |answer: &str| {

@@ -78,7 +78,7 @@ fn the_socket_of_a_killed_agent_is_replaced_and_that_of_a_living_one_is_not() {
 }
 
 #[test]
-fn off_is_no_path() {
+fn socket_off_disables_the_socket_and_creates_no_file() {
     let args = ["agent", "--bind", "127.0.0.1:0", "--http", "off", "--socket", "off"];
     crate::support::assert_refused(&args, &["socket: off", "--http off"]);
     let _agent = Agent::start("a", &["--socket", "off"]);

@@ -60,7 +60,7 @@ fn the_web_ui_follows_an_embedded_node_and_changes_nothing() {
 }
 
 #[test]
-fn it_needs_a_node_that_answers_and_a_loopback_address() {
+fn the_web_ui_needs_a_node_that_answers_and_a_loopback_address() {
     let (_held, closed) = closed_port();
     assert_refused(&["ui"], &["--node"]);
     assert_refused(&["ui", "--node", &closed, "--http", "0.0.0.0:0"], &["loopback"]);

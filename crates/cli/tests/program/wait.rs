@@ -7,7 +7,7 @@ use crate::inspect::{Embedded, closed_port};
 use crate::support::{Agent, eventually, headcount, headcount_with, spawn};
 
 #[test]
-fn it_keeps_trying_until_a_node_listens_and_the_members_have_converged() {
+fn wait_retries_until_a_node_listens_and_the_members_have_converged() {
     let folder = tempfile::tempdir().expect("a folder");
     let socket = folder.path().join("agent.sock").display().to_string();
     let until = ["wait", "--members", "3", "--converged", "--timeout", "4m"];
@@ -23,7 +23,7 @@ fn it_keeps_trying_until_a_node_listens_and_the_members_have_converged() {
 }
 
 #[test]
-fn at_the_timeout_it_says_what_is_missing() {
+fn a_wait_that_times_out_says_what_is_missing() {
     let cluster = Embedded::start(&["a", "b"], |node| node);
     cluster.kill(1);
     eventually("it names the members", || {

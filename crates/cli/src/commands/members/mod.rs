@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_picture_fills_a_terminal_and_never_scrolls_it() {
+    fn a_frame_fills_a_terminal_and_never_scrolls_it() {
         let terminal = Terminal { width: 80, height: Some(3), colour: false };
         assert_eq!(frame("a\nb", &terminal), "\x1b[Ha\x1b[K\nb\x1b[K\x1b[J");
         let long = frame("a\nb\nc\nd", &terminal);

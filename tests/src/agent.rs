@@ -105,7 +105,7 @@ impl Agent {
         assert!(signal(name, self.child.id()), "no signal to {}", self.name);
     }
 
-    /// What the process holds now.
+    /// The current resource usage of the process.
     pub fn usage(&self) -> Usage {
         Usage::of(self.child.id())
     }

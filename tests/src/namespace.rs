@@ -43,7 +43,7 @@ pub fn in_namespace(test: &str, body: impl FnOnce(&Namespace)) {
         String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default())
     );
     deleted.expect("the namespace is deleted");
-    // A name that no test has would pass as well.
+    // The test binary also succeeds if its filter matches no test.
     assert!(ended.exists(), "no test has the name {test}");
 }
 
@@ -106,7 +106,7 @@ impl Namespace {
         self.filter(&[format!("ip saddr {from} ip daddr {to} meta l4proto udp drop")]);
     }
 
-    /// Drops IP packets that are longer than this, without a word to their sender.
+    /// Drops IP packets that are longer than this, without an ICMP error.
     pub fn drop_longer(&self, bytes: u32) {
         self.filter(&[format!("meta l4proto udp meta length > {bytes} drop")]);
     }

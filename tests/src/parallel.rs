@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::thread;
 
-/// Tests mostly wait, so even two cores serve the leases and detection times of this many.
+/// Tests mostly wait, so two cores can run this many at once without expired leases or false failures.
 const TURNS_MIN: usize = 4;
 
 /// This many tests fit into 1,024 file descriptors.
@@ -20,7 +20,8 @@ thread_local! {
     static TURN: Turn = Turn::take();
 }
 
-/// The cluster name of the calling thread. Members keep calling the port of a dead member, which another test may get.
+/// A cluster name unique to the calling thread. Members keep contacting a dead member's port, which another test may
+/// reuse; different names keep the two clusters from merging.
 pub fn cluster_name() -> String {
     CLUSTER.with(|number| format!("t{}-{number}", std::process::id()))
 }

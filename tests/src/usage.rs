@@ -1,4 +1,4 @@
-//! What a process holds.
+//! The resource usage of a process.
 
 use std::fs;
 use std::time::Duration;

@@ -14,7 +14,7 @@ pub const HOSTS: usize = 5;
 /// Hosts on a switch. It shares no namespace with other sites, and none outlives this process.
 #[derive(Debug)]
 pub struct Site {
-    /// What was built.
+    /// The definition that this site was built from.
     pub network: &'static Network,
     switch: Host,
     machines: Vec<Machine>,
@@ -86,7 +86,8 @@ impl Site {
         self.switch.shell("nft delete table bridge partition");
     }
 
-    /// Makes the seed of [`BALANCED_SEED`](super::BALANCED_SEED) lead each of these hosts to all of them in turn.
+    /// Balances these hosts' traffic to the seed of [`BALANCED_SEED`](super::BALANCED_SEED) over the same hosts,
+    /// round-robin.
     pub fn balance(&self, hosts: &[usize]) {
         let backend = |(turn, number)| format!("{turn} : 10.99.0.{number}");
         let backends: Vec<String> = hosts.iter().enumerate().map(backend).collect();

@@ -49,7 +49,7 @@ const ENDINGS: [Ending; 3] = [Ending::Leave, Ending::Crash, Ending::DeadHost];
 struct Examination {
     /// The datagrams and bytes that arrive in 100 idle periods.
     arrivals: [u64; 2],
-    /// For each ending, the times to spread writes, to detect the ending, and to join again.
+    /// For each way to stop a node: the times to spread writes, to detect the stop, and to join again.
     times: Vec<[Duration; 3]>,
 }
 
@@ -205,7 +205,7 @@ fn assert_no_wear(plan: Plan) -> u64 {
     let runtime = paused_runtime();
     let mut ageing = runtime.block_on(Ageing::start(plan));
     let fresh = runtime.block_on(ageing.examine());
-    // Both ends of the measurement follow an examination, so that the same connections are open.
+    // The heap is measured right after `examine` both times, so that the same connections are open.
     let mut aged = None;
     let growth = measure(|| {
         runtime.block_on(ageing.age());
@@ -303,6 +303,6 @@ fn memory_levels_off_under_ever_new_names() {
         growth.bytes_current / BATCH / 2
     });
     eprintln!("bytes that a node keeps for each name, by batch: {bytes_per_name:?}");
-    // In the end, a node keeps less than a member's id.
+    // In the last batch, a node grows by less than the size of a member id for each new name.
     assert!(bytes_per_name[0] > 100 && bytes_per_name[7] < 8);
 }

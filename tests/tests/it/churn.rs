@@ -38,7 +38,7 @@ const CONVERGENCE_MAX: Duration = Duration::from_secs(30);
 /// Connections, and as many threads, that may be in use for a moment.
 const USAGE_MARGIN: usize = 8;
 
-/// An agent gives up to three wills, and keeps those of up to eight subjects.
+/// Connections for fast crash detection: to up to three watchers, and from up to eight subjects.
 const WILLS_MAX: usize = 11;
 const MEMORY_KIB_MAX: usize = 64 * 1024;
 
@@ -58,7 +58,7 @@ impl Process {
         !self.leaving && self.paused_until.is_none()
     }
 
-    /// Whether the agent says why it is no member.
+    /// Whether the agent reports a problem that explains its absence from the other views.
     fn explains_absence(&self) -> bool {
         let health = self.agent.get("/v1/health");
         let mut problems = health["problems"].as_array().expect("a list").iter();
@@ -163,7 +163,7 @@ impl Churn {
         }
         let index = take(&mut self.random, &mut down);
         self.end_leaving(index);
-        // Seeds keep their address: the others know no other.
+        // Seeds keep their port, because the other agents are configured with it.
         let port = if index < SEEDS { PORT } else { PORT + self.random.random_range(0..=1) };
         self.processes[index] = Some(self.start_process(index, port));
         Some(format!("restart {} at port {port}", name(index)))
@@ -195,7 +195,7 @@ impl Churn {
         Some(format!("lose {percent} % of UDP for {seconds} s"))
     }
 
-    /// Returns for how many seconds. One fault of the network at a time.
+    /// Returns the fault's duration in seconds, or `None` if another network fault is active.
     fn begin_network_fault(&mut self) -> Option<u64> {
         if self.network_fault_until.is_some() {
             return None;
@@ -205,7 +205,7 @@ impl Churn {
         Some(seconds)
     }
 
-    /// Chooses an agent that can go while half of all stay.
+    /// Chooses a running agent, unless fewer than half of all agents would remain without it.
     fn choose_up(&mut self) -> Option<usize> {
         let mut up = self.indices(|process| process.as_ref().is_some_and(Process::is_up));
         (up.len() > AGENTS / 2).then(|| take(&mut self.random, &mut up))
@@ -215,7 +215,7 @@ impl Churn {
         (0..AGENTS).filter(|index| is(&self.processes[*index])).collect()
     }
 
-    /// Ends the faults that last until this step at most.
+    /// Ends the faults that are due to end at or before `step`.
     fn end_faults(&mut self, net: &Namespace, step: u64) {
         if self.network_fault_until.take_if(|until| *until <= step).is_some() {
             net.heal();
@@ -269,7 +269,7 @@ impl Churn {
         eprintln!("equal views after {:.1?}", equal_after.expect("the loop has ended"));
     }
 
-    /// Returns what is wrong in the views. Agents that say why they are no members may be missing.
+    /// Returns the errors in the views. A view may lack an agent that explains its own absence.
     fn compare_views(&self) -> Vec<String> {
         let (out, members): (Vec<_>, Vec<_>) = self.running().partition(|p| p.explains_absence());
         let expected = members.iter().map(|p| p.name.as_str()).collect::<BTreeSet<_>>();
@@ -289,7 +289,7 @@ impl Churn {
         differences
     }
 
-    /// Compares what old agents hold with what they held shortly after their start.
+    /// Compares the resource usage of long-running agents with their usage shortly after the start.
     fn check_usage(&self) {
         for Process { name, agent, started, early, .. } in self.running() {
             let late = agent.usage();

@@ -1,4 +1,4 @@
-//! Every crate that the first command builds is time that a newcomer waits.
+//! Limits the number of dependencies, because each one lengthens a newcomer's first build.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Failure detection with agent processes that are killed or paused, and have no wills.
+//! Failure detection with agent processes that are killed or paused, without fast crash detection.
 //!
 //! The tests print detection times but do not check them. To measure with a release build and more
 //! agents:

@@ -1,4 +1,4 @@
-//! Agents say what is wrong with their network, and nobody fails for it wrongly.
+//! Agents report network faults, and the faults cause no false failures.
 
 use headcount_tests::{Agent, Namespace, eventually, in_namespace, program};
 

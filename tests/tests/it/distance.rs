@@ -7,19 +7,19 @@ use std::time::Duration;
 use headcount_tests::{Agent, Host, eventually, in_namespace, program, request, skip};
 use serde_json::{Value, json};
 
-/// In one direction.
+/// The one-way delay.
 const DELAY: Duration = Duration::from_millis(50);
 
 const LEASE_MS: u64 = 10_000;
 
-/// Asks for the seat at the agent of a host. `None` while the voters have no answer.
+/// Requests the lease through the agent of a host. `None` while the voters do not answer.
 fn claim(host: &Host, term: u64) -> Option<Value> {
     let body = json!({ "term": term, "lease_ms": LEASE_MS }).to_string();
     let (status, text) = request(&host.default_socket(), "POST", "/v1/leaders/g/claim", &body);
     (status == 200).then(|| serde_json::from_str(&text).expect("valid JSON"))
 }
 
-/// Asks until the seat is granted, and returns the token.
+/// Repeats the request until the lease is granted, and returns the fencing token.
 fn granted(host: &Host, term: u64) -> u64 {
     let mut token = None;
     eventually("the seat is granted", || {
@@ -62,7 +62,7 @@ fn voters_100_ms_apart_grant_a_seat_keep_it_and_pass_it_on() {
             let answer = claim(&hosts[0], 1).expect("the voters answer in time");
             assert_eq!(answer["token"], token, "{answer}");
         }
-        // The agent is a voter too. Two of three go on.
+        // The leader's agent is also a voter. The other two voters still form a majority.
         agents.remove(0).kill();
         let next = granted(&hosts[1], 1);
         assert!(next > token, "{next} after {token}");

@@ -32,7 +32,7 @@ use tempfile::TempDir;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// What a command does to the service, whose role is in a file, with the fault that the test has written for it.
+/// The script of all hooks. It keeps the service's role in a file, and applies the fault that the test has injected.
 const COMMAND: &str = r#"
 act() {
     case $1 in
@@ -123,11 +123,11 @@ impl Voters {
     }
 }
 
-/// Starts a shell again and again. On a host where that takes a tenth of the lease, not even a fence is in time, so
-/// nothing is promised.
+/// Repeatedly measures how long a shell takes to start. Above a tenth of the lease, even the fence hook would be late,
+/// so a single primary is not guaranteed.
 struct Pace {
     begun: Instant,
-    /// Since when the shell runs, and until when one was slow, in milliseconds.
+    /// When the latest shell started, and when the last slow shell ended, in milliseconds since `begun`.
     times: Arc<[AtomicU64; 2]>,
 }
 
@@ -275,7 +275,7 @@ impl Host {
 
     fn set_faults(&self, command: &str, fault: Option<&str>) {
         let path = self.folder.join(format!("{command}.fault"));
-        // There may be none.
+        // The file to remove may not exist.
         let _ = match fault {
             Some(fault) => fs::write(path, fault),
             None => fs::remove_file(path),
@@ -287,7 +287,7 @@ impl Host {
 #[derive(Debug, Default)]
 struct Outcome {
     steps_with_two: u64,
-    /// The same while the machine was too busy.
+    /// Steps with two primaries while the machine was too busy.
     slow_steps_with_two: u64,
     /// From the last fault until a service was the primary for good. `None`: not in time.
     recovery: Option<u64>,
@@ -323,7 +323,7 @@ impl Trials {
         trials
     }
 
-    /// Starts what has ended, as a supervisor does.
+    /// Advances by one step, and restarts the processes that have exited, as a supervisor does.
     fn next_step(&mut self) {
         thread::sleep(STEP);
         self.step += 1;
@@ -453,7 +453,7 @@ impl Trials {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
         let (mut outcome, begun) = (Outcome::default(), self.step);
         let mut next_fault = begun + random.random_range(0..100);
-        // Only as the first fault: no replacement is in time for a guard that stalls just before its fence is due.
+        // Only as the first fault: a guard that stalls just before it must fence cannot be replaced in time.
         if random.random_bool(0.5)
             && let Some(host) = self.hosts.iter_mut().find(|host| host.is_primary())
         {
@@ -486,7 +486,7 @@ impl Trials {
         while sound_steps < RECOVERY_STEPS {
             self.next_step();
             assert!(self.step < begun + HANG_STEPS, "the voters do not answer in time");
-            // What happens while they do not answer is one more fault.
+            // Silent voters or a slow machine count as another fault, so the recovery time starts again.
             let is_sound = voters.are_sound() && !self.pace.is_slow();
             sound_steps = if is_sound { sound_steps + 1 } else { 0 };
             self.count_primaries(&mut outcome);

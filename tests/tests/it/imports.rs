@@ -1,4 +1,4 @@
-//! Holds the floors in docs/architecture.md: a module imports only from lower floors, so there is no circle.
+//! Enforces the layers in docs/architecture.md: a module imports only from lower layers, so there is no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -12,7 +12,7 @@ use headcount_tests::{program, skip};
 const FIRST_PAGES: [&str; 2] =
     [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
 
-/// What other tests and `.ci/run` do, or what only builds.
+/// Commands that this test skips, because they only run the tests or build the program.
 const ELSEWHERE: [&str; 2] = ["tests/run", "cargo install --path crates/cli"];
 
 #[cfg(feature = "system-tests")]
@@ -53,7 +53,7 @@ fn run_commands(page: &str) {
     assert!(ended.status.success(), "{output}\n{problem}");
 }
 
-/// Evaluates code that must also stand on a page.
+/// Evaluates code, and asserts that the page contains the same code.
 macro_rules! quoted_from {
     ($page:expr, $code:expr) => {{
         let dense = |text: &str| text.split_whitespace().collect::<String>();

@@ -119,7 +119,7 @@ impl<'a> Redis<'a> {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    /// Whether the fitness is a number, as that of a candidate.
+    /// Whether this server is a candidate, which means that `lag.sh` succeeds and prints a number.
     fn stands(&self) -> bool {
         let fitness = self.run("lag.sh", "");
         let printed = String::from_utf8_lossy(&fitness.stdout).trim().parse::<u64>();
@@ -148,7 +148,7 @@ fn a_replica_that_was_never_in_sync_does_not_stand() {
         let mut replica = Redis::start(&server, "127.0.0.22", &port);
         assert!(replica.stands(), "any may lead at the first start");
 
-        // Nobody answers there.
+        // No server listens at this address yet.
         let refused = replica.run("follow.sh", "127.0.0.21");
         assert!(!refused.status.success());
         assert!(text(&refused).contains("no primary at 127.0.0.21"), "{}", text(&refused));
@@ -225,7 +225,7 @@ systemctl() {
     setpriv --reuid=redis --regid=redis --clear-groups /run/server /etc/redis/redis.conf
 }";
 
-/// All that a host runs. It ends at once, as if the host lost its power.
+/// The processes of a host. Dropping this kills them all at once, like a power cut.
 struct Running {
     processes: Child,
     log: NamedTempFile,
@@ -238,7 +238,7 @@ impl Running {
         let file = || log.reopen().expect("the log's file");
         let mut command = host.command("unshare");
         command.args(["--pid", "--fork", "--kill-child", "--mount-proc", "--wd"]).arg(folder);
-        // The hosts share no memory, and it does not outlive them.
+        // Each host gets its own shared memory, which is freed when its processes end.
         let script = format!("mount -t tmpfs tmpfs /dev/shm\n{script}");
         command.args(["sh", "-c", &script]).stdout(file()).stderr(file());
         command.env("PATH", path_with(program().parent().expect("a folder")));
@@ -258,13 +258,13 @@ impl Drop for Running {
     }
 }
 
-/// The commands for an own Redis: those for one host, then for each host the configuration of Redis, an agent, and
-/// `headcount lead`.
+/// The README's four command blocks under "With your own Redis": the setup on one host, and then, for each host, the
+/// Redis configuration, the agent, and `headcount lead`.
 fn steps() -> [String; 4] {
     let section = README.split("## ").find(|text| text.starts_with("With your own Redis"));
     let blocks = section.expect("the section").split("```sh\n").skip(1);
     let blocks = blocks.map(|text| text.split("```").next().unwrap_or_default());
-    // They stand within a list.
+    // The blocks are indented, because they are inside a list.
     let steps =
         blocks.map(|text| text.lines().flat_map(|line| [line.trim_start(), "\n"]).collect());
     steps.collect::<Vec<_>>().try_into().expect("four steps")
@@ -273,7 +273,7 @@ fn steps() -> [String; 4] {
 /// Three hosts that follow the README.
 struct Group {
     hosts: [Host; 3],
-    /// Each host has a copy of the scripts, the ticket and the password. Here all see the same.
+    /// The scripts, the ticket and the password. The hosts share this folder instead of having copies.
     folder: TempDir,
     password: String,
     /// The agent and `headcount lead`.
@@ -401,7 +401,7 @@ fn an_empty_redis_never_replaces_the_primary() {
 
         assert_eq!(group.redis(leader, &["save"]), "OK\n");
         group.kill(leader);
-        // Two leases: enough for any other to take over.
+        // Two leases: long enough for another host to take over, if it could.
         std::thread::sleep(Duration::from_secs(6));
         group.boot(leader);
         assert_eq!(group.write(follower, "another key"), leader);

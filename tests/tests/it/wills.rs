@@ -1,4 +1,4 @@
-//! Wills between real processes: the kernel closes the streams, and refuses the port probes.
+//! Fast crash detection (`--will`) between real processes: the kernel closes the streams, and refuses the port probes.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program, request};
 use serde_json::{Value, json};
 
-/// The first agents of a cluster. One more can join, so that each gives its will to all others.
+/// Starts a cluster so small that every agent watches all others, even after one more has joined.
 fn cluster<const N: usize>(flags: &[&str]) -> [Agent; N] {
     let mut seed: Option<String> = None;
     std::array::from_fn(|number| {
@@ -16,7 +16,7 @@ fn cluster<const N: usize>(flags: &[&str]) -> [Agent; N] {
     })
 }
 
-/// Waits until each agent has taken this many wills, and has had a period to try the ports of their processes.
+/// Waits until each agent has begun to watch `count` processes, and has had a period to probe their ports.
 fn await_wills(agents: &[Agent], count: usize) {
     eventually("the wills are taken", || {
         agents.iter().all(|it| it.counter("wills_taken") >= count)

@@ -138,7 +138,7 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
         signal("STOP", &[lead.0.id()]);
         let rest = children(lead.0.id());
         assert!(!rest.is_empty(), "it has a guard");
-        // These first, so that the guard has no time. A command among them may just have ended.
+        // Kills the children first, so that the guard cannot react. A hook among them may already have exited.
         signal_all("KILL", &rest);
         signal("KILL", &[lead.0.id()]);
         lead.ended();

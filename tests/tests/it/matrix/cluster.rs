@@ -12,7 +12,7 @@ use crate::matrix::Row;
 /// Long enough for fifty unoptimised agents on two busy cores.
 pub(super) const DETECTION_TIME: Duration = Duration::from_secs(3);
 
-/// What takes longer never happens. The simulator checks the real bounds, in virtual time.
+/// A generous timeout for each wait. The simulator checks the real bounds, in virtual time.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Problems of a busy machine, not of the network.

@@ -112,7 +112,7 @@ fn partition(cluster: &mut Cluster) {
 }
 
 fn rest(cluster: &mut Cluster) {
-    // Every verdict that was under way has fallen by then.
+    // Long enough for every pending suspicion to be confirmed or refuted.
     std::thread::sleep(DETECTION_TIME * 2);
     cluster.await_status(&ALL, "alive", &ALL);
     // A value that could not spread ended with its writer, so those problems may or may not have cleared.

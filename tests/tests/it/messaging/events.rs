@@ -94,7 +94,7 @@ fn a_message_that_is_skipped_during_the_start_is_reported() {
     await_message(&a, "b");
     stopped.signal("CONT");
 
-    // The comments that keep the stream alive bound the wait.
+    // Keep-alive comments count as lines, so `take` bounds the wait.
     let events = lines.take(30).filter_map(|line| Some(line.strip_prefix("data:")?.to_owned()));
     let expected = [
         json!({"event": "subscribed", "member": "a"}),
@@ -149,7 +149,7 @@ fn a_stuck_command_delays_no_other_subscriber_and_its_losses_are_counted() {
     let _other = site.listen("other", "a", "subscribe t", "");
     site.run("a", "publish t first").assert(0, "");
     site.wait_for("id", "\n");
-    // They start after the subscriptions, so their very first messages count.
+    // The publishers start after the subscriptions, so even their first messages are delivered.
     let mut nodes = Vec::new();
     for number in 1..=5 {
         let node = site.node(&runtime, &format!("n{number}"), "127.0.0.1:0", &a);

@@ -1,4 +1,4 @@
-//! What needs no server.
+//! Tests of the scripts and the configuration that need no PostgreSQL server.
 
 use std::fs;
 use std::process::Command;

@@ -51,7 +51,7 @@ pub(super) fn others(host: usize) -> [usize; 2] {
     [(host + 1) % 3, (host + 2) % 3]
 }
 
-/// Looks less often than [`eventually`], because each look starts processes.
+/// Polls less often than [`eventually`], because each check starts processes.
 pub(super) fn until(what: &str, mut done: impl FnMut() -> bool) {
     eventually(what, || {
         let is_done = done();
@@ -147,13 +147,13 @@ impl Group {
         self.run(host, "systemctl start headcount-postgres");
     }
 
-    /// The host votes, but its database stays away.
+    /// Boots a host and starts its agent, but not its database.
     pub(super) fn boot_agent(&mut self, host: usize) {
         self.power_on(host);
         self.run(host, "rm -f /run/postgresql/{*,.s.*}; systemctl start headcount");
     }
 
-    /// The host says no goodbye, not even for its connections.
+    /// Cuts a host's power: its agent does not leave, and peers see no connection close.
     pub(super) fn kill(&mut self, host: usize) {
         if let Some(mut child) = self.power[host].take() {
             let _ = self.hosts[host].command("ip").args(["link", "set", "eth0", "down"]).status();
@@ -293,7 +293,7 @@ impl Group {
         primary
     }
 
-    /// Shows that `host` has told its position, and does not lead without `absent`.
+    /// Asserts that `host` has reported its WAL position, and does not become the leader without `absent`.
     pub(super) fn assert_waits(&self, host: usize, absent: usize, lease: Duration) {
         until("the group says whom it waits for", || {
             let view = self.view(host);

@@ -1,4 +1,4 @@
-//! A host whose position promises more than its data has does not lead.
+//! A host whose WAL position overstates its data does not become the leader.
 
 use super::group::{Group, LEASE, others, until, with_hosts};
 use super::steps::{START, STOP, await_row, runs_all_variants, stop_sender, write_past_a_replica};
@@ -15,7 +15,7 @@ fn a_false_position_wins_no_election() {
     });
 }
 
-/// Leaves only a replica that lacks a row, and lets the operator work on it. The row must outlive that.
+/// Stops all servers except a replica that lacks `row`, and calls `tamper` on that replica. The row must survive.
 fn tamper_with_the_last_host(group: &mut Group, row: &str, tamper: impl FnOnce(&Group, usize)) {
     let [primary, ahead, behind] = write_past_a_replica(group, row);
     group.run(ahead, STOP);

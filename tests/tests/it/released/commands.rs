@@ -59,7 +59,7 @@ fn describe(command: &[&str], surface: &mut Surface) {
     }
 }
 
-/// Whether the program takes a flag that its help does not show. A flag that has a new name may stay so.
+/// Whether the program accepts a flag that its help omits, such as the old name of a renamed flag.
 fn is_hidden(subject: &str, item: &str) -> bool {
     if !item.starts_with('-') {
         return false;

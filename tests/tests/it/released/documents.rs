@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::files::Cluster;
 use super::{Surface, assert_none};
 
-/// How a schema of the API reads in a list.
+/// The type of an API schema, as it is written in the recorded list.
 fn kind(schema: &Value) -> String {
     let any = |schemas: &Vec<Value>| schemas.iter().map(kind).collect::<Vec<_>>().join("|");
     if let Some(name) = schema["$ref"].as_str() {
@@ -40,7 +40,7 @@ fn fields(subject: &str, schema: &Value, surface: &mut Surface) {
     }
     let required: Vec<&str> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    // Only requests refuse unknown fields. They may take more than before.
+    // Only request schemas refuse unknown fields. A request may accept more values than it did in a release.
     let is_request = schema["additionalProperties"] == false;
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let (mark, kind) = match required.contains(&name.as_str()) {
@@ -212,7 +212,7 @@ fn metrics_and_documents_of_commands_have_the_same_fields() {
     let follows = || std::fs::metadata(log.path()).is_ok_and(|file| file.len() > 0);
     eventually("the snapshot", follows);
 
-    // Something to show.
+    // Creates data for the commands to print.
     let send = |method, path: &str, body: Value| {
         request(&r1.http, method, path, &body.to_string()).0 < 300
     };

@@ -32,7 +32,7 @@ impl Surface {
         items.into_iter().for_each(|item| self.add(subject, item));
     }
 
-    /// Reads a list of the releases.
+    /// Reads a recorded list from `tests/released`.
     fn read(list: &str) -> Surface {
         let text = fs::read_to_string(folder().join(list)).expect("a list in tests/released");
         let lines = text.lines().filter_map(|line| line.split_once(": "));
@@ -40,7 +40,7 @@ impl Surface {
         Surface(lines.map(|(subject, list)| (subject.to_owned(), items(list))).collect())
     }
 
-    /// Reads a list of the releases. With `HEADCOUNT_RECORD`, first adds this surface to the list.
+    /// Reads a recorded list. With `HEADCOUNT_RECORD`, first adds this surface to the list.
     fn released(&self, list: &str) -> Surface {
         let mut released = Surface::read(list);
         if std::env::var_os("HEADCOUNT_RECORD").is_some() {

@@ -13,7 +13,7 @@ use super::{Surface, assert_none, folder};
 
 static LIBRARIES: LazyLock<Libraries> = LazyLock::new(Libraries::read);
 
-/// What programs name and call, and what they construct, match or implement as a whole.
+/// The public API of the libraries.
 #[derive(Default)]
 struct Libraries {
     /// Public names by library, module and type, and the public parts of types that may grow.

@@ -23,7 +23,7 @@ const TIMEOUT: Option<Duration> = Some(Duration::from_secs(30));
 /// This many answers in a row show which services get requests.
 const SAMPLE: usize = 12;
 
-/// It answers with the name of its host.
+/// A backend that answers with the name of its host.
 const SERVICE: &str = "echo 'daemon off; master_process off; pid /run/api.pid; events {}
     http { access_log off; server { listen 8080; return 200 $hostname; } }' >/run/api.conf
     exec nginx -e stderr -c /run/api.conf";

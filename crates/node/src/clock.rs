@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_time_is_the_same_instant_whenever_one_asks() {
+    async fn conversion_between_time_and_instant_does_not_change_as_the_clock_advances() {
         let clock = Clock::start();
         for time in [START, START + Duration::from_micros(1_500), Time::MAX] {
             let before = clock.instant(time);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspension_moves_the_time_and_one_before_the_start_does_not() {
+    fn only_a_system_suspend_after_the_start_advances_the_clock() {
         let hour = Duration::from_secs(3_600);
         let clock = Clock { suspended: hour, ..Clock::start() };
         assert_eq!(clock.time_at_origin(hour), START);

@@ -329,8 +329,8 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
 }
 
 #[test]
-fn a_silent_ipv6_seed_without_brackets_gets_the_other_spelling() {
-    check("a_silent_ipv6_seed_without_brackets_gets_the_other_spelling", |net| {
+fn a_silent_ipv6_seed_without_brackets_gets_a_hint_to_add_them() {
+    check("a_silent_ipv6_seed_without_brackets_gets_a_hint_to_add_them", |net| {
         let [host] = net.hosts([("three", OLD)]);
         let sockets = tempfile::tempdir().expect("a directory");
         let agent = start(&host, "c", &sockets, &["--seed", "fd00::10:1"]);

@@ -31,13 +31,13 @@ fn granted(host: &Host, term: u64) -> u64 {
 }
 
 #[test]
-fn voters_100_ms_apart_grant_a_seat_keep_it_and_pass_it_on() {
+fn voters_100_ms_apart_grant_renew_and_reassign_a_lease() {
     let has_python = Command::new("python3").arg("--version").output().is_ok();
     if !has_python || !Path::new("/dev/net/tun").exists() {
         return skip("/dev/net/tun and Python (apt install python3)");
     }
     program(); // A build may need the network.
-    in_namespace("voters_100_ms_apart_grant_a_seat_keep_it_and_pass_it_on", |net| {
+    in_namespace("voters_100_ms_apart_grant_renew_and_reassign_a_lease", |net| {
         let places = [("n1", "10.99.0.1"), ("n2", "10.99.0.2"), ("n3", "10.99.0.3")];
         let (hosts, _distance) = net.distant_hosts(DELAY, places);
         let folder = tempfile::tempdir().expect("a folder");

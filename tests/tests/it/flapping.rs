@@ -16,7 +16,7 @@ fn reports(agent: &Agent, kind: &str) -> bool {
 }
 
 #[test]
-fn undrain_does_not_end_damping_and_a_member_without_a_twin_is_reported_as_flapping() {
+fn a_member_that_fails_repeatedly_stays_damped_after_undrain_until_its_tags_are_unique() {
     let flags = ["--detection-time", "2s"];
     let a = Agent::start_with("a", &[], &flags);
     let [b, c] = ["b", "c"].map(|name| Agent::start_with(name, &[&a.gossip], &flags));

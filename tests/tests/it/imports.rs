@@ -113,7 +113,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn modules_import_only_from_lower_floors() {
+fn modules_import_only_from_lower_layers() {
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let page = fs::read_to_string(project.join("docs/architecture.md")).expect("the page");
     let table = page.lines().skip_while(|line| !line.starts_with("| folder | layers")).skip(2);
@@ -136,7 +136,7 @@ fn modules_import_only_from_lower_floors() {
 }
 
 #[test]
-fn every_form_of_a_path_is_found_except_in_tests() {
+fn the_import_scanner_finds_every_form_of_path_outside_test_code() {
     let source = "use crate::{a::A, b}; use self::c::C; #[cfg(test)] mod tests { use crate::t; }
         macro_rules! m { () => { $crate::d::f() } } fn f(x: super::super::e::E) { child::g() }";
     let found = paths(source, &["top".to_owned(), "file".to_owned()]);

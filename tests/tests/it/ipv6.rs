@@ -38,7 +38,7 @@ async fn from_of_next(udp: &mut Udp) -> SocketAddr {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_families_of_addresses_are_told_that_no_datagram_passes() {
+async fn an_ipv4_node_and_an_ipv6_node_report_lost_datagrams_and_stay_alive() {
     let builder = |name| Node::builder("families").name(name).period(Duration::from_millis(100));
     let four = builder("four").bind("127.0.0.1:0").start().await.expect("it starts");
     let Ok(six) = builder("six").bind("[::1]:0").seeds([four.address()]).start().await else {

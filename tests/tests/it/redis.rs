@@ -142,7 +142,7 @@ fn free_port() -> String {
 }
 
 #[test]
-fn a_replica_that_was_never_in_sync_does_not_stand() {
+fn a_replica_that_was_never_in_sync_is_not_a_candidate() {
     for server in servers() {
         let port = free_port();
         let mut replica = Redis::start(&server, "127.0.0.22", &port);

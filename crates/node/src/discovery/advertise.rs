@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fresh_host_always_gets_an_address() {
+    async fn a_wildcard_bind_advertises_a_concrete_address_even_if_no_seed_resolves() {
         for bound in ["0.0.0.0:77", "[::]:77"] {
             let address = chosen(None, bound, &["no-such-host.invalid:5"]).await;
             assert!(!address.ip().is_unspecified());

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_that_ends_with_a_port_never_stops_the_start() {
+    fn a_seed_that_ends_with_a_port_is_accepted_even_if_malformed() {
         for seed in [":7", "http://a:7", "a b:7", "a:1,b:7", "a:b:7"] {
             assert_eq!(with_port(seed).as_deref(), Ok(seed));
         }

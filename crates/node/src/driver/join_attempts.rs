@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_begins_a_cluster_once_it_is_its_only_seed_and_old_peers_have_had_their_time() {
+    async fn a_node_that_is_its_only_seed_starts_a_cluster_after_waiting_for_former_peers() {
         let (mut attempts, second) = (join_attempts(), Duration::from_secs(1));
         attempts.set_only_seed(Some(at("10.0.0.2:7")));
         attempts.look_for_old_peers(second * 5, ReportedProblems::default().reporter());

@@ -294,7 +294,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_process_knows_itself_under_another_instance() {
+    async fn the_own_member_is_still_found_after_its_instance_changes() {
         let (mut publisher, _events) = publisher(&mut engine());
         publisher.snapshots.review();
         publisher.publish_changes(&mut engine_with("a", 2, 7, Time::ZERO), Time::ZERO);

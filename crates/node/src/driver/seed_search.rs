@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn waves_grow_until_a_seed_answers() {
+    fn each_wave_of_joins_tries_more_seeds_until_one_answers() {
         let (mut search, now) = begin(0, &seeds(300, 300, true));
         let mut wave = |number: u32, is_answered| {
             search
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn remembered_peers_wait_for_names_for_one_wave() {
+    fn joins_to_remembered_peers_wait_one_wave_for_seed_names_to_resolve() {
         let (mut search, now) = begin(0, &seeds(5, 0, false));
         assert_eq!(search.take(now, 100, false, empty(), empty()).joins.len(), 0);
         assert_eq!(search.take(now + WAVE_INTERVAL, 100, false, empty(), empty()).joins.len(), 5);

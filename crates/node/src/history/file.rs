@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_takes_nothing_at_first_gets_the_whole_history_later() {
+    fn a_file_that_was_unwritable_at_the_start_gets_the_whole_history_later() {
         let folder = tempfile::tempdir().expect("a folder");
         let (path, _) = written(folder.path());
         let history = open(&path).1;

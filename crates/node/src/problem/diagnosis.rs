@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn each_condition_has_its_sentence() {
+    fn each_condition_is_reported_as_one_problem_with_a_remedy() {
         let (none, by) = (SeedProblems::default(), Instance::from_u64(1).expect("not zero"));
         let standing = |standing| Condition { standing, ready: false, ..condition() };
         let cases = [

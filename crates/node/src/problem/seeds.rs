@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_seed_with_two_readings_gets_advice_on_brackets() {
+    fn only_an_ambiguous_ipv6_seed_gets_advice_on_brackets() {
         for (seed, is_advised) in [
             ("[fd00::10]:1", true),
             ("[fd00::10]:7946", false),

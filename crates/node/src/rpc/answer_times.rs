@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answers_at_the_end_of_a_pause_set_no_least_time() {
+    fn answers_delayed_by_a_pause_do_not_raise_the_minimum_answer_time() {
         let (mut times, now) = (AnswerTimes::default(), Instant::now());
         (1_000..1_128).for_each(|it| times.record_answer(Duration::from_millis(it), now));
         assert_eq!(times.least(false), Duration::ZERO);

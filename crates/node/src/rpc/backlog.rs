@@ -80,7 +80,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_few_cancellations_and_those_in_the_queue_are_no_overload() {
+    fn cancelling_queued_calls_or_a_few_sent_calls_is_not_overload() {
         let mut backlog = Backlog::default();
         for number in 0..1_000 {
             backlog.record_loss(SECOND, number % 20 == 0);

@@ -60,7 +60,7 @@ async fn the_file_is_written_within_ten_seconds_of_a_change_and_not_otherwise() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unheard_leave_keeps_the_live_members_although_a_peer_left_earlier() {
+async fn an_unacknowledged_leave_keeps_live_members_in_the_file_even_if_a_peer_left_earlier() {
     let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let mut cluster = settled_cluster(&path).await;
     cluster.cut(["a"], ["n0", "n1"]);

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_and_a_listener_have_the_same_spellings() {
+    fn member_addresses_and_bind_addresses_accept_the_same_syntax() {
         for (typed, address) in [
             ("10.0.0.5:1", "10.0.0.5:1"),
             ("10.0.0.5", "10.0.0.5:7946"),

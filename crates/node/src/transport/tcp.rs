@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_blocked_connection_cannot_take_is_dropped() {
+    async fn datagrams_beyond_the_queue_of_a_blocked_connection_are_dropped() {
         let mut a = bind().await;
         // No host has this address, so the connection never opens.
         let nowhere = SocketAddr::from(([192, 0, 2, 1], 9));

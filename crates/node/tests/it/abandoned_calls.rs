@@ -42,7 +42,7 @@ async fn failures(cluster: &Cluster, names: &[String], rounds: usize) -> Vec<usi
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_to_cut_members_leave_the_slots_to_the_healthy_ones() {
+async fn calls_to_unreachable_members_leave_connection_slots_for_healthy_members() {
     let (cluster, names) = cluster_of(25).await;
     cluster.cut(&names[..17], &names[17..]);
     assert_eq!(failures(&cluster, &names, 150).await, [&[0; 16][..], &[150; 8]].concat());
@@ -61,7 +61,7 @@ async fn calls_to_stuck_handlers_leave_the_slots_to_the_healthy_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_impatient_callers_leave_a_member_room_to_keep_the_connection_of_another() {
+async fn abandoned_calls_do_not_prevent_connection_reuse_by_another_caller() {
     let (cluster, names) = cluster_of(20).await;
     for _ in 0..3 {
         let mut calls = JoinSet::new();

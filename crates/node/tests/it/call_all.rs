@@ -8,7 +8,7 @@ use headcount::{CallError, CallFailure, NodeError};
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
-async fn it_returns_when_the_slowest_member_has_answered() {
+async fn call_all_returns_when_the_slowest_member_has_answered() {
     let cluster = Cluster::start(5).await;
     for node in cluster.nodes() {
         let name = node.name().to_owned();

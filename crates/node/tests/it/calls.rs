@@ -119,7 +119,7 @@ async fn calls_in_succession_share_a_connection_until_it_is_old_or_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_that_wait_for_another_call_keep_nobody_out() {
+async fn idle_connections_do_not_block_new_callers() {
     let mut members = Members::new();
     members.add("a", 1).await;
     for (name, host) in [("b", 2), ("c", 3), ("d", 4), ("e", 5)] {
@@ -151,7 +151,7 @@ fn serve_greetings(node: &Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_learns_its_caller_and_the_caller_why_it_failed() {
+async fn a_handler_gets_the_callers_name_and_the_caller_gets_the_failure_reason() {
     let mut members = Members::new();
     let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
     serve_greetings(&a);

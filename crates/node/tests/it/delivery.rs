@@ -94,7 +94,7 @@ async fn a_silent_peer_delays_a_leave_by_half_its_deadline_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waits_of_the_store_take_an_endless_deadline() {
+async fn spread_refresh_and_leave_accept_the_maximum_duration() {
     let cluster = Cluster::start(2).await;
     let node = cluster.node("n0");
     node.store().publish("topic", "last").expect("short");

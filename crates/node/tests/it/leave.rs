@@ -121,7 +121,7 @@ async fn a_leave_tells_whether_the_writes_of_a_running_handler_were_delivered() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leave_tells_that_a_slow_network_or_an_eviction_has_kept_writes_back() {
+async fn a_leave_reports_undelivered_writes_on_a_slow_network_or_after_an_eviction() {
     for is_evicted in [false, true] {
         let cluster = Cluster::start(2).await;
         let (node, peer) = (cluster.node("n0"), cluster.node("n1"));

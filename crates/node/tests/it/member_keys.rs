@@ -53,7 +53,7 @@ async fn read(changes: &mut Changes<ServingChange>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn serving_members_come_with_their_initial_keys_and_go_before_their_successors() {
+async fn watch_serving_includes_initial_keys_and_reports_a_restart_as_remove_then_add() {
     let mut cluster = Cluster::start(2).await;
     let store = cluster.node("n0").store().clone();
     assert_eq!(read(&mut store.watch_serving(&[])).await, ["+n0", "+n1"]);
@@ -91,7 +91,7 @@ async fn a_snapshot_stays_as_it_was_and_has_the_last_keys_of_dead_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_number_of_a_process_outlasts_a_false_death_and_grows_though_the_clock_does_not() {
+async fn the_process_number_survives_a_false_failure_and_grows_on_restart_despite_a_clock_reset() {
     let folder = tempfile::tempdir().expect("a folder");
     let numbered = |it: Builder| it.process_number_key("n").state_file(folder.path().join("b"));
     let number = |node: &Node| -> Option<u64> {

@@ -31,7 +31,7 @@ async fn a_killed_node_fails_and_is_the_same_member_after_its_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_parts_the_views_until_it_heals() {
+async fn a_partition_splits_the_views_until_it_heals() {
     let cluster = Cluster::start(5).await;
     cluster.cut(["n0", "n1"], ["n2", "n3", "n4"]);
     let live = |name: &str| cluster.node(name).members().live_len();
@@ -127,7 +127,7 @@ async fn an_evicted_member_stays_out_through_restarts_and_partitions_until_it_is
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ban_that_is_lifted_at_once_leaves_no_two_views() {
+async fn views_converge_after_a_ban_is_lifted_immediately() {
     let cluster = Cluster::start(4).await;
     let node = cluster.node("n0");
     // The banned member hears of neither.
@@ -217,7 +217,7 @@ async fn a_seed_without_a_port_gets_the_default_port() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_finds_the_inbox_of_a_transport_full_is_counted() {
+async fn datagrams_dropped_by_a_full_transport_inbox_are_counted() {
     use headcount::transport::{Inbox, Transport};
 
     let inbox = Inbox::new(1);

@@ -163,7 +163,7 @@ async fn stuck_calls_do_not_delay_another_service() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_successors_of_stuck_calls_do_not_all_connect_at_once() {
+async fn calls_queued_behind_stuck_calls_do_not_all_connect_at_once() {
     let cluster = Cluster::start(2).await;
     let (runs, mut calls) =
         (serve_after(cluster.node("n0"), "stuck", SECOND * 3_600), Calls::new());
@@ -178,7 +178,7 @@ async fn the_successors_of_stuck_calls_do_not_all_connect_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_successors_of_stuck_calls_leave_another_service_its_connection() {
+async fn calls_queued_behind_stuck_calls_do_not_take_the_connection_of_another_service() {
     let (cluster, mut calls) = (encrypted_and_distant(["a", "b"]).await, Calls::new());
     let (member, caller) = (cluster.node("a"), cluster.node("b"));
     member.serve("stuck", |_| pending());

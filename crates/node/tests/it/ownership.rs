@@ -150,7 +150,7 @@ async fn a_slow_reader_learns_of_every_replica_that_has_missed_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_has_lost_events_takes_every_replica_for_new() {
+async fn a_reader_that_has_lost_events_treats_every_replica_as_new() {
     let node = Cluster::new(1).add("n0", |builder| builder.event_buffer(16)).await;
     let mut changes = node.watch_assignment(|_| true);
     next(&mut changes).await.expect("the first change");

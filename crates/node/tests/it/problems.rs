@@ -19,7 +19,7 @@ async fn kinds(node: &Node) -> Vec<String> {
 const NONE: [&str; 0] = [];
 
 #[tokio::test(start_paused = true)]
-async fn files_are_problems_until_they_are_mended() {
+async fn unusable_key_seed_and_state_files_are_reported_until_they_are_fixed() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name| folder.path().join(name);
     let key = keys::generate().unwrap().to_text();

@@ -65,7 +65,7 @@ macro_rules! on_each_transport {
 on_each_transport! {
     sockets: cfg(test), LONG_PERIOD;
     api: events_are_a_stream, a_watch_shows_the_present_members_and_closes_with_the_node,
-        one_waits_for_a_number_of_members;
+        a_caller_can_wait_for_a_member_count;
     events: an_event_stream_begins_with_a_snapshot, every_call_is_safe_inside_an_event_loop,
         an_event_stream_ends_when_the_node_stops;
     membership: a_leaving_node_is_acknowledged_and_shown_as_left, the_only_member_leaves_without_waiting,

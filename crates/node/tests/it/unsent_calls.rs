@@ -31,7 +31,7 @@ async fn a_call_whose_deadline_passes_while_it_connects_never_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_verdict_tells_the_sent_calls_from_the_waiting_ones() {
+async fn when_a_member_fails_only_the_calls_already_sent_may_have_run() {
     let cluster = Cluster::start(3).await;
     cluster.node("n1").serve("stuck", |_| std::future::pending());
     let mut calls = JoinSet::new();

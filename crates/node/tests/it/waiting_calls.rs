@@ -63,7 +63,7 @@ fn successes<'a>(results: impl IntoIterator<Item = &'a bool>) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_fails_no_call_that_can_outlast_it() {
+async fn calls_whose_deadline_is_longer_than_a_pause_succeed() {
     for other in [Deadline(3_000), Timeout(200)] {
         let cluster = with_pause(2_200).await;
         let results =

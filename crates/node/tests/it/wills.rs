@@ -58,7 +58,7 @@ fn recorded(node: &Node) -> (u64, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn programs_learn_of_a_death_at_once_and_people_a_second_later() {
+async fn a_crash_is_an_event_at_once_and_reaches_log_health_and_history_a_second_later() {
     let (mut cluster, n0) = cluster().await;
     let mut events = n0.events();
     cluster.kill("n3").await;
@@ -77,7 +77,7 @@ async fn programs_learn_of_a_death_at_once_and_people_a_second_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quick_restart_is_two_events_and_one_piece_of_news() {
+async fn a_quick_restart_emits_two_events_but_is_logged_only_as_a_restart() {
     let (mut cluster, n0) = cluster().await;
     let mut events = n0.events();
     cluster.kill("n3").await;
@@ -90,7 +90,7 @@ async fn a_quick_restart_is_two_events_and_one_piece_of_news() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_goodbye_takes_the_will_back_even_if_nobody_hears_it() {
+async fn a_leave_is_not_a_proven_crash_even_if_its_datagrams_are_lost() {
     let (mut cluster, n0) = cluster().await;
     cluster.lose(1.0, ["n3"], ["n0", "n1", "n2"]);
     cluster.node("n3").leave(AT_ONCE).await;
@@ -100,7 +100,7 @@ async fn a_goodbye_takes_the_will_back_even_if_nobody_hears_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_wills_gives_and_takes_none_and_believes_proofs() {
+async fn a_node_without_fast_crash_detection_takes_no_part_but_accepts_crash_proofs() {
     let (mut cluster, n0) = cluster().await;
     let without = cluster.add("without", |builder| builder.will(false)).await;
     sleep(Duration::from_secs(5)).await;
@@ -114,7 +114,7 @@ async fn a_node_without_wills_gives_and_takes_none_and_believes_proofs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_calm_cluster_gives_each_will_three_times_and_never_again() {
+async fn each_member_of_a_stable_cluster_registers_with_three_watchers_only_once() {
     let (cluster, _) = cluster().await;
     sleep(Duration::from_secs(300)).await;
     assert_eq!(cluster.nodes().map(|node| node.stats().protocol.wills_taken).sum::<u64>(), 4 * 3);

@@ -27,7 +27,7 @@ fn prometheus_finds_no_fault_in_the_metrics() {
 
 #[cfg(feature = "system-tests")]
 #[test]
-fn the_rules_hold() {
+fn the_prometheus_configuration_and_rule_tests_pass_promtool() {
     for (command, file) in
         [("check config", "prometheus.yml"), ("test rules", "headcount.test.yml")]
     {

@@ -38,7 +38,7 @@ fn the_port_refuses_events_queries_and_the_keys_of_messages() {
 }
 
 #[test]
-fn own_services_can_be_neither_called_nor_replaced() {
+fn reserved_services_can_be_neither_called_nor_replaced() {
     let site = Site::new();
     let _a = site.agent("a", &[], &[]);
     for name in ["arbiter", "headcount.checks", "(headcount%20ping)"] {

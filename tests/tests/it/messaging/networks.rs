@@ -41,10 +41,10 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
 }
 
 #[test]
-fn a_released_member_relays_events() {
+fn a_member_of_0_1_3_relays_events() {
     program(); // A build may need the network.
     let Some(released) = older("0.1.3") else { return };
-    in_namespace("a_released_member_relays_events", |net| {
+    in_namespace("a_member_of_0_1_3_relays_events", |net| {
         let site = Site::new();
         let mut relay = Command::new(released);
         relay.args("agent --name relay --bind 127.0.0.2:7946 --socket relay.sock".split(' '));

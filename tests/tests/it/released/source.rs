@@ -232,7 +232,7 @@ fn every_public_signature_of_the_libraries_is_unchanged() {
 }
 
 #[test]
-fn exhaustive_types_neither_grow_nor_become_non_exhaustive_and_new_ones_are() {
+fn released_exhaustive_types_are_unchanged_and_new_types_are_non_exhaustive() {
     let now = &LIBRARIES.whole;
     let released = now.released("exhaustive.txt");
     let is_old = |subject: &str| released.0.contains_key(subject);

@@ -99,7 +99,7 @@ async fn a_connection_that_fails_to_open_after_a_second_marks_its_lane_as_stuck(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_after_20_seconds_opens_one_successor_which_closes_the_old_connection() {
+async fn a_call_on_a_20_second_old_connection_opens_one_replacement_which_closes_it() {
     let (outgoing, (sender, mut dials)) = (outgoing(), unbounded_channel());
     let open = |dial, (connection, peer): (Connection<DuplexStream>, DuplexStream)| {
         tokio::spawn(answer_each_byte(peer));

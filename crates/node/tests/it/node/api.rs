@@ -49,7 +49,7 @@ pub(crate) async fn a_watch_shows_the_present_members_and_closes_with_the_node()
     while with_timeout(members.changed()).await.is_ok() {}
 }
 
-pub(crate) async fn one_waits_for_a_number_of_members() {
+pub(crate) async fn a_caller_can_wait_for_a_member_count() {
     let node = start("a", &[]).await;
     let seeds = [&node];
     let both = async { tokio::join!(node.wait_for(2), start("b", &seeds)) };

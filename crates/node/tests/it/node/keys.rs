@@ -133,7 +133,7 @@ async fn a_ticket_is_all_that_a_node_needs() {
 }
 
 #[tokio::test]
-async fn a_node_that_other_hosts_reach_needs_a_decision() {
+async fn a_node_beyond_loopback_needs_a_key_or_plain() {
     let builder = || Node::builder(cluster_name()).name("a").bind("0.0.0.0:0");
     let error = builder().start().await.expect_err("nobody decided");
     assert!(matches!(error, NodeError::NoKey { .. }), "{error}");

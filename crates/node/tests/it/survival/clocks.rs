@@ -138,7 +138,7 @@ async fn a_host_that_is_refused_for_its_clock_joins_once_that_is_corrected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_hosts_the_one_that_was_far_ahead_can_still_change_the_bans() {
+async fn one_of_two_hosts_can_still_evict_after_its_clock_was_far_ahead() {
     let mut cluster = Cluster::start(2).await;
     cluster.set_clock("n0", 20 * YEAR_MS);
     sleep(SETTLE).await;

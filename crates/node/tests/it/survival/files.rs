@@ -36,7 +36,7 @@ async fn files_of_a_cluster(key: &str) -> TempDir {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_moved_host_brings_only_its_new_commands_although_it_has_rewritten_its_file() {
+async fn a_host_moved_to_another_cluster_spreads_its_new_bans_but_not_its_stored_settings() {
     let (folder, key) = (files_of_a_cluster(&new_key()).await, new_key());
     let mut cluster = Cluster::new(0);
     let alone = cluster.add("a", |it| file(&folder, "a", it).keys(&key)).await;
@@ -105,7 +105,7 @@ async fn a_full_restart_applies_the_configuration_unless_parameters_were_set() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_file_makes_no_worker_missing_that_has_left_since() {
+async fn an_old_state_file_does_not_mark_a_member_that_has_left_as_missing() {
     let (mut cluster, folder) = (Cluster::start(3).await, tempfile::tempdir().expect("a folder"));
     cluster.add("a", |it| file(&folder, "a", it)).await;
     sleep(SETTLE).await;

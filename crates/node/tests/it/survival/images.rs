@@ -33,7 +33,7 @@ async fn image(network: &Network) -> (TempDir, Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copies_wait_for_each_other_even_after_a_restart() {
+async fn hosts_cloned_from_one_image_wait_for_bootstrap_expect_even_after_a_restart() {
     let network = Network::new(0);
     let (folder, peer) = image(&network).await;
     peer.shutdown().await;

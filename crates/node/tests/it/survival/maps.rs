@@ -87,7 +87,7 @@ async fn a_seed_that_returns_without_seeds_catches_up_once_its_cluster_finds_it(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_voter_catches_up_when_it_votes_and_the_quorum_can_spare_one() {
+async fn a_voter_has_caught_up_only_when_it_votes_and_the_quorum_can_spare_a_voter() {
     const VOTERS: [&str; 3] = ["a", "b", "c"];
     let mut cluster = Cluster::new(0);
     for name in VOTERS {

@@ -147,7 +147,7 @@ async fn start(network: &Network, host: u8, state: Option<&Path>) -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_first_meet_each_other_take_the_list_of_one_that_kept_running() {
+async fn members_that_restart_together_get_the_missing_list_from_a_peer_that_kept_running() {
     restart_two_of_three_survivors(false).await;
 }
 
@@ -208,7 +208,7 @@ async fn members_that_restarted_together_ask_a_longer_running_peer_at_its_first_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lone_member_takes_no_list_from_the_seed_that_returns() {
+async fn a_lone_member_adopts_no_missing_members_from_a_restarted_seed() {
     let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
     let state = folder.path().join("state");
     let seed = start(&network, 1, Some(&state)).await;
@@ -297,7 +297,7 @@ async fn sessions_are_not_among_the_members_that_a_new_cluster_expects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dead_peers_of_the_state_file_fade_and_are_no_unanswered_seeds() {
+async fn expired_peers_in_the_state_file_cause_neither_traffic_nor_isolation() {
     let (network, folder) = (Network::new(0), tempfile::tempdir().expect("a folder"));
     let start = async |host: u8| {
         let builder = Node::builder("c").name(format!("n{host}")).missing_ttl(SECOND * 60);

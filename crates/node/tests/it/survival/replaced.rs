@@ -42,7 +42,7 @@ fn health(node: &Node) -> (HealthLevel, usize, usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replaced_member_stays_missing_and_lowers_no_level() {
+async fn a_replaced_member_stays_missing_and_does_not_lower_the_health_level() {
     for detector in [Detector::Observers, Detector::Lifeguard] {
         for downtime in [SECOND / 100, SETTLE * 3] {
             let (network, with) = (Network::new(0), |it: Builder| it.detector(detector));

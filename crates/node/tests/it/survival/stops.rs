@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{LEAVE, SECOND, SETTLE, missing, names};
 
 #[tokio::test(start_paused = true)]
-async fn a_member_whose_leave_nobody_heard_misses_its_peers() {
+async fn a_member_that_restarts_after_an_unacknowledged_leave_lists_its_peers_as_missing() {
     for silence in [Duration::ZERO, SETTLE] {
         let (mut cluster, folder) = (Cluster::new(0), tempfile::tempdir().unwrap());
         let state = folder.path().join("state");

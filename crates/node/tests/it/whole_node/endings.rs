@@ -32,7 +32,7 @@ struct Outcome {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_ending_ends_what_the_guide_says() {
+async fn each_way_to_stop_affects_calls_writes_and_events_as_documented() {
     for (ending, row) in [
         (Ending::Drain, [true, true, true, true, false]),
         (Ending::Leave, [true, true, true, true, false]),

@@ -36,7 +36,7 @@ pub struct Ticket {
 pub enum TicketError {
     /// The text does not start with `hc1_`, the prefix of every ticket (join token).
     #[error(
-        "is not a ticket; `headcount ticket --new --seed HOST:PORT` prints one, which begins with {PREFIX}"
+        "is not a ticket; `headcount ticket --new --cluster NAME --seed HOST:PORT` prints one, which begins with {PREFIX}"
     )]
     NotATicket,
     /// The ticket (join token) is damaged: some characters are wrong or missing.

@@ -173,7 +173,8 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     if forget_names(&agent, std::slice::from_ref(&name)).await?.is_empty() {
         let problem = format!(
             "has just returned, or older members need a ban of it and all {MAX_BANS} bans are in use; see \
-             `headcount members` and `headcount bans`"
+             `headcount members{0}` and `headcount bans{0}`",
+            agent.flags()
         );
         return Err(Failure::input(format!("member {name}"), problem));
     }
@@ -215,7 +216,8 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
         let progress = format!("forgot {done}, {} to go", pending.len());
         if last_progress.elapsed() > FORGET_FOR * 2 {
             return Err(Failure::Unmet(format!(
-                "{progress}: all {MAX_BANS} bans stay in use; see `headcount bans`, and lift some with `headcount unban`"
+                "{progress}: all {MAX_BANS} bans stay in use; see `headcount bans{}`, and lift some with `unban`",
+                agent.flags()
             )));
         }
         output::note(&format!("{progress}; waiting for one of the {MAX_BANS} bans to end"));

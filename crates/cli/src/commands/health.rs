@@ -192,7 +192,7 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
     if !all_agree {
         lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }
-    lines.extend(links(&health.contacts, terminal));
+    lines.extend(links(&health.contacts, flags, terminal));
     lines.join("\n")
 }
 
@@ -211,7 +211,7 @@ fn describe(problem: &Problem, members: &[MemberView], terminal: &Terminal) -> S
 }
 
 /// The links of this node: those that are bad, or how good all are.
-fn links(contacts: &[ContactView], terminal: &Terminal) -> Option<String> {
+fn links(contacts: &[ContactView], flags: &str, terminal: &Terminal) -> Option<String> {
     let measured = || {
         let latency = |contact: &&ContactView| contact.link.as_ref()?.latency_ms;
         contacts.iter().filter_map(move |contact| Some((latency(&contact)?, contact)))
@@ -233,7 +233,11 @@ fn links(contacts: &[ContactView], terminal: &Terminal) -> Option<String> {
     let table =
         table::fit(titles, bad.iter().take(LINKS_MAX).map(|contact| cells(contact)), terminal);
     let more = bad.len().saturating_sub(LINKS_MAX);
-    let more = if more > 0 { format!("\nand {more} more: add --json") } else { String::new() };
+    let more = if more > 0 {
+        format!("\nand {more} more: headcount health --json{flags}")
+    } else {
+        String::new()
+    };
     Some(format!("\n{table}{more}"))
 }
 

@@ -191,7 +191,8 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
     let text = match &args.scope.map {
         Some(map) if keys.is_empty() => {
             format!(
-                "the map {map} has no such keys; `headcount state maps` lists all maps, each with its --lifetime"
+                "the map {map} has no such keys; `headcount state maps{}` lists all maps, each with its --lifetime",
+                args.agent.flags()
             )
         }
         None if keys.is_empty() => "no member has such keys".to_owned(),

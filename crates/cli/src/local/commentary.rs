@@ -14,7 +14,7 @@ use crate::show::terminal::Terminal;
 /// The table is shown once no view has changed for a protocol period, or for this time if that is shorter.
 const QUIET_MAX: Duration = Duration::from_secs(1);
 
-/// After an action or a quiet time, this many events of each kind get a line. Further events are summarized.
+/// After an action or a quiet time, this many members get a line for each kind of event. The rest is summarized.
 const LINES_PER_KIND: usize = 5;
 
 /// An event waits at most this long for its summary.
@@ -37,7 +37,8 @@ pub(crate) struct Commentary {
 /// Keeps a burst of events from filling the screen.
 #[derive(Default)]
 struct LineLimit {
-    counts: BTreeMap<Change, usize>,
+    /// The members whose events got a line.
+    printed: BTreeMap<Change, BTreeSet<String>>,
     /// The members whose events got no line.
     omitted: BTreeMap<Change, BTreeSet<String>>,
     omitted_since: Option<Instant>,
@@ -46,9 +47,8 @@ struct LineLimit {
 impl LineLimit {
     /// Whether this event gets a line. Otherwise the next summary names its member.
     fn admit(&mut self, change: Change, member: &str) -> bool {
-        let count = self.counts.entry(change).or_default();
-        if *count < LINES_PER_KIND {
-            *count += 1;
+        let printed = self.printed.entry(change).or_default();
+        if printed.len() < LINES_PER_KIND && printed.insert(member.to_owned()) {
             return true;
         }
         self.omitted.entry(change).or_default().insert(member.to_owned());
@@ -75,7 +75,7 @@ impl LineLimit {
 
     /// Returns the last summary of a burst, and gives the next events lines again.
     fn reset(&mut self) -> Vec<String> {
-        self.counts.clear();
+        self.printed.clear();
         self.summarize()
     }
 }
@@ -136,4 +136,17 @@ impl Commentary {
 fn nodes_of(cluster: &Cluster) -> Vec<(State, Option<u64>)> {
     let slots = cluster.slots().iter();
     slots.map(|slot| (slot.state, slot.running().map(|node| node.members().view_id()))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_events_of_one_member_leave_lines_for_other_members() {
+        let mut limit = LineLimit::default();
+        let members = ["a", "a", "a", "b", "c", "d", "e", "f"].into_iter();
+        let printed: String = members.filter(|name| limit.admit(Change::Failed, name)).collect();
+        assert_eq!(printed, "abcde");
+    }
 }

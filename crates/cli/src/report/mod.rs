@@ -51,8 +51,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let report = match &args.member {
         None => report,
         Some(name) => report.of_member(name).ok_or_else(|| {
-            let problem =
-                "the agent has no history of this member; `headcount report --json` lists all members";
+            let flags = args.agent.flags();
+            let problem = format!(
+                "the agent has no history of this member; `headcount report --json{flags}` lists all members"
+            );
             Failure::input(format!("--member {name}"), problem)
         })?,
     };

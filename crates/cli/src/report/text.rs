@@ -66,7 +66,8 @@ pub(super) fn listed(report: &ReportView) -> (Vec<&MemberReport>, Option<String>
         );
         members.truncate(GONE_MAX);
     }
-    let omitted = (!more.is_empty()).then(|| format!("and {}: add --json", more.join(", ")));
+    let omitted =
+        (!more.is_empty()).then(|| format!("and {}: headcount report --json", more.join(", ")));
     ([down, up, others].concat(), omitted)
 }
 
@@ -266,7 +267,7 @@ pub(super) mod tests {
         assert!(rows[0].starts_with("n99 ") && rows[GONE_MAX].starts_with("n100 "), "{rows:?}");
         assert_eq!(
             rows[2 * GONE_MAX + 1..],
-            ["and 30 more down, 30 more left or unseen: add --json", LEGEND]
+            ["and 30 more down, 30 more left or unseen: headcount report --json", LEGEND]
         );
     }
 

@@ -29,7 +29,9 @@ fn another_file_at_the_path_of_the_state_file_is_refused_and_kept() {
 #[test]
 fn another_file_at_the_path_of_the_history_file_is_reported_and_neither_changed_nor_copied() {
     let late_head = "text\n".repeat(30_000) + r#"{"line":"head","version":1,"cluster":"c"}"#;
-    for text in ["hc1_AAAA\n", "4711", "{\"line\":\"of a log\"}\n", &late_head] {
+    let (late_text, image) = ("\0".repeat(200_000) + "text", "\0".repeat(17 << 20));
+    for text in ["hc1_AAAA\n", "4711", "{\"line\":\"of a log\"}\n", &late_head, &late_text, &image]
+    {
         let folder = tempfile::tempdir().expect("a folder");
         let path = format!("{}/file", folder.path().display());
         fs::write(&path, text).expect("a file");

@@ -22,6 +22,9 @@ const GROWTH_MIN_BYTES: u64 = 1 << 20;
 /// a whole one.
 const SAMPLE_BYTES: u64 = 2 * LINE_MAX_BYTES as u64;
 
+/// A larger file that begins with zeros, such as a disk image, is unrelated.
+const ZEROED_MAX_BYTES: u64 = 16 << 20;
+
 /// How a history file begins.
 const HEAD_START: &[u8] = br#"{"line":"head","version":"#;
 
@@ -195,18 +198,28 @@ impl HistoryFile {
 
 /// Whether the file holds something other than a history. A file that a crash has left empty, zeroed or with an
 /// incomplete first line counts as a history.
-fn is_unrelated(mut file: &File) -> io::Result<bool> {
-    if !file.metadata()?.is_file() {
+fn is_unrelated(file: &File) -> io::Result<bool> {
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
         return Ok(true);
     }
-    let mut sample = Vec::new();
-    file.take(SAMPLE_BYTES).read_to_end(&mut sample)?;
-    file.rewind()?;
-    sample.retain(|byte| *byte != 0);
-    let sample = sample.trim_ascii();
     let is_history_line =
         |line: &[u8]| line.starts_with(HEAD_START) || serde_json::from_slice::<Line>(line).is_ok();
-    Ok(!HEAD_START.starts_with(sample) && !sample.split(|byte| *byte == b'\n').any(is_history_line))
+    let sample = read_without_zeros(file, SAMPLE_BYTES)?;
+    if sample.trim_ascii().split(|byte| *byte == b'\n').any(is_history_line) {
+        return Ok(false);
+    }
+    Ok(metadata.len() > ZEROED_MAX_BYTES
+        || !HEAD_START.starts_with(read_without_zeros(file, ZEROED_MAX_BYTES)?.trim_ascii()))
+}
+
+/// Reads the start of the file, and rewinds it.
+fn read_without_zeros(mut file: &File, limit_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    file.take(limit_bytes).read_to_end(&mut start)?;
+    file.rewind()?;
+    start.retain(|byte| *byte != 0);
+    Ok(start)
 }
 
 /// Locks the file. Returns false if another process has the lock.

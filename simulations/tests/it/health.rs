@@ -112,22 +112,21 @@ fn a_slow_member_is_degrading_until_it_recovers() {
 
 /// Whether any node warns. Each warning must be about the slow member, and must end.
 fn warns_of_slow_member(seed: u64) -> bool {
-    println!("seed {seed}");
     let slow = |at: u32, until: u32, ms: u64| {
         let slow = SlowFault::new(at * SEC, &["n3"], Duration::from_millis(ms));
         Fault::Slow(SlowFault { until: Some(until * SEC), ..slow })
     };
     let scenario = cluster(8, 300 * SEC).fault(slow(100, 140, 130));
-    let mut simulation = Simulation::new(&scenario, seed).unwrap();
+    let mut simulation = Simulation::new(&scenario, seed).expect("a valid scenario");
     simulation.run_until(Time::ZERO + 100 * SEC);
-    assert_eq!(warning(&simulation, "n3"), 0);
+    assert_eq!(warning(&simulation, "n3"), 0, "seed {seed}");
     // The score fades while observers get used to the slowness.
     let scores = (0..40).map(|_| {
         simulation.run_for(SEC);
         warning(&simulation, "n3")
     });
     let peak = scores.max();
-    assert_eq!(warning(&simulation, "n4"), 0);
+    assert_eq!(warning(&simulation, "n4"), 0, "seed {seed}");
     simulation.run_until(Time::ZERO + 300 * SEC);
     let subject = MemberId::of("n3");
     let all = |kind| {
@@ -135,12 +134,12 @@ fn warns_of_slow_member(seed: u64) -> bool {
         of.map(|s| (s.subject, s.at.as_secs_f64())).collect::<Vec<_>>()
     };
     let (degrading, steady) = (all(EventKind::Degrading), all(EventKind::Steady));
-    assert_eq!(degrading.len(), steady.len(), "{degrading:?} {steady:?}");
+    assert_eq!(degrading.len(), steady.len(), "seed {seed}: {degrading:?} {steady:?}");
     let right = |(of, at): &(Option<MemberId>, f64)| *of == Some(subject) && *at > 100.0;
-    assert!(degrading.iter().all(right), "{degrading:?}");
+    assert!(degrading.iter().all(right), "seed {seed}: {degrading:?}");
     assert!(
         simulation.events().all(|s| s.kind != EventKind::Failed),
-        "early warning removes no member"
+        "seed {seed}: early warning removes no member"
     );
     peak >= Some(50) && !degrading.is_empty()
 }

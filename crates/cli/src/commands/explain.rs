@@ -66,7 +66,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let bans = source.bans().await?;
         // An evicted node already reports its own ban as a problem.
         let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
-        let ban = ban.map(|ban| terminal.wrap(&banned(ban, &source.flags()), 2));
+        let ban = ban.map(|ban| terminal.wrap(&banned(ban), 2));
         let lines: Vec<String> = known.into_iter().chain(ban).collect();
         if lines.is_empty() {
             return Err(unknown(&name, &view, &source));
@@ -86,12 +86,12 @@ fn unknown(name: &str, view: &View, source: &Source) -> Failure {
     Failure::input(format!("member {name}"), problem)
 }
 
-fn banned(ban: &BanView, flags: &str) -> String {
+fn banned(ban: &BanView) -> String {
     let BanView { name, until_ms, reason } = ban;
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
     let until = moment(*until_ms);
     format!(
-        "evicted until {until}{reason}; `headcount unban{flags} {}` lets it return",
+        "evicted until {until}{reason}; `headcount unban {}` lets it return",
         shell_operand(name)
     )
 }

@@ -118,3 +118,8 @@ fn a_mix_with_0_1_5_is_accurate() {
 fn a_mix_with_0_1_6_is_accurate() {
     is_no_worse_than_0_1_2("a_mix_with_0_1_6_is_accurate", "0.1.6");
 }
+
+#[test]
+fn a_mix_with_0_1_7_is_accurate() {
+    is_no_worse_than_0_1_2("a_mix_with_0_1_7_is_accurate", "0.1.7");
+}

@@ -186,4 +186,7 @@ upgrades! {
     from_0_1_6_with_the_seeds_last_and_no_state_files: "0.1.6", Last, false;
     from_0_1_6_with_the_seeds_first_and_state_files: "0.1.6", First, true;
     from_0_1_6_with_the_seeds_together: "0.1.6", Together, false;
+    from_0_1_7_with_the_seeds_last_and_no_state_files: "0.1.7", Last, false;
+    from_0_1_7_with_the_seeds_first_and_state_files: "0.1.7", First, true;
+    from_0_1_7_with_the_seeds_together: "0.1.7", Together, false;
 }

@@ -199,6 +199,19 @@ fn the_files_stored_by_0_1_6_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_7_are_read() {
+    let stored = Stored {
+        release: "0.1.7",
+        key_id: "78",
+        last_token: 1_798_744_873_709,
+        ban_until_ms: 3_376_624_885_199,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

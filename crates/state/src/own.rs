@@ -444,7 +444,6 @@ impl Table {
         if self.own.standing != standing {
             return None;
         }
-        // The record may have expired meanwhile.
         let latest = self.latest_claim(self.own.id);
         let over = latest.filter(|_| self.own.is_backing_off()).and_then(|claim| claim.over);
         self.own.standing = Standing::Member;

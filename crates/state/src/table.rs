@@ -381,10 +381,8 @@ impl Table {
     pub fn expire(&mut self, now: Time) -> Expired {
         let mut expired = Expired::default();
         while let Some((id, ())) = self.tombstones.pop_due(now) {
+            // The owner keeps its own record, so that it always lists itself.
             if id == self.own.id && !self.own.is_displaced() {
-                if self.own.is_backing_off() {
-                    self.forget(now, id);
-                }
                 expired.own = self.end_eviction(now).or(expired.own);
                 continue;
             }

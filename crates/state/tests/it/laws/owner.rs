@@ -311,7 +311,7 @@ fn an_owner_that_leaves_or_returns_from_back_off_supersedes_all_claims_about_its
         assert!(matches!(merge(&mut leaving, &later), Outcome::Changed(_)));
         if expires {
             leaving.expire(NOW + ttl);
-            assert_eq!(recorded(&leaving, "me"), None);
+            assert_eq!(mine(&leaving), later.claim.version, "the own record never expires");
         }
         let mut returning = leaving.clone();
         leaving.leave(NOW + ttl);

@@ -22,7 +22,9 @@ pub(crate) enum Timer {
     Query,
     /// An investigation or a verification takes its next step.
     Inquiry,
-    /// A link test sends its next ping, or ends.
+    /// The measurement of a link sends its next ping, or ends.
+    Measurement,
+    /// A round of a link test ends.
     LinkTest,
     /// A node in rejoin back-off pings a member, or rejoins.
     Backoff,
@@ -51,13 +53,14 @@ pub(crate) enum Timer {
 impl Timer {
     const PERIODIC: [Timer; 3] = [Timer::ViewCheck, Timer::Exchange, Timer::Reconnect];
 
-    const ALL: [Timer; 18] = [
+    const ALL: [Timer; 19] = [
         Timer::Ping,
         Timer::Period,
         Timer::ViewCheck,
         Timer::ContactProbe,
         Timer::Query,
         Timer::Inquiry,
+        Timer::Measurement,
         Timer::LinkTest,
         Timer::Backoff,
         Timer::Suspicion,

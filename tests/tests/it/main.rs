@@ -10,6 +10,8 @@ mod balancing;
 #[cfg(feature = "system-tests")]
 mod churn;
 #[cfg(feature = "system-tests")]
+mod cut_links;
+#[cfg(feature = "system-tests")]
 mod default_socket;
 mod dependencies;
 mod deploy;

@@ -110,15 +110,19 @@ impl OwnHistory {
         self.failures.front().is_some_and(|at| *at > since)
     }
 
-    /// The share of the latest pings that were lost, without those to `peer`. `None` if they are too few to tell.
-    pub(super) fn measured_loss(&self, peer: MemberId) -> Option<f64> {
-        let others = || self.outcomes.iter().filter(|(to, _)| *to != peer);
-        let (all, lost) = (others().count(), others().filter(|(_, is_acked)| !is_acked).count());
-        (all >= OUTCOMES_MIN).then(|| lost as f64 / all as f64)
+    /// The lost share of the latest pings to the members that `counts`. `None` if these pings are fewer than `pings_min`.
+    pub(super) fn loss_to(
+        &self,
+        counts: impl Fn(MemberId) -> bool,
+        pings_min: usize,
+    ) -> Option<f64> {
+        let pings = || self.outcomes.iter().filter(|(to, _)| counts(*to));
+        let (all, lost) = (pings().count(), pings().filter(|(_, is_acked)| !is_acked).count());
+        (all >= pings_min).then(|| lost as f64 / all as f64)
     }
 
     pub(super) fn loss_to_others(&self, peer: MemberId) -> f64 {
-        self.measured_loss(peer).unwrap_or(0.0)
+        self.loss_to(|id| id != peer, OUTCOMES_MIN).unwrap_or(0.0)
     }
 
     pub(super) fn is_sure(&self) -> bool {
@@ -196,6 +200,7 @@ impl FailureDetector {
         }
         self.queries.clear();
         self.link_tests.clear();
+        self.measurements.clear();
     }
 }
 

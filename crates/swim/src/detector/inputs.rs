@@ -36,14 +36,20 @@ impl FailureDetector {
         }
     }
 
-    /// A live member has another address. What this node found at the old one says nothing about the new one.
-    pub(crate) fn member_moved(&mut self, id: MemberId) {
+    /// A live member has another address. What this node found at the old one says nothing about the new one, but an
+    /// unreachable member must still answer before it gets work.
+    pub(crate) fn member_moved(&mut self, now: Time, id: MemberId) {
         if self.verifying(id).is_some() {
             self.conclude(Conclusion::Dismissed(id));
         }
-        self.change_reach(id, |records| records.forget(id));
+        let was_unreachable = self.records.get(id).is_unreachable();
+        self.records.forget(id);
+        if was_unreachable {
+            self.records.await_ack(now, id);
+        }
         self.queries.forget(id);
         self.link_tests.forget(id);
+        self.measurements.forget(id);
     }
 
     /// The heartbeat came in a datagram.

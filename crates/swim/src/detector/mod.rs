@@ -56,6 +56,7 @@ use observers::damping::Damping;
 use observers::inbound::Inbound;
 use observers::investigation::Opinion;
 use observers::link_test::LinkTests;
+use observers::measurement::Measurements;
 use observers::query::Queries;
 use observers::timing::Timing;
 use observers::watch::Watch;
@@ -109,6 +110,7 @@ pub(crate) struct FailureDetector {
     watch: Watch,
     queries: Queries,
     link_tests: LinkTests,
+    measurements: Measurements,
     damping: Damping,
     backoff: Option<Backoff>,
     inbound: Inbound,
@@ -120,7 +122,9 @@ pub(crate) struct FailureDetector {
     conclusions: Vec<Conclusion>,
 }
 
-life_cycle_of!(FailureDetector: records, own, queries, link_tests, backoff, probe, suspicions, reach);
+life_cycle_of!(
+    FailureDetector: records, own, queries, link_tests, measurements, backoff, probe, suspicions, reach
+);
 
 impl FailureDetector {
     pub(crate) fn new(config: &Config, now: Time) -> FailureDetector {
@@ -131,6 +135,7 @@ impl FailureDetector {
             watch: Watch::new(config, now),
             queries: Queries::default(),
             link_tests: LinkTests::default(),
+            measurements: Measurements::default(),
             damping: Damping::default(),
             backoff: None,
             inbound: Inbound::new(now),

@@ -1,7 +1,7 @@
 //! Reachability: members that this node cannot reach though others can, and what others report.
 //!
 //! ```text
-//!   pings lost, and others vouch ──> the link is measured (observers/link_test.rs)
+//!   pings lost, and others vouch ──> the link is measured (observers/measurement.rs)
 //!     good ──> reachable                │ bad
 //!      ^                                v
 //!      └── measured again ────── unreachable from here: gets no work from here
@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
-use super::observers::timing::{OWN_LOSS_MAX, RECHECKS_PER_PERIOD};
-use super::record::{MemberRecord, Records, Silence};
+use super::observers::timing::RECHECKS_PER_PERIOD;
+use super::record::{MemberRecord, Records};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::{LifeCycle, Size};
 use crate::shared::context::Context;
@@ -134,10 +134,9 @@ impl FailureDetector {
     /// Others vouch for a member that does not answer this node: measures its link.
     pub(super) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
         let silent = self.records.link(id).is_silent();
-        let other_links_work = self.own.loss_to_others(id) < OWN_LOSS_MAX;
         let lately = cx.now - self.timing.link_test_cooldown();
         if silent
-            && other_links_work
+            && !self.is_behind_full_queue(cx, id)
             && self.may_accuse(cx)
             && self.records.get(id).measured <= Some(lately)
         {
@@ -187,11 +186,7 @@ impl FailureDetector {
         let own = cx.table.own_id();
         let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
         if cx.has_observers() {
-            for id in peers {
-                let silence = Silence { since: cx.now, next_ping: cx.now, periods_overdue: 0 };
-                self.records.entry(id).silence = Some(silence);
-                self.records.set_overdue(id, true);
-            }
+            peers.for_each(|id| self.records.await_ack(cx.now, id));
             self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
         } else {
             self.conclusions.extend(peers.map(Conclusion::Reachable));

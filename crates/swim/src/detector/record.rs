@@ -66,6 +66,8 @@ pub(super) struct MemberRecord {
     pub(super) tested: Option<Time>,
     /// When this node last began to measure its own link to the member.
     pub(super) measured: Option<Time>,
+    /// The last measurement lost most pings, whoever is at fault.
+    pub(super) is_lossy: bool,
     /// Since when these measurements have found the link bad.
     pub(super) bad_link_since: Option<Time>,
     /// Until then this node would see the process end, because it keeps its will.
@@ -133,6 +135,7 @@ impl Records {
             last_query: None,
             tested: None,
             measured: None,
+            is_lossy: false,
             bad_link_since: None,
             will_until: Time::ZERO,
             inquiry: None,
@@ -221,6 +224,12 @@ impl Records {
     pub(super) fn set_overdue(&mut self, id: MemberId, is_overdue: bool) {
         let was_overdue = std::mem::replace(&mut self.entry(id).is_overdue, is_overdue);
         self.overdue = self.overdue + usize::from(is_overdue) - usize::from(was_overdue);
+    }
+
+    /// The member is unreachable until its next ack, and is due for a ping.
+    pub(super) fn await_ack(&mut self, now: Time, id: MemberId) {
+        self.entry(id).silence = Some(Silence { since: now, next_ping: now, periods_overdue: 0 });
+        self.set_overdue(id, true);
     }
 
     /// Starts or continues an inquiry, in place of any other about the member.

@@ -111,8 +111,8 @@ impl Cluster {
     /// Handles everything that is due until then.
     fn run_until(&mut self, end: Time) {
         let due = |it: &Cluster| {
-            let FailureDetector { records, link_tests, .. } = &it.detector;
-            let parts: [&dyn LifeCycle; 3] = [&it.shared.pings, records, link_tests];
+            let FailureDetector { records, link_tests, measurements, .. } = &it.detector;
+            let parts: [&dyn LifeCycle; 4] = [&it.shared.pings, records, link_tests, measurements];
             parts.into_iter().filter_map(|part| part.due()).min()
         };
         while let Some(due) = due(self).filter(|due| *due <= end) {
@@ -214,7 +214,7 @@ fn a_member_is_failed_if_another_process_answers_in_its_place_unless_it_has_move
         let ping = cluster.shared.pings.take(nonce).expect("it is pending");
         cluster.detect(|detector, cx| detector.replaced(cx, &ping));
         if moves {
-            cluster.detector.member_moved(id(SUBJECT));
+            cluster.detector.member_moved(START, id(SUBJECT));
         }
         cluster.run_until(START + SEC);
         let fails = !moves && finding == Finding::Confirm;

@@ -233,7 +233,7 @@ impl Engine {
         {
             self.view.replacements.rule_out(id);
             if merged.attributes_changed {
-                self.detect(now, |detector, _| detector.member_moved(id));
+                self.detect(now, |detector, _| detector.member_moved(now, id));
             }
         }
     }

@@ -241,10 +241,8 @@ impl Engine {
             Timer::ContactProbe => self.detect(now, FailureDetector::send_contact_probes),
             Timer::Query => self.detect(now, FailureDetector::queries_due),
             Timer::Inquiry => while self.detect(now, FailureDetector::next_inquiry_due) {},
-            Timer::LinkTest => {
-                self.detect(now, FailureDetector::measurements_due);
-                while self.detect(now, FailureDetector::next_link_test_due) {}
-            }
+            Timer::Measurement => self.detect(now, FailureDetector::measurements_due),
+            Timer::LinkTest => while self.detect(now, FailureDetector::next_link_test_due) {},
             Timer::Backoff => self.detect(now, FailureDetector::backoff_due),
             Timer::Suspicion => while self.detect(now, FailureDetector::next_suspicion_due) {},
             Timer::Gossip => self.spread.gossip_round(&mut self.shared.at(now)),

@@ -194,8 +194,9 @@ impl Engine {
                 let direct = responder.is_none();
                 // This holds even if the ping's copy in a tunnel was answered first.
                 if direct && !source.is_tunnel() {
-                    self.shared.routes.datagrams_pass(sender);
-                    self.shared.at(now).measure_path(sender, nonce);
+                    let cx = &mut self.shared.at(now);
+                    cx.datagram_acked(sender, cx.ping_sent_at(sender, nonce));
+                    cx.measure_path(sender, nonce);
                 }
                 let responder = responder.unwrap_or(heartbeat.sender);
                 let counted = direct

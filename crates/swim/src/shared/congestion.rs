@@ -200,6 +200,12 @@ impl Congestion {
 }
 
 impl Context<'_> {
+    /// When this ping was sent. `None` if it is very old, or if the peer has promptly answered it or a later one.
+    pub(crate) fn ping_sent_at(&self, peer: MemberId, nonce: u32) -> Option<Time> {
+        let mut history = self.congestion.history.iter();
+        history.rfind(|ping| (ping.peer, ping.nonce) == (peer, nonce)).map(|ping| ping.at)
+    }
+
     /// The peer's own ack has arrived in a datagram.
     pub(crate) fn measure_path(&mut self, peer: MemberId, nonce: u32) {
         let Congestion { paths, history, examine_at, until, recheck_credit, .. } =
@@ -236,10 +242,14 @@ impl Context<'_> {
         }
     }
 
+    /// Whether datagrams to the peer are limited, because they may cross a full queue.
+    pub(crate) fn is_congested(&self, peer: MemberId) -> bool {
+        self.is_limited(peer, Traffic::Directed)
+    }
+
     /// False if the credit is too small, or if pings to this peer are not limited anyway.
     pub(crate) fn pay_for_deciding_rechecks(&mut self, peer: MemberId, count: u32) -> bool {
-        let is_paid =
-            self.is_limited(peer, Traffic::Directed) && self.congestion.recheck_credit >= count;
+        let is_paid = self.is_congested(peer) && self.congestion.recheck_credit >= count;
         if is_paid {
             self.congestion.recheck_credit -= count;
         }

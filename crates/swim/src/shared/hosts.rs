@@ -13,9 +13,14 @@ pub(crate) fn is_session(table: &Table, member: &Attributes) -> bool {
     agent_of(member).is_some_and(|agent| table.get(MemberId::of(agent)).is_some())
 }
 
+/// The agent that a session names.
+pub(crate) fn agent_of_session(table: &Table, session: MemberId) -> Option<MemberId> {
+    agent_of(table.get(session)?.attributes).map(MemberId::of)
+}
+
 /// The agent of a session and its address, if that agent is live and on another host.
 pub(crate) fn foreign_agent_of(table: &Table, session: MemberId) -> Option<(MemberId, SocketAddr)> {
-    let agent = table.get(MemberId::of(agent_of(table.get(session)?.attributes)?))?;
+    let agent = table.get(agent_of_session(table, session)?)?;
     let is_foreign = agent.is_live() && is_other_host(table, agent.attributes);
     is_foreign.then(|| (agent.id(), agent.attributes.address))
 }

@@ -4,7 +4,7 @@
 //!   a peer acks a ping ───────────────────────> its address is verified
 //!   datagrams to a peer are lost, streams work ──> datagrams to that peer also go over a stream
 //!   that happens three times in a row ───────────> so do datagrams to all peers
-//!   an ack in a datagram ────────────────────────> datagrams alone again
+//!   a later ping is acked in a datagram ─────────> datagrams alone again
 //! ```
 //! A source address is not an identity: NAT, proxies and hosts with several addresses all change it. Without a
 //! key, a stranger can forge both a source address and the address in a member's record. Only an ack shows that the
@@ -64,8 +64,7 @@ impl Routes {
         (route.used, route.is_verified) = (now, true);
     }
 
-    /// The peer's ack arrived in a datagram.
-    pub(crate) fn datagrams_pass(&mut self, peer: MemberId) {
+    fn datagrams_pass(&mut self, peer: MemberId) {
         self.stream_answers = 0;
         if let Some(route) = self.routes.get_mut(&peer) {
             route.needed_stream = None;
@@ -127,6 +126,16 @@ impl Routes {
 }
 
 impl Context<'_> {
+    /// The peer's ack to a ping that was sent at this time has arrived in a datagram. If the peer has needed a stream
+    /// since, UDP may have been blocked while the ack was on its way.
+    pub(crate) fn datagram_acked(&mut self, peer: MemberId, sent: Option<Time>) {
+        let needed_stream = self.routes.routes.get(&peer).and_then(|route| route.needed_stream);
+        // The other detectors do not keep the times of their pings.
+        if sent >= needed_stream || !self.has_observers() {
+            self.routes.datagrams_pass(peer);
+        }
+    }
+
     /// Whether datagrams to the peer also go over a stream. A failed member keeps its route, so that the two sides of
     /// a partition can find each other again without UDP.
     pub(crate) fn needs_stream(&self, peer: MemberId) -> bool {
@@ -212,6 +221,19 @@ mod tests {
         assert!(shared.at(after(30_000)).needs_stream(id(1)));
         shared.routes.datagrams_pass(id(1));
         assert!(!shared.at(START).needs_stream(id(1)));
+    }
+
+    #[test]
+    fn only_the_ack_of_a_ping_after_the_last_need_of_a_stream_ends_the_streams() {
+        let mut shared = shared_state(2);
+        shared.routes.verify(START, id(1), address(1));
+        shared.routes.only_stream_answered(after(500), id(1), 2);
+        let needs_stream = [None, Some(after(499)), Some(after(500))].map(|sent| {
+            let cx = &mut shared.at(after(900));
+            cx.datagram_acked(id(1), sent);
+            cx.needs_stream(id(1))
+        });
+        assert_eq!(needs_stream, [true, true, false]);
     }
 
     #[test]

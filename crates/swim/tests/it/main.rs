@@ -6,6 +6,7 @@ mod clocks;
 mod detection;
 mod exchange;
 mod gossip;
+mod link_votes;
 mod links;
 mod membership;
 mod memory;

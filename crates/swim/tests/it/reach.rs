@@ -1,10 +1,11 @@
 //! Reachability reports, recovery after a failure, and recorded accusations.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::net::{self, Net, config, id};
-use headcount_state::{Claim, MemberId, Reason, Status, Update, Version};
+use headcount_state::{Claim, MemberId, OwnAttributes, Reason, Status, Update, Version};
 use headcount_swim::{Detector, Engine, Event, Member};
 use headcount_wire::Body;
 
@@ -95,13 +96,50 @@ fn two_members_that_cannot_reach_each_other_report_it_and_no_others_do() {
 
 #[test]
 fn a_node_with_a_bad_link_of_its_own_reports_no_members() {
-    // Node 5 does not hear two thirds of the others. The fault is its own.
-    let mut net = Net::warmed_up(12);
-    net.passes = Box::new(|from, to| to != 5 || from % 3 == 0);
+    // Node 5 loses every second packet, whoever sends it. The fault is its own.
+    let (mut net, packets) = (Net::warmed_up(12), Cell::new(0));
+    net.streams = false;
+    net.passes = Box::new(move |_, to| to != 5 || packets.replace(packets.get() + 1) % 2 == 0);
     net.run(secs(120));
     for of in (0..12).filter(|of| *of != 5) {
         assert!(!member(&mut net, 5, of).is_unreachable(), "{of}");
         assert_eq!(member(&mut net, 0, of).unreachable_from(), [], "{of}");
+    }
+}
+
+#[test]
+fn dead_links_hide_neither_each_other_nor_a_lossy_link() {
+    // Node 5 has no link to four members, and gets one in five packets of node 4.
+    let (mut net, packets) = (Net::warmed_up(9), Cell::new(0));
+    net.streams = false;
+    net.passes = Box::new(move |from, to| match (from, to) {
+        (0..4, 5) | (5, 0..4) => false,
+        (4, 5) => packets.replace(packets.get() + 1) % 5 == 0,
+        _ => true,
+    });
+    net.run(secs(180));
+    assert_eq!(nodes_where(9, |of| member(&mut net, 5, of).is_unreachable()), (0..5).collect());
+    let is_end = |event: &&Event| matches!(event, Event::Reachable(it) if it.id() != id(4));
+    assert_eq!(net.events_at(5).find(is_end), None);
+    assert!(!net.events.iter().any(|(_, _, event)| matches!(event, Event::Failed(_))));
+}
+
+#[test]
+fn an_unreachable_member_that_moves_is_reachable_only_once_it_answers() {
+    let mut net = Net::warmed_up(4);
+    net.passes = Box::new(|from, to| [from, to] != [0, 1] && [from, to] != [1, 0]);
+    net.run(secs(30));
+    for (host, is_reachable) in [(8, false), (9, true)] {
+        if is_reachable {
+            net.passes = Box::new(|_, _| true);
+        }
+        let now = net.now;
+        net.engine(1).set_own(now, OwnAttributes::Address(net::address(host))).expect("it fits");
+        net.run(secs(3));
+        let seen = member(&mut net, 0, 1);
+        assert_eq!((seen.address(), seen.is_serving()), (net::address(host), is_reachable));
+        let ends = net.events_at(0).filter(|event| matches!(event, Event::Reachable(_))).count();
+        assert_eq!(ends, usize::from(is_reachable));
     }
 }
 

@@ -7,7 +7,8 @@
 //!                        └─ all of it, and nobody vouches ──> failed
 //!   trust.rs          the verdict of another member is accepted, or verified first
 //!   silence.rs        a member that stays silent without a verdict becomes unreachable
-//!   link_test.rs      some vouch and some do not, or a suspicion was refuted: all measure the link
+//!   link_test.rs      some vouch and some do not, or a suspicion was refuted: all vote on the link
+//!   measurement.rs    ten pings show whether this node's own link to a member is bad
 //!   closed_ports.rs   fast crash detection
 //!   damping.rs        a node that fails repeatedly takes no work for a while
 //!   backoff.rs        a node with a lossy link waits before it rejoins
@@ -25,6 +26,7 @@ pub(super) mod inbound;
 pub(crate) mod investigation;
 pub(super) mod link_test;
 mod lost_ping;
+pub(super) mod measurement;
 pub(crate) mod query;
 mod round;
 mod silence;

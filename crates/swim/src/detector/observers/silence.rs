@@ -134,7 +134,7 @@ impl FailureDetector {
     }
 
     /// Pings the members that peers report as unreachable, and suspects without a verdict. Each node has its own
-    /// period for that, and a longer interval in a large cluster.
+    /// period for that, and a longer interval in a large cluster. A member that answers is pinged every second time.
     fn ping_reported(&mut self, cx: &mut Context<'_>, period: i64) {
         let (own, lasting) = (cx.table.own_id(), self.timing.detection_time * 2);
         let interval = lasting.div_duration_f64(self.timing.period) as u64
@@ -149,6 +149,7 @@ impl FailureDetector {
         let is_new = |id: &MemberId| {
             cx.table.is_peer(*id)
                 && self.records.get(*id).silence.is_none()
+                && self.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
                 && !self.is_unreachable(*id)
         };
         let due = doubtful.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);

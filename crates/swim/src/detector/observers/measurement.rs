@@ -1,0 +1,274 @@
+//! Measures this node's own link to a member: ten pings, half a period apart.
+//!
+//! | acks | vote in a link test | the member is, from here |
+//! |---|---|---|
+//! | five or more | good | reachable |
+//! | fewer | bad, if the link is clearly worse than this node's other links; otherwise none | unreachable, if this node's links work apart from the bad ones; otherwise unchanged |
+//! | none of any kind | the same | unreachable |
+//!
+//! A node that loses pings everywhere cannot tell whose fault that is, so it does not vote. But wherever the fault is,
+//! no work gets through a dead link. Only congestion, which passes, is no reason for a mark.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use headcount_state::{Life, MemberId, Time};
+use headcount_wire::Finding;
+
+use super::query::{QuerySender, answer};
+use super::timing::OWN_LOSS_MAX;
+use crate::detector::FailureDetector;
+use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
+use crate::timers::{Timer, Timers};
+
+/// The most links that one node measures at once.
+const MEASUREMENTS_MAX: usize = 32;
+
+/// Pings that measure a link.
+pub(super) const PINGS: u32 = 10;
+
+/// A bad link loses this much more than the other links of the node.
+const LOSS_BEYOND: f64 = 0.4;
+
+/// Fewer of the latest pings do not show that this node has any good link. An observer of eight members pings each of
+/// them four times in 32 periods.
+const GOOD_LINK_PINGS_MIN: usize = 3;
+
+/// A measurement of this node's own link to a member.
+#[derive(Clone, Debug)]
+struct Measurement {
+    life: Life,
+    sent: u32,
+    acked: u32,
+    /// When the pings without an ack were sent, the oldest first.
+    unanswered: Vec<Time>,
+    /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
+    /// datagram passes at all. `None` once one has.
+    acked_late: Option<u32>,
+    /// How many of the unanswered pings are included in `acked_late`, because they preceded the tunnel.
+    before_tunnel: usize,
+    /// Members that wait for the result.
+    senders: Vec<QuerySender>,
+    due: Time,
+}
+
+/// The links that this node measures, by subject.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Measurements {
+    open: BTreeMap<MemberId, Measurement>,
+}
+
+impl Measurements {
+    pub(crate) fn clear(&mut self) {
+        self.open.clear();
+    }
+}
+
+impl LifeCycle for Measurements {
+    fn forget(&mut self, id: MemberId) {
+        self.open.remove(&id);
+    }
+
+    fn member_changed(&mut self, change: &MemberChange) {
+        if change.is_new_process() {
+            self.forget(change.id);
+        }
+    }
+
+    fn set_timers(&self, timers: &mut Timers) {
+        timers.set(Timer::Measurement, self.open.values().map(|measurement| measurement.due).min());
+    }
+
+    fn measure(&self, size: &mut Size) {
+        size.bounded("measurements", self.open.len(), MEASUREMENTS_MAX);
+    }
+}
+
+/// The vote of a node that got this many acks, and loses this share of its pings to other members.
+fn finding(acks: u32, own_loss: f64) -> Finding {
+    let loss = 1.0 - f64::from(acks) / f64::from(PINGS);
+    if acks * 2 >= PINGS {
+        Finding::Vouch
+    } else if loss >= own_loss + LOSS_BEYOND {
+        Finding::Confirm
+    } else {
+        Finding::Abstain
+    }
+}
+
+impl FailureDetector {
+    /// Measures this node's link to a member, for itself or for the sender of a query.
+    pub(crate) fn measure(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: MemberId,
+        life: Life,
+        sender: Option<QuerySender>,
+    ) {
+        if sender.is_some() {
+            self.mark_tested(cx.now, subject);
+        }
+        let running = self.measurements.open.contains_key(&subject);
+        if !running && self.measurements.open.len() >= MEASUREMENTS_MAX {
+            cx.stats.queries_dropped += u64::from(sender.is_some());
+            return;
+        }
+        if !running {
+            self.records.entry(subject).measured = Some(cx.now);
+        }
+        let fresh = Measurement {
+            life,
+            sent: 0,
+            acked: 0,
+            unanswered: Vec::new(),
+            acked_late: Some(0),
+            before_tunnel: 0,
+            senders: Vec::new(),
+            due: cx.now,
+        };
+        let measurement = self.measurements.open.entry(subject).or_insert(fresh);
+        if let Some(sender) = sender {
+            sender.join(&mut measurement.senders, cx.stats);
+        }
+    }
+
+    /// Sends the pings of measurements that are due, and votes where one is complete.
+    pub(crate) fn measurements_due(&mut self, cx: &mut Context<'_>) {
+        let measured = self.measurements.open.iter();
+        let due = measured.filter(|(_, measurement)| measurement.due <= cx.now);
+        for subject in due.map(|(subject, _)| *subject).collect::<BTreeSet<MemberId>>() {
+            self.continue_measurement(cx, subject);
+        }
+    }
+
+    /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
+    pub(crate) fn measurement_acked(
+        &mut self,
+        subject: MemberId,
+        sent: Time,
+        by_tunnel: bool,
+        is_late: bool,
+    ) {
+        let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
+        // The ping may belong to an earlier measurement.
+        let Some(place) = measurement.unanswered.iter().position(|at| *at == sent) else { return };
+        measurement.unanswered.remove(place);
+        if by_tunnel && is_late {
+            measurement.acked_late = measurement.acked_late.map(|count| count + 1);
+            return;
+        }
+        // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
+        if by_tunnel && measurement.acked == 0 {
+            measurement.before_tunnel = place;
+            measurement.acked_late = measurement.acked_late.map(|count| count + place as u32);
+        }
+        measurement.acked += 1;
+        measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
+        if measurement.acked * 2 >= PINGS {
+            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
+        }
+    }
+
+    fn continue_measurement(&mut self, cx: &mut Context<'_>, subject: MemberId) {
+        let half = cx.config.period / 2;
+        let live = cx.table.live_life(subject);
+        let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
+        if live == Some(measurement.life) && measurement.sent < PINGS {
+            measurement.sent += 1;
+            measurement.unanswered.push(cx.now);
+            // The last ping gets time for its ack.
+            let last = measurement.sent == PINGS;
+            measurement.due = cx.now + if last { half * 2 } else { half };
+            return self.ping_subject(cx, subject, Purpose::LinkTest);
+        }
+        let answered = measurement.acked + measurement.acked_late.unwrap_or(0);
+        let excused = measurement.acked_late.map_or(0, |_| measurement.before_tunnel);
+        // A member that has stalled since the first unanswered ping will answer them all.
+        if let Some(first) = measurement.unanswered.get(excused)
+            && answered * 2 < PINGS
+            && cx.now < *first + self.timing.detection_time
+        {
+            measurement.due = *first + self.timing.detection_time;
+            return;
+        }
+        if let Some(measurement) = self.measurements.open.remove(&subject) {
+            self.finish_measurement(cx, subject, &measurement, answered);
+        }
+    }
+
+    fn finish_measurement(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: MemberId,
+        measurement: &Measurement,
+        acks: u32,
+    ) {
+        let is_valid = measurement.sent == PINGS && self.may_accuse(cx);
+        let own_loss = self.own.loss_to_others(subject);
+        let finding = if is_valid { finding(acks, own_loss) } else { Finding::Abstain };
+        let last_ack = self.records.link(subject).acked;
+        let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
+        for sender in &measurement.senders {
+            answer(cx, sender, finding, last_ack_age, false);
+        }
+        self.vote(cx, subject, cx.table.own_id(), finding);
+        if !is_valid {
+            return;
+        }
+        let is_dead = acks == 0 && last_ack < measurement.unanswered.first().copied();
+        self.records.entry(subject).is_lossy = finding != Finding::Vouch;
+        if finding == Finding::Vouch {
+            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
+        } else if (is_dead || self.reaches_others_well(subject))
+            && !self.is_behind_full_queue(cx, subject)
+        {
+            self.change_reach(subject, |records| {
+                records.entry(subject).bad_link_since.get_or_insert(cx.now);
+            });
+        }
+        if finding == Finding::Confirm && self.watch.subjects.contains(&subject) {
+            self.start_link_test(cx, subject, measurement.life);
+        }
+        // A ping after the last lost ping was answered, so the fault may be over. Without a new measurement, the
+        // member would stay unreachable until its next regular ping.
+        if last_ack > measurement.unanswered.last().copied() {
+            self.remeasure_unreachable(cx, subject);
+        }
+    }
+
+    /// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
+    /// would keep the queue full.
+    pub(in crate::detector) fn is_behind_full_queue(&self, cx: &Context<'_>, id: MemberId) -> bool {
+        cx.is_congested(id) && self.own.loss_to_others(id) >= OWN_LOSS_MAX
+    }
+
+    /// Whether this node's links work, apart from those that are known to be bad. Otherwise several bad links would
+    /// hide each other.
+    fn reaches_others_well(&self, subject: MemberId) -> bool {
+        let counts = |id: MemberId| !self.records.get(id).is_lossy && !self.is_unreachable(id);
+        let loss = self.own.loss_to(counts, GOOD_LINK_PINGS_MIN);
+        loss.unwrap_or_else(|| self.own.loss_to_others(subject)) < OWN_LOSS_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_five_acks_are_a_vouch_and_a_lossy_node_abstains() {
+        use Finding::{Abstain, Confirm, Vouch};
+        for (acks, own_loss, expected) in [
+            (5, 0.0, Vouch),
+            (5, 1.0, Vouch),
+            (4, 0.15, Confirm),
+            (4, 0.25, Abstain),
+            (0, 0.55, Confirm),
+            (0, 0.65, Abstain),
+        ] {
+            assert_eq!(finding(acks, own_loss), expected, "{acks} acks, own loss {own_loss}");
+        }
+    }
+}

@@ -2,10 +2,11 @@
 //! events with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::network::Sides;
+use crate::network::{Scope, Sides};
 use crate::util::id_map::IdMap;
 
 /// The fault key for times in which a proxy refuses all traffic to a node.
@@ -47,6 +48,24 @@ struct Separation {
     to: Time,
 }
 
+/// A time in which links were cut.
+#[derive(Clone, Debug)]
+struct Cut {
+    links: Scope,
+    from: Time,
+    to: Time,
+}
+
+/// The worst that a fault has done to a slow process so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Slowdown {
+    /// From the arrival of a message to the end of its processing.
+    pub(crate) wait: Duration,
+    pub(crate) timer_delay: Duration,
+    /// A datagram has found the queue full.
+    pub(crate) has_overrun: bool,
+}
+
 /// Everything that was done to the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct GroundTruth {
@@ -56,6 +75,10 @@ pub(crate) struct GroundTruth {
     shared: BTreeSet<Instance>,
     troubles: BTreeMap<u64, Vec<Trouble>>,
     separations: Vec<Separation>,
+    /// By the key of the fault.
+    cuts: BTreeMap<u64, Cut>,
+    /// By the key of the fault, and the node.
+    slowdowns: BTreeMap<(u64, usize), Slowdown>,
     /// When links with a limited rate were overloaded. The current time lasts to [`Time::MAX`].
     overloads: Vec<(Time, Time)>,
     last_change: Time,
@@ -107,6 +130,25 @@ impl GroundTruth {
         self.changed(at);
     }
 
+    /// A fault cuts these links, until [`GroundTruth::trouble_ends`].
+    pub(crate) fn cut_begins(&mut self, at: Time, key: u64, links: Scope) {
+        self.cuts.insert(key, Cut { links, from: at, to: Time::MAX });
+    }
+
+    /// Whether either direction between two nodes was cut at any time in `from..=to`.
+    pub(crate) fn was_cut(&self, a: usize, b: usize, from: Time, to: Time) -> bool {
+        let mut during = self.cuts.values().filter(|cut| cut.from <= to && cut.to >= from);
+        during.any(|cut| cut.links.covers(a, b) || cut.links.covers(b, a))
+    }
+
+    pub(crate) fn slowdown(&self, key: u64, node: usize) -> Slowdown {
+        self.slowdowns.get(&(key, node)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_slowdown(&mut self, key: u64, node: usize, slowdown: Slowdown) {
+        self.slowdowns.insert((key, node), slowdown);
+    }
+
     /// A proxy refuses everything for a node in this time.
     pub(crate) fn ports_close(&mut self, node: usize, from: Time, to: Time) {
         self.troubles.entry(CLOSED_PORTS).or_default().push(Trouble { node, from, to });
@@ -131,6 +173,9 @@ impl GroundTruth {
     /// A fault ends. Returns the nodes that it affected.
     pub(crate) fn trouble_ends(&mut self, at: Time, key: u64) -> Vec<usize> {
         self.changed(at);
+        if let Some(cut) = self.cuts.get_mut(&key) {
+            cut.to = at;
+        }
         let troubles = self.troubles.entry(key).or_default();
         for trouble in troubles.iter_mut() {
             trouble.to = at;

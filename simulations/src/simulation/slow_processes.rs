@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
+use crate::ground_truth::Slowdown;
 use crate::scenario::SlowFault;
 use crate::simulation::action::Action;
 use crate::util::random::Random;
@@ -30,6 +31,9 @@ pub(crate) struct Slowness {
     waiting: VecDeque<Action>,
     /// Whether it works on the first message of the queue.
     busy: bool,
+    /// When the last message of the queue is finished.
+    idle_at: Time,
+    slowdown: Slowdown,
     rng: Random,
     fault: usize,
 }
@@ -44,6 +48,8 @@ impl Slowness {
             buffer: slow.buffer,
             waiting: VecDeque::new(),
             busy: false,
+            idle_at: Time::ZERO,
+            slowdown: Slowdown::default(),
             rng: Random::new(seed, "slowness"),
             fault,
         }
@@ -54,28 +60,40 @@ impl Slowness {
         self.fault
     }
 
-    /// Draws how late a timer fires.
-    pub(crate) fn timer_delay(&mut self) -> Duration {
-        self.late_by.mul_f64(self.rng.unit())
+    /// The harm so far, including the wait of the messages that are still queued.
+    pub(crate) fn slowdown(&self) -> Slowdown {
+        self.slowdown
     }
 
-    /// Whether further datagrams are dropped.
-    pub(crate) fn is_full(&self) -> bool {
-        self.waiting.len() >= self.buffer
+    /// Draws how late a timer fires.
+    pub(crate) fn timer_delay(&mut self) -> Duration {
+        let delay = self.late_by.mul_f64(self.rng.unit());
+        self.slowdown.timer_delay = self.slowdown.timer_delay.max(delay);
+        delay
+    }
+
+    /// A datagram arrives. Returns whether it is dropped, because the queue is full.
+    pub(crate) fn drops_datagram(&mut self) -> bool {
+        let is_full = self.waiting.len() >= self.buffer;
+        self.slowdown.has_overrun |= is_full;
+        is_full
     }
 
     /// Queues a message. If the process was idle, returns when it will have processed the message.
     pub(crate) fn enqueue(&mut self, now: Time, action: Action) -> Option<Time> {
+        self.idle_at = self.finish_time(self.idle_at.max(now), &action);
+        self.slowdown.wait = self.slowdown.wait.max(self.idle_at.since(now));
+        let done = (!self.busy).then(|| self.finish_time(now, &action));
+        self.busy = true;
         self.waiting.push_back(action);
-        let was_busy = std::mem::replace(&mut self.busy, true);
-        (!was_busy).then(|| self.finish_time(now))
+        done
     }
 
     /// Takes out the finished message. Also returns when the next one is finished.
     pub(crate) fn finish(&mut self, now: Time) -> (Option<Action>, Option<Time>) {
         let first = self.waiting.pop_front();
         self.busy = !self.waiting.is_empty();
-        (first, self.busy.then(|| self.finish_time(now)))
+        (first, self.waiting.front().map(|next| self.finish_time(now, next)))
     }
 
     pub(crate) fn into_queue(self) -> VecDeque<Action> {
@@ -85,12 +103,13 @@ impl Slowness {
     /// Drops the queue of a process that has ended.
     pub(crate) fn clear_queue(&mut self) {
         self.waiting.clear();
+        self.idle_at = Time::ZERO;
     }
 
-    /// When the first message of the queue is finished if its processing begins at `now`.
-    fn finish_time(&self, now: Time) -> Time {
-        let segments = match self.waiting.front() {
-            Some(Action::Call(call)) => call.segments(),
+    /// When a message is finished if its processing begins at `now`.
+    fn finish_time(&self, now: Time, message: &Action) -> Time {
+        let segments = match message {
+            Action::Call(call) => call.segments(),
             _ => 1,
         };
         let (period, quota) = (SCHEDULER_PERIOD_US, self.quota_us);
@@ -113,7 +132,22 @@ mod tests {
     fn finish_us(work_us: u64, cpu: f64, now_us: u64) -> u64 {
         let per_message = Duration::from_micros(work_us);
         let slow = SlowFault { cpu, ..SlowFault::new(Duration::ZERO, &["n0"], per_message) };
-        Slowness::new(&slow, 0, 1).finish_time(Time::from_micros(now_us)).as_micros()
+        Slowness::new(&slow, 0, 1)
+            .finish_time(Time::from_micros(now_us), &Action::Wake(0))
+            .as_micros()
+    }
+
+    #[test]
+    fn the_slowdown_is_the_longest_wait_so_far_and_only_a_full_queue_overruns() {
+        let ms = Duration::from_millis;
+        let slow = SlowFault { buffer: 3, ..SlowFault::new(Duration::ZERO, &["n0"], ms(10)) };
+        let mut slowness = Slowness::new(&slow, 0, 1);
+        for (now_ms, wait_ms) in [(0, 10), (4, 16), (9, 21)] {
+            assert!(!slowness.drops_datagram());
+            slowness.enqueue(Time::from_millis(now_ms), Action::Wake(0));
+            assert_eq!(slowness.slowdown(), Slowdown { wait: ms(wait_ms), ..Slowdown::default() });
+        }
+        assert!(slowness.drops_datagram() && slowness.slowdown().has_overrun);
     }
 
     #[test]

@@ -234,6 +234,13 @@ impl Streams {
                         if let Some(checker) = &mut world.checkers.completeness {
                             checker.probes.frame_received(now, running.process, body);
                         }
+                        if let Some(marks) = &mut world.checkers.marks {
+                            marks.frame_received(
+                                running.engine.config().cluster,
+                                running.process,
+                                body,
+                            );
+                        }
                         running.engine.stream_frame(local, id, body);
                     } else if end.finished {
                         end.id = None;

@@ -4,10 +4,12 @@
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
 //! within bounds. Every third seed has a liveness phase: a member crashes while the network faults last. Every sixth
 //! seed has repeated outages of one node or several, and every twelfth ends with a partition that heals for one protocol
-//! only. Every 24th seed has a link with a limited rate. Most seeds end with a calm phase, in which a host dies.
+//! only. Every sixth seed has a partial partition, and every 24th a link with a limited rate. Most seeds end with a calm
+//! phase, in which a host dies.
 
 mod bandwidth;
 mod calm;
+mod cuts;
 mod faults;
 mod generator;
 mod liveness;
@@ -115,6 +117,9 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     }
     if bandwidth::is_drawn_by(seed) {
         bandwidth::add(&mut scenario, &mut extra_generator);
+    }
+    if cuts::is_drawn_by(seed) {
+        cuts::add(&mut scenario, &mut extra_generator);
     }
     bound_traffic(&mut scenario);
     // Keys and leaders need a network that heals soon.

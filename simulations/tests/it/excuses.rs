@@ -4,7 +4,7 @@ use headcount_sim::{Report, Scenario};
 
 use crate::common::simulate;
 
-const HARMLESS: [&str; 11] = [
+const HARMLESS: [&str; 14] = [
     "kind = 'delay', by = '1ms', until = '60s'",
     "kind = 'delay', by = '1ms'",
     "kind = 'latency', latency = { log_normal = { median = '1ms', sigma = 0.5 } }",
@@ -15,6 +15,10 @@ const HARMLESS: [&str; 11] = [
     "kind = 'gilbert', enter = 0.5, leave = 0.5, loss_bad = 0.005",
     "kind = 'mtu', bytes = 1500",
     "kind = 'bandwidth', kbit_per_s = 1000000, queue = '10ms'",
+    "kind = 'freeze', until = '60s', frozen = '1ms', open = '7s'",
+    "kind = 'slow', per_message = '1us', until = '60s'",
+    // A full queue would take 2.5 s, but the queue stays short.
+    "kind = 'slow', per_message = '1ms', buffer = 2500, until = '60s'",
     "",
 ];
 
@@ -127,4 +131,29 @@ fn a_calm_phase_hides_no_slow_convergence_and_times_only_its_own_crashes() {
             "{report}"
         );
     }
+}
+
+#[test]
+fn a_slow_process_is_excused_once_it_is_late_or_drops_datagrams() {
+    let settings = "expect.converge_within = '1ms'";
+    for (slow, verdict) in [
+        ("per_message = '1s'", "skipped"),
+        ("late_by = '2s'", "skipped"),
+        // The end of a harmful fault is the last change.
+        ("per_message = '1ms', buffer = 1, until = '60s'", "ok"),
+        ("per_message = '1ms', until = '60s'", "FAIL"),
+    ] {
+        let line = line(&run(settings, &format!("kind = 'slow', {slow}")), "convergence");
+        assert!(line.starts_with(verdict), "{slow}: {line}");
+    }
+}
+
+#[test]
+fn a_member_that_ends_the_run_in_back_off_is_named_and_still_lists_itself() {
+    let text = "name = 'x'\nnodes = 8\nduration = '8min'\n\
+                expect = { converge_within = '60s', allows_back_off = true }\n\
+                faults = [{ kind = 'loss', at = '20s', rate = 0.9, nodes = ['n7'], direction = 'out' }]";
+    let report = simulate(&Scenario::from_toml(text).unwrap()).run();
+    assert!(report.passed(), "{report}");
+    assert!(line(&report, "convergence").ends_with("in rejoin back-off: n7"), "{report}");
 }

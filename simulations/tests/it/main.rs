@@ -2,6 +2,7 @@
 
 mod common;
 mod congestion;
+mod cuts;
 mod excuses;
 mod experiments;
 mod extra_faults;

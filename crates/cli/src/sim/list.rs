@@ -29,7 +29,7 @@ const FIRST: [&str; 12] = [
 /// Each topic, and how the names of its scenarios begin.
 const TOPICS: [(&str, &str); 10] = [
     ("Crashes", "blast-radius crash survivors will zombies"),
-    ("Partitions", "cut heal reconnect zone"),
+    ("Partitions", "bridge cut heal reconnect ring zone"),
     ("Joins and seeds", "bootstrap discovery foreign ghost join load-balanced"),
     (
         "Leaves, restarts and name conflicts",

@@ -10,6 +10,7 @@ use crate::checkers::completeness::{Listed, Survivor};
 use crate::checkers::harm::{is_brief_stall, needs_udp};
 use crate::checkers::link_history::LinkState;
 use crate::checkers::pools::PoolMember;
+use crate::ground_truth::Slowdown;
 use crate::network::Tolerance;
 use crate::scenario::Fault;
 
@@ -36,12 +37,13 @@ impl Simulation {
 
     /// A step of this fault has happened. The guarantees count from the last step that changes processes or the
     /// network, except for the steps of a partition that flaps and of brief stalls: each is one lasting fault.
-    fn note_fault_step(&mut self, number: usize, repeated: bool) {
+    pub(super) fn note_fault_step(&mut self, number: usize, repeated: bool) {
         let Some(checker) = &mut self.world.checkers.completeness else { return };
         match self.world.scenario.faults.get(number) {
             Some(Fault::Update(_) | Fault::Write(_)) => {}
             Some(Fault::Partition(_)) if repeated => {}
-            Some(fault) if repeated && is_brief_stall(fault, &self.world.config) => {}
+            Some(fault)
+                if repeated && is_brief_stall(fault, Slowdown::default(), &self.world.config) => {}
             _ => checker.disturbed(self.world.now),
         }
     }
@@ -76,12 +78,15 @@ impl Simulation {
             let troubles =
                 world.ground_truth.troubles(index, world.now - world.config.period, world.now);
             let mut stalls = troubles
-                .filter_map(|(key, ..)| world.scenario.faults.get(usize::try_from(key).ok()?))
-                .filter(|fault| matches!(fault, Fault::Freeze(_) | Fault::Slow(_)));
+                .filter_map(|(key, ..)| {
+                    let fault = world.scenario.faults.get(usize::try_from(key).ok()?)?;
+                    Some((fault, world.ground_truth.slowdown(key, index)))
+                })
+                .filter(|(fault, _)| matches!(fault, Fault::Freeze(_) | Fault::Slow(_)));
             let stall = stalls.next();
             // Two brief stalls together may be a long one.
             let stalls_briefly = node.is_impaired()
-                && stall.is_some_and(|it| is_brief_stall(it, &world.config))
+                && stall.is_some_and(|(it, slowdown)| is_brief_stall(it, slowdown, &world.config))
                 && stalls.next().is_none();
             Some(Survivor {
                 node: index,
@@ -90,7 +95,7 @@ impl Simulation {
                 impaired: (node.is_impaired() && !stalls_briefly)
                     || node.fast_ppm.abs() > DRIFT_PPM_MAX
                     || world.now < node.closed_until,
-                needs_udp: stall.is_some_and(|it| needs_udp(it, &world.config)),
+                needs_udp: stall.is_some_and(|(it, _)| needs_udp(it, &world.config)),
                 is_frozen: node.freeze.is_some(),
                 backs_off: standing == Standing::BackingOff,
                 health: engine.cluster_health(),

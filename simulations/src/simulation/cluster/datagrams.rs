@@ -39,6 +39,9 @@ impl Simulation {
         if let Some(checker) = self.world.checkers.completeness.as_mut().filter(|_| !corrupt) {
             checker.probes.datagram_received(self.world.now, running.process, bytes);
         }
+        if let Some(marks) = &mut self.world.checkers.marks {
+            marks.datagram_received(running.engine.config().cluster, running.process, bytes);
+        }
         let (now, from) = (running.clock.local(self.world.now), source.address(address(*from)));
         if *corrupt {
             // Due timers go first, so that all later changes come from the datagram.
@@ -79,6 +82,7 @@ impl Simulation {
                 self.world.recorder.event(now, node, &event);
                 let (truth, table) = (&self.world.ground_truth, running.engine.table());
                 self.world.recorder.attributes_seen(truth, &observed, table);
+                self.world.checkers.false_failures.judge_verdict(truth, &observed, &running.engine);
                 self.record_event(observed);
                 if let Some(mirrors) = &mut self.world.checkers.mirrors {
                     mirrors.observe(node, &event);

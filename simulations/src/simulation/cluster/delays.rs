@@ -98,12 +98,29 @@ impl Simulation {
                 let late = slowness.timer_delay();
                 self.world.queue.push(now + late, Action::LateTimer(index));
             }
-            Action::Datagram(_) if slowness.is_full() => {
+            Action::Datagram(_) if slowness.drops_datagram() => {
                 self.counters.dropped(DropReason::Overrun);
             }
             action => self.enqueue(index, action),
         }
+        self.record_slowdown(index);
         None
+    }
+
+    /// Copies the harm of a slow process to the ground truth. For the checkers, the fault begins with its first harm.
+    fn record_slowdown(&mut self, index: usize) {
+        let Some(slowness) = &self.world.nodes[index].slowness else { return };
+        let (fault, slowdown) = (slowness.fault(), slowness.slowdown());
+        if self.world.ground_truth.slowdown(fault as u64, index) == slowdown {
+            return;
+        }
+        let was_negligible = self.is_negligible_fault(fault);
+        self.world.ground_truth.set_slowdown(fault as u64, index, slowdown);
+        self.view_sampler.invalidate();
+        if was_negligible && !self.is_negligible_fault(fault) {
+            self.world.ground_truth.changed(self.world.now);
+            self.note_fault_step(fault, false);
+        }
     }
 
     pub(super) fn late_timer(&mut self, index: usize) {
@@ -112,6 +129,7 @@ impl Simulation {
             Some(_) => self.enqueue(index, timer),
             None => self.handle_delayed(index, timer),
         }
+        self.record_slowdown(index);
     }
 
     /// A slow process has finished the first message of its queue.

@@ -144,7 +144,7 @@ impl Simulation {
 
     /// Samples whether each node has a majority.
     pub(super) fn sample_quorums(&mut self) {
-        let Some(quorums) = &mut self.world.checkers.quorums else { return };
+        let Some(mut quorums) = self.world.checkers.quorums.take() else { return };
         let now = self.world.now;
         let electorate = &self.world.config.electorate;
         let samples = self.world.nodes.iter().enumerate().filter_map(|(index, node)| {
@@ -158,12 +158,22 @@ impl Simulation {
                     _ => true,
                 },
                 started,
-                impaired: node.is_impaired() || node.fast_ppm.abs() > DRIFT_MAX_PPM,
+                impaired: self.has_harmed_process(index) || node.fast_ppm.abs() > DRIFT_MAX_PPM,
                 member: running.engine.standing() == Standing::Member && !running.leaving,
                 majority: running.engine.quorum(local).is_majority(local),
             })
         });
         quorums.sampled(now, &samples.collect::<Vec<VoterSample>>());
+        self.world.checkers.quorums = Some(quorums);
+    }
+
+    /// Whether the process of a node is frozen or slow, by a fault that is not negligible.
+    fn has_harmed_process(&self, index: usize) -> bool {
+        let world = &self.world;
+        // A thawed process may still read its backlog.
+        let (from, to) = (world.now - world.config.period, world.now);
+        world.nodes[index].is_impaired()
+            && !world.checkers.harms.has_negligible_faults(&world.ground_truth, index, (from, to))
     }
 
     pub(super) fn is_negligible_fault(&self, number: usize) -> bool {

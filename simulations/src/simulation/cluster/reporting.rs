@@ -6,7 +6,7 @@ use headcount_store::Held;
 
 use super::Simulation;
 use crate::checkers::{is_expectation, metric_rules};
-use crate::report::Report;
+use crate::report::{Check, Report};
 use crate::simulation::node::Node;
 use crate::simulation::view_sampler::{judged_views, view_disagreement};
 
@@ -38,6 +38,7 @@ impl Simulation {
         if self.world.scenario.fault_times().next().is_some() {
             checks.push(self.fault_log.check(&self.world));
         }
+        self.name_members_in_back_off(&mut checks);
         self.add_counters(&mut metrics);
         checks.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
         for check in checks.iter_mut().filter(|check| !check.pass) {
@@ -85,9 +86,21 @@ impl Simulation {
             if let Some(check) = check.filter(|check| check.pass) {
                 report.checks.retain(|found| found.name != check.name);
                 report.checks.insert(0, check);
+                self.name_members_in_back_off(&mut report.checks);
             }
         }
         report
+    }
+
+    /// Views can agree without the running members that wait to rejoin, so the result of convergence names these members.
+    fn name_members_in_back_off(&self, checks: &mut [Check]) {
+        let backs_off = |node: &&Node| node.running.as_ref().is_some_and(|it| it.backs_off);
+        let labels: Vec<&str> =
+            self.world.nodes.iter().filter(backs_off).map(|node| node.label.as_str()).collect();
+        let convergence = checks.iter_mut().find(|check| check.name == "convergence");
+        if let Some(check) = convergence.filter(|_| !labels.is_empty()) {
+            check.detail += &format!("; running, but in rejoin back-off: {}", labels.join(", "));
+        }
     }
 
     /// Adds the counters of the network, the faults and the engines.

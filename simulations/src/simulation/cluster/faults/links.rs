@@ -62,6 +62,7 @@ impl Simulation {
             (None, Some(to)) => Scope::Into(to),
             (None, None) => Scope::All,
         };
+        self.world.ground_truth.cut_begins(self.world.now, number as u64, scope.clone());
         self.add_rules(number, &chosen, vec![Rule { scope, effect: Effect::Cut }])
     }
 

@@ -11,7 +11,7 @@ use crate::agent::handlers::error::Refusal;
 use crate::api::LEAVE_DEADLINE;
 use crate::api::error::Code;
 use crate::local::cluster::{Cluster, NODES_MAX, Slot, State};
-use crate::local::network::{FIRST_SIDE, HostId};
+use crate::local::network::{FIRST_SIDE, HostId, Hosts};
 use crate::show::names::ranges;
 
 /// A list of names in a message takes at most this many columns.
@@ -160,16 +160,22 @@ async fn add(cluster: &mut Cluster) -> Result<String, Refusal> {
 
 fn heal(cluster: &Cluster) -> String {
     let network = cluster.network();
-    let was_whole = (0..cluster.slots().len()).all(|host| network.hosts().side(host) == FIRST_SIDE);
-    let was_impaired = (0..cluster.slots().len()).any(|host| !network.hosts().link(host).is_none());
-    network.heal();
-    let message = match (was_whole, was_impaired) {
-        (true, false) => "there is no partition to heal",
-        (true, true) => "ended all packet loss and delays",
-        (false, false) => "healed all partitions",
-        (false, true) => "healed all partitions, and ended all packet loss and delays",
+    let any_host = |has_fault: fn(&Hosts, HostId) -> bool| {
+        (0..cluster.slots().len()).any(|host| has_fault(&network.hosts(), host))
     };
-    message.to_owned()
+    let healed = [
+        any_host(|hosts, host| hosts.side(host) != FIRST_SIDE).then_some("healed all partitions"),
+        any_host(|hosts, host| hosts.cut_from(host).next().is_some())
+            .then_some("restored all cut links"),
+        any_host(|hosts, host| !hosts.link(host).is_none())
+            .then_some("ended all packet loss and delays"),
+    ];
+    network.heal();
+    let healed: Vec<&str> = healed.into_iter().flatten().collect();
+    match healed.is_empty() {
+        true => "there is no partition to heal".to_owned(),
+        false => healed.join(", and "),
+    }
 }
 
 /// The hosts of one node, or of a range such as `n3-n5`.

@@ -226,12 +226,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// The addresses of up to `count` running nodes. Those on the side of `host` come first.
+    /// The addresses of up to `count` running nodes. Those that `host` can reach come first.
     fn seeds(&self, host: HostId, count: usize) -> Vec<SocketAddr> {
         let hosts = self.network.hosts();
         let mut running: Vec<HostId> =
             (0..self.slots.len()).filter(|other| self.slots[*other].running().is_some()).collect();
-        running.sort_by_key(|other| hosts.side(*other) != hosts.side(host));
+        running.sort_by_key(|other| hosts.separates(host, Some(*other)));
         running.into_iter().take(count).map(|other| self.slots[other].address).collect()
     }
 

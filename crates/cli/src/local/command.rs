@@ -19,9 +19,10 @@ leave NODE...             leaves the cluster gracefully, and ends the process
 restart NODE...           starts a new process with the same name
 add                       starts one more node
 partition NODE...         separates these nodes from all others
+cut NODE NODE             cuts the link between two nodes, or two ranges
 loss NODE... PERCENT      drops a share of their packets, as in loss n3 60%
 delay NODE... DURATION    delays their packets in each direction
-heal                      ends all partitions, packet loss and delays
+heal                      ends all partitions, cuts, packet loss and delays
 tag NODE... KEY=VALUE...  sets tags, and keeps the others
 drain NODE...             tells the cluster to send these nodes no work
 undrain NODE...           lets drained nodes serve again
@@ -33,7 +34,7 @@ versions [NODE]           compares all version vectors, or lists that of NODE
 nodes                     lists the nodes, with their states and addresses
 help                      shows this list; Tab completes commands and names
 quit                      stops the cluster, as Ctrl-C does
-For example: kill n5, pause n3 2s, partition n1 n3-n5";
+For example: kill n5, pause n3 2s, partition n1 n3-n5, cut n1-n2 n4-n5";
 
 /// A typed line.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,6 +44,7 @@ pub(crate) enum Command {
     Tag { nodes: Vec<String>, tags: Vec<(String, String)> },
     Serve { nodes: Vec<String>, serving: Serving },
     Link { nodes: Vec<String>, change: LinkChange },
+    Cut { one: String, other: String },
     Health { observer: Option<String> },
     Members { observer: Option<String> },
     Explain { member: String, observer: Option<String> },
@@ -70,6 +72,7 @@ impl Command {
                 Command::Explain { member: words.remove(0), observer: words.pop() }
             }
             ("health", 0 | 1) => Command::Health { observer: words.pop() },
+            ("cut", 2) => Command::Cut { one: words.remove(0), other: words.remove(0) },
             ("loss", _) => link(name, words, LinkChange::loss)?,
             ("delay", _) => link(name, words, LinkChange::delay)?,
             ("drain", 1..) => Command::Serve { nodes: words, serving: Serving::Draining },
@@ -194,6 +197,8 @@ mod tests {
             ("members n1 n2", "members [NODE]"),
             ("explain", "explain MEMBER [NODE]"),
             ("drain", "drain NODE..."),
+            ("cut n1", "cut NODE NODE"),
+            ("cut n1 n2 n3", "cut NODE NODE"),
             ("loss 5%", "loss NODE... PERCENT"),
             ("loss n1 0.5", "60%"),
             ("loss n1 101%", "100%"),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use headcount::Node;
 use tokio::time::Instant;
 
 use crate::local::action::NAMES_WIDTH;
@@ -20,12 +21,14 @@ const LINES_PER_KIND: usize = 5;
 /// An event waits at most this long for its summary.
 const SUMMARY_DELAY: Duration = Duration::from_secs(2);
 
+/// The state of a node and, if it runs, its view id and the number of members that it cannot reach.
+type NodeSummary = (State, Option<(u64, usize)>);
+
 /// What has been printed so far.
 pub(crate) struct Commentary {
     /// The latest change of each member.
     changes: BTreeMap<String, Change>,
-    /// The state and the view id of each node.
-    nodes: Vec<(State, Option<u64>)>,
+    nodes: Vec<NodeSummary>,
     /// The time of the latest change that no table has shown.
     changed_at: Option<Instant>,
     table: String,
@@ -133,9 +136,12 @@ impl Commentary {
     }
 }
 
-fn nodes_of(cluster: &Cluster) -> Vec<(State, Option<u64>)> {
-    let slots = cluster.slots().iter();
-    slots.map(|slot| (slot.state, slot.running().map(|node| node.members().view_id()))).collect()
+fn nodes_of(cluster: &Cluster) -> Vec<NodeSummary> {
+    let view = |node: &Node| {
+        let members = node.members();
+        (members.view_id(), members.iter().filter(|member| member.is_unreachable()).count())
+    };
+    cluster.slots().iter().map(|slot| (slot.state, slot.running().map(view))).collect()
 }
 
 #[cfg(test)]

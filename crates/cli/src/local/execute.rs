@@ -50,6 +50,7 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
             format!("set {} to {}", names(&nodes), serving.as_str())
         }
         Command::Link { nodes, change } => cluster.change_links(&nodes, change).await?,
+        Command::Cut { one, other } => cluster.cut(&one, &other).await?,
         Command::Health { observer } => {
             let cluster = cluster.lock().await;
             let node = observer_of(&cluster, observer.as_deref())?;
@@ -135,8 +136,16 @@ fn node_table(cluster: &Cluster) -> String {
         let side = cluster.network().hosts().side(host);
         let side = if side == FIRST_SIDE { String::new() } else { side.to_string() };
         let state = slot.state.words().to_owned();
-        let link = cluster.network().hosts().link(host).to_string();
-        vec![slot.name.clone(), state, slot.address.to_string(), side, link]
+        vec![slot.name.clone(), state, slot.address.to_string(), side, link_faults(cluster, host)]
     });
     aligned(["node", "state", "address", "partition", "link"].map(str::to_owned).to_vec(), rows)
+}
+
+/// The loss, the delay and the cut links of a host.
+fn link_faults(cluster: &Cluster, host: HostId) -> String {
+    let hosts = cluster.network().hosts();
+    let cut: Vec<&str> = hosts.cut_from(host).map(|other| &*cluster.slots()[other].name).collect();
+    let cut = (!cut.is_empty()).then(|| format!("cut from {}", ranges(cut, NAMES_WIDTH)));
+    let impairment = Some(hosts.link(host)).filter(|link| !link.is_none());
+    impairment.map(|link| link.to_string()).into_iter().chain(cut).collect::<Vec<_>>().join(", ")
 }

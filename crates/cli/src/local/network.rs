@@ -1,8 +1,8 @@
-//! The faults of a local cluster's network: each host's power, its side of a partition, and the state of its link.
+//! The faults of a local cluster's network: each host's power, side of a partition and link, and the cuts between hosts.
 //!
 //! Each node has a host of its own. Every other address belongs to the outside, which is on the first side.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -42,6 +42,8 @@ struct Host {
 pub(crate) struct Hosts {
     hosts: BTreeMap<HostId, Host>,
     addresses: BTreeMap<SocketAddr, HostId>,
+    /// The pairs of hosts between which nothing passes, each in both orders.
+    cuts: BTreeSet<(HostId, HostId)>,
 }
 
 impl Hosts {
@@ -62,6 +64,17 @@ impl Hosts {
         self.get(Some(host)).link
     }
 
+    /// The hosts to which the link of this host is cut.
+    pub(crate) fn cut_from(&self, host: HostId) -> impl Iterator<Item = HostId> {
+        self.cuts.range((host, 0)..=(host, HostId::MAX)).map(|(_, other)| *other)
+    }
+
+    /// Whether a partition or a cut link separates `own` from the host `peer`.
+    pub(crate) fn separates(&self, own: HostId, peer: Option<HostId>) -> bool {
+        self.get(Some(own)).side != self.get(peer).side
+            || peer.is_some_and(|peer| self.cuts.contains(&(own, peer)))
+    }
+
     /// Whether the process of this host is paused or powered off.
     pub(crate) fn is_frozen(&self, host: HostId) -> bool {
         matches!(self.power(host), Power::Paused | Power::Off)
@@ -69,9 +82,8 @@ impl Hosts {
 
     /// Whether the process of `own` can exchange packets with the host `peer`.
     pub(crate) fn connects(&self, own: HostId, peer: Option<HostId>) -> bool {
-        let (own, peer) = (self.get(Some(own)), self.get(peer));
-        let is_up = matches!(peer.power, Power::On | Power::Paused);
-        own.power == Power::On && is_up && own.side == peer.side
+        let is_up = matches!(self.get(peer).power, Power::On | Power::Paused);
+        self.power(own) == Power::On && is_up && !self.separates(own, peer)
     }
 
     fn get(&self, host: Option<HostId>) -> Host {
@@ -123,13 +135,19 @@ impl Network {
         });
     }
 
+    /// Cuts the link between two hosts in both directions.
+    pub(crate) fn cut(&self, one: HostId, other: HostId) {
+        self.hosts.send_modify(|hosts| hosts.cuts.extend([(one, other), (other, one)]));
+    }
+
     pub(crate) fn change_link(&self, host: HostId, change: LinkChange) {
         self.hosts.send_modify(|hosts| hosts.hosts.entry(host).or_default().link.change(change));
     }
 
-    /// Ends all partitions, packet loss and delays.
+    /// Ends all partitions, cuts, packet loss and delays.
     pub(crate) fn heal(&self) {
         self.hosts.send_modify(|hosts| {
+            hosts.cuts.clear();
             for host in hosts.hosts.values_mut() {
                 (host.side, host.link) = (FIRST_SIDE, Impairment::default());
             }

@@ -8,7 +8,7 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::agent::handlers::error::Refusal;
-use crate::local::action::{Action, NAMES_WIDTH, find_range};
+use crate::local::action::{Action, NAMES_WIDTH, find_range, invalid};
 use crate::local::cluster::Cluster;
 use crate::local::impairment::LinkChange;
 use crate::local::network::HostId;
@@ -82,6 +82,27 @@ impl SharedCluster {
         hosts.iter().for_each(|host| cluster.network().change_link(*host, change));
         let names = ranges(hosts.iter().map(|host| &*cluster.slots()[*host].name), NAMES_WIDTH);
         let message = change.message(&names);
+        self.latest.send_replace(LatestAction { at: Instant::now(), message: message.clone() });
+        Ok(message)
+    }
+
+    /// Cuts all links between two nodes or ranges, and returns what was done.
+    ///
+    /// # Errors
+    /// A node is unknown, or is named twice. Nothing has changed then.
+    pub(crate) async fn cut(&self, one: &str, other: &str) -> Result<String, Refusal> {
+        let cluster = self.lock().await;
+        let (one, other) = (find_range(&cluster, one)?, find_range(&cluster, other)?);
+        let name = |host: HostId| cluster.slots()[host].name.as_str();
+        if let Some(host) = one.clone().find(|host| other.contains(host)) {
+            let message = format!("{} is at both ends of the cut", name(host));
+            return Err(invalid(message, "name different nodes, as in cut n1 n2"));
+        }
+        for host in one.clone() {
+            other.clone().for_each(|peer| cluster.network().cut(host, peer));
+        }
+        let [one, other] = [one, other].map(|hosts| ranges(hosts.map(name), NAMES_WIDTH));
+        let message = format!("nothing passes between {one} and {other}, until heal");
         self.latest.send_replace(LatestAction { at: Instant::now(), message: message.clone() });
         Ok(message)
     }

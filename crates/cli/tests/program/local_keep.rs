@@ -478,6 +478,18 @@ fn loss_and_delay_silence_a_node_until_they_are_healed() {
 
 #[cfg(feature = "system-tests")]
 #[test]
+fn a_cut_link_makes_its_ends_unreachable_for_each_other_until_it_is_healed() {
+    at_the_prompt("", |session| {
+        session.expect("cut n1-n2 n2\n", "error: n2 is at both ends of the cut");
+        session.expect("cut n1 n2\n", "partially reachable");
+        session.expect("nodes\n", "cut from n2");
+        session.expect("heal\n", "n1-n3    up\r");
+        assert!(session.screen().contains("restored all cut links"));
+    });
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
 fn the_prompt_tags_and_drains_nodes() {
     at_the_prompt("", |session| {
         session.expect("drain n2-n3\nundrain n3\n", "set n3 to serving");

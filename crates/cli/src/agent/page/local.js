@@ -109,7 +109,7 @@ function draw() {
         "div",
         { class: "group" },
         // Always enabled, because `GET /local` does not list the loss and delay that were set at the prompt.
-        actionButton({ path: "heal", label: "Heal", hint: "End all partitions, packet loss and delays" }, true),
+        actionButton({ path: "heal", label: "Heal", hint: "End all partitions, cuts, packet loss and delays" }, true),
         actionButton({ path: "add", label: "Add node", hint: "Start one more node" }, true),
       ),
       h("p", { id: "local-note", class: note.isError && "error", "aria-live": "polite" }, note.text),

@@ -1,4 +1,7 @@
 //! Checks that a node shows an unreachable member as reachable again only after that member's own ack.
+//!
+//! One ack is enough here, because one ack rightly ends the mark of a silent member. The engine's own tests cover the
+//! five acks that a lossy link needs.
 
 use std::collections::BTreeMap;
 

@@ -110,7 +110,8 @@ impl OwnHistory {
         self.failures.front().is_some_and(|at| *at > since)
     }
 
-    /// The lost share of the latest pings to the members that `counts`. `None` if these pings are fewer than `pings_min`.
+    /// The share of the latest pings that were lost, among those to the members for which `counts` is true. `None` if
+    /// there are fewer than `pings_min` such pings.
     pub(super) fn loss_to(
         &self,
         counts: impl Fn(MemberId) -> bool,

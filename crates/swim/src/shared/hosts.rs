@@ -14,7 +14,7 @@ pub(crate) fn is_session(table: &Table, member: &Attributes) -> bool {
 }
 
 /// The agent that a session names.
-pub(crate) fn agent_of_session(table: &Table, session: MemberId) -> Option<MemberId> {
+fn agent_of_session(table: &Table, session: MemberId) -> Option<MemberId> {
     agent_of(table.get(session)?.attributes).map(MemberId::of)
 }
 
@@ -36,6 +36,14 @@ pub(crate) fn is_other_host(table: &Table, member: &Attributes) -> bool {
 /// The live members for which [`is_other_host`] holds.
 pub(crate) fn other_hosts(table: &Table) -> impl Iterator<Item = MemberId> {
     table.live().filter(|record| is_other_host(table, record.attributes)).map(|record| record.id())
+}
+
+/// Whether a member has a vote in a link test of `subject`. Sessions share the links of their agent, so each host votes
+/// once, and not on its own sessions.
+pub(crate) fn has_vote(table: &Table, id: MemberId, subject: MemberId) -> bool {
+    id != subject
+        && Some(id) != agent_of_session(table, subject)
+        && table.get(id).is_some_and(|record| !is_session(table, record.attributes))
 }
 
 /// Whether no member is live but this node and its own sessions.
@@ -115,6 +123,14 @@ mod tests {
             );
             let agents = [1, 2, 3, 4].map(|place| foreign_agent_of(&table, id(place)));
             assert_eq!(agents, [None, None, Some((id(1), address(1))), None]);
+        }
+    }
+
+    #[test]
+    fn each_other_host_has_one_vote_on_an_agent_and_on_its_sessions() {
+        let table = table_of(0);
+        for subject in [1, 3] {
+            assert!((0..5).filter(|place| has_vote(&table, id(*place), id(subject))).eq([0, 4]));
         }
     }
 

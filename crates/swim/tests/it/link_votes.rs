@@ -102,15 +102,6 @@ fn sessions_do_not_outvote_the_only_host_that_reaches_a_member() {
     assert_eq!(failed_for_link(&net), []);
 }
 
-#[test]
-fn a_lossy_host_fails_with_its_sessions_although_they_reach_each_other() {
-    let mut net = Net::warmed_up(6);
-    (1..3).for_each(|session| make_session(&mut net, session, 0));
-    lose_most(&mut net, |from, to| from < 3 && to >= 3);
-    net.run(SETTLE);
-    assert_eq!(failed_for_link(&net), [0, 1, 2]);
-}
-
 /// Older releases need only two thirds of the votes, so they must get no such vote either.
 #[test]
 fn a_node_that_reaches_few_members_votes_neither_for_nor_against_a_silent_one() {

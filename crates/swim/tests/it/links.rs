@@ -93,7 +93,7 @@ fn requests(net: &Net) -> Vec<usize> {
 
 #[test]
 fn a_member_fails_for_a_bad_link_only_after_two_votes() {
-    // First, 14 of the 20 random testers find the link bad. When all measure again, `later` of them do.
+    // First, 14 of the 20 random testers find the link bad. After the others have measured again, `later` do.
     for (later, fails) in [(20, true), (16, false), (14, false)] {
         let mut net = Net::in_turns(30);
         let before = before_4(&mut net, 29);
@@ -119,7 +119,7 @@ fn a_member_fails_for_a_bad_link_only_after_two_votes() {
         let now = net.now;
         net.engine(initiator).receive(now, address(other), &query);
         net.run(secs(7));
-        assert_eq!(requests(&net), [initiator; 8 + 20 + 28]);
+        assert_eq!(requests(&net), [initiator; 8 + 20 + 8]);
         let failed = failed(&net);
         assert_eq!(!failed.is_empty(), fails, "{failed:?}");
         let in_time = |at: &Time| at.since(second_vote) < secs(6);

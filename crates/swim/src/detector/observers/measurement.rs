@@ -1,13 +1,11 @@
 //! Measures this node's own link to a member: ten pings, half a period apart.
 //!
-//! | acks | vote in a link test | the member is, from here |
-//! |---|---|---|
-//! | five or more | good | reachable |
-//! | fewer | bad, if the link is clearly worse than this node's other links; otherwise none | unreachable, if this node's links work apart from the bad ones; otherwise unchanged |
-//! | none of any kind | the same | unreachable |
+//! With five acks the link is good: this node votes for the member, and shows it as reachable. With fewer acks:
 //!
-//! A node that loses pings everywhere cannot tell whose fault that is, so it does not vote. But wherever the fault is,
-//! no work gets through a dead link. Only congestion, which passes, is no reason for a mark.
+//! - It votes against the member if the link is clearly worse than its other links. Otherwise it cannot tell whose
+//!   fault the loss is, and abstains.
+//! - It marks the member as unreachable if it has other links that work, or if no ack of any kind has arrived. Wherever
+//!   the fault is, no work gets through a dead link. Loss that congestion explains causes no mark.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

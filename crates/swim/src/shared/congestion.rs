@@ -118,7 +118,7 @@ struct Path {
     /// Whether the latest ack was slow.
     is_slow: bool,
     last_stream: Time,
-    /// After a prompt answer on a stream, streams are not limited until such an answer is overdue.
+    /// After a prompt answer of any kind, streams are not limited until the answer on a stream is overdue.
     streams_free_until: Time,
 }
 
@@ -227,6 +227,8 @@ impl Context<'_> {
             examine_at.get_or_insert(self.now + period / 4);
         } else {
             history.retain(|ping| ping.peer != peer || ping.at > sent);
+            // If UDP is blocked next, the first stream must not wait for a budget that slow peers have used up.
+            path.streams_free_until = Time::MAX;
         }
     }
 

@@ -214,6 +214,17 @@ fn a_prompt_answer_on_a_stream_frees_streams_until_an_answer_is_overdue() {
 }
 
 #[test]
+fn a_prompt_ack_frees_the_next_stream_to_a_peer_that_falls_silent() {
+    let mut shared = congested();
+    send_ping(&mut shared, 2, 6_000);
+    ack_ping(&mut shared, 2, 6_000, 0);
+    send_ping(&mut shared, 2, 7_000);
+    assert_eq!(limits(&mut shared, 2, 9_000), [true, true, false]);
+    shared.at(after(9_000)).pay_for_stream(id(2));
+    assert_eq!(limits(&mut shared, 2, 9_400), [true; 3]);
+}
+
+#[test]
 fn slow_acks_within_a_period_add_to_the_recheck_budget_unless_most_pings_are_lost() {
     let credit = |(lost, answered, took_ms)| {
         examined(after_pings(lost, 1, answered, took_ms), 4_000).recheck_credit

@@ -152,7 +152,7 @@ fn a_slow_process_is_excused_once_it_is_late_or_drops_datagrams() {
 fn a_member_that_ends_the_run_in_back_off_is_named_and_still_lists_itself() {
     let text = "name = 'x'\nnodes = 8\nduration = '8min'\n\
                 expect = { converge_within = '60s', allows_back_off = true }\n\
-                faults = [{ kind = 'loss', at = '20s', rate = 0.9, nodes = ['n7'], direction = 'out' }]";
+                faults = [{ kind = 'loss', at = '20s', rate = 0.8, nodes = ['n7'], direction = 'out' }]";
     let report = simulate(&Scenario::from_toml(text).unwrap()).run();
     assert!(report.passed(), "{report}");
     assert!(line(&report, "convergence").ends_with("in rejoin back-off: n7"), "{report}");

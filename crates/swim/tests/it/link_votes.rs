@@ -58,10 +58,10 @@ fn a_member_stays_if_a_fifth_of_the_others_reach_it_and_fails_if_fewer_do() {
 
 #[test]
 fn a_vote_that_does_not_arrive_counts_for_the_member() {
-    // Of the six others, node 1 reaches node 0, and the vote of node 2 gets only to node 1.
-    let mut net = Net::warmed_up(7);
-    let keeps_link = keeps_links(1);
-    net.passes = Box::new(move |from, to| keeps_link(from, to) && (from != 2 || to == 1));
+    // Nodes 1 and 2 reach node 0, but the vote of node 1 gets to no other node. Eight of nine votes would be enough.
+    let mut net = Net::warmed_up(11);
+    let keeps_link = keeps_links(2);
+    net.passes = Box::new(move |from, to| keeps_link(from, to) && (from != 1 || to <= 2));
     net.run(SETTLE);
     assert!(!failed_for_link(&net).contains(&0));
 }

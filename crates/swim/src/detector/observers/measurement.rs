@@ -2,9 +2,9 @@
 //!
 //! With five acks the link is good: this node votes for the member, and shows it as reachable. With fewer acks:
 //!
-//! - It votes against the member if the link is clearly worse than its other links. Otherwise it cannot tell whose
-//!   fault the loss is, and abstains.
-//! - It marks the member as unreachable if it has other links that work, or if no ack of any kind has arrived. Wherever
+//! - This node votes against the member if the link is clearly worse than its other links. Otherwise it cannot tell
+//!   whose fault the loss is, and abstains.
+//! - This node marks the member as unreachable if its other links work, or if no ack of any kind has arrived. Wherever
 //!   the fault is, no work gets through a dead link. Loss that congestion explains causes no mark.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -66,7 +66,7 @@ pub(super) struct MemberRecord {
     pub(super) tested: Option<Time>,
     /// When this node last began to measure its own link to the member.
     pub(super) measured: Option<Time>,
-    /// The last measurement lost most pings, whoever is at fault.
+    /// The last measurement lost most pings. The fault may be at either end.
     pub(super) is_lossy: bool,
     /// Since when these measurements have found the link bad.
     pub(super) bad_link_since: Option<Time>,

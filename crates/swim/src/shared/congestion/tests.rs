@@ -9,6 +9,8 @@ use crate::shared::fixture::{
 fn congested() -> SharedState {
     let mut shared = shared_state(3);
     congest(&mut shared);
+    // Uses the free stream that the first, prompt ack has earned.
+    shared.at(START).pay_for_stream(id(1));
     shared
 }
 
@@ -129,6 +131,7 @@ fn a_prompt_peer_is_limited_only_while_its_ack_is_overdue() {
     ack_ping(&mut shared, 2, 6_000, 1);
     assert_eq!(limits(&mut shared, 2, 8_000), [false; 3]);
     send_ping(&mut shared, 2, 8_000);
+    shared.at(after(8_000)).pay_for_stream(id(2));
     assert_eq!(limits(&mut shared, 2, 9_000), [false, false, true]);
     assert_eq!(limits(&mut shared, 2, 9_001), [true; 3]);
 }

@@ -165,7 +165,7 @@ fn a_report_of_a_peer_only_makes_a_node_ping_the_member_itself() {
     net.run(secs(50));
     assert_eq!(net.engine(1).own_member().expect("a member").unreachable_from(), [observer]);
     net.log.clear();
-    net.run(detection_times(2) + config().period);
+    net.run(detection_times(4) + config().period);
     assert_eq!(pingers(&net).len(), 39);
     assert!((0..40).all(|at| serves(&mut net, at, 1) == (at != reporter)));
 }

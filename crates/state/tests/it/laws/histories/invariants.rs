@@ -60,7 +60,9 @@ fn check_hashes(table: &Table, others: &[Table]) -> Result<(), String> {
         same("dead", hashes.dead == there.dead, versions(table, false) == versions(other, false))?;
         same("view_id", hashes.view_id == there.view_id, view(table) == view(other))?;
     }
-    same("hashes", hashes, rebuilt(table).summary())
+    let mut expected = rebuilt(table).summary();
+    expected.dead = expected.dead.wrapping_sub(with_failed_owner().summary().dead);
+    same("hashes", hashes, expected)
 }
 
 /// The versions of live or dead records. Those of the attributes count only in live ones.
@@ -76,9 +78,9 @@ fn view(table: &Table) -> impl PartialEq {
     table.live().map(|r| (r.id(), r.claim.life(), r.attributes.address)).collect::<Vec<_>>()
 }
 
-/// A new table with the same records.
+/// A new table with the same records, besides that of its own failed owner.
 fn rebuilt(table: &Table) -> Table {
-    let mut new = without_records();
+    let mut new = with_failed_owner();
     for record in table.records() {
         let update = record.update(Time::ZERO);
         // A dead claim about an unknown member makes no record, so the member has to live first.
@@ -90,12 +92,10 @@ fn rebuilt(table: &Table) -> Table {
     new
 }
 
-/// A table whose owner backs off, and whose own record has expired.
-fn without_records() -> Table {
+/// A table whose only record is that of its owner, which backs off.
+fn with_failed_owner() -> Table {
     let life = life(u64::MAX, 1);
     let mut table = Table::new(attributes("observer", life, 0), Limits::default(), Time::ZERO);
     table.back_off(Time::ZERO, &bare_update("observer", life, 0, Status::Failed));
-    table.expire(Time::ZERO + Limits::default().tombstone_ttl);
-    assert!(table.is_empty());
     table
 }

@@ -1,8 +1,15 @@
 //! Each verdict of the detector, without an engine: a table of members, their answers, and time.
 
+mod links;
+mod rejoining;
+mod verdicts;
+
 use std::time::Duration;
 
-use headcount_state::{Change, Outcome, Reason, Status, Time, Trust, Update};
+use headcount_state::{
+    Change, Claim, Evidence, MemberId, Outcome, OwnAttributes, Reason, Status, Time, Trust, Update,
+    Version, Witnesses,
+};
 use headcount_wire::{Body, Finding, Target};
 
 use super::observers::investigation::Opinion;
@@ -30,10 +37,22 @@ struct Cluster {
     opinion: Opinion,
     /// The claims that the detector made.
     claims: Vec<(Time, Status, Option<Reason>)>,
+    /// Its other conclusions.
+    conclusions: Vec<(Time, Conclusion)>,
+    /// The recipient of each query.
+    asked: Vec<MemberId>,
 }
 
 fn opinion(finding: Finding, refused: bool) -> Opinion {
     Opinion { finding, last_ack_age: 60 * SEC, refused }
+}
+
+/// Another node's verdict on this incarnation of a member.
+fn verdict(place: usize, incarnation: u32, reason: Reason) -> Update {
+    let version = Version::new(life(place), incarnation, Status::Failed);
+    let evidence = Evidence { reason, last_ack_age: 5 * SEC, witnesses: Witnesses::of([]) };
+    let claim = Claim { version, ..claim(place, Status::Failed) };
+    Update { evidence: Some(evidence), ..Update::claim(claim) }
 }
 
 impl Cluster {
@@ -47,6 +66,8 @@ impl Cluster {
             acks: |_| false,
             opinion: opinion(Finding::Confirm, false),
             claims: Vec::new(),
+            conclusions: Vec::new(),
+            asked: Vec::new(),
         }
     }
 
@@ -55,10 +76,16 @@ impl Cluster {
         self.shared.last_heard = self.now;
         let result = work(&mut self.detector, &mut self.shared.at(self.now));
         for conclusion in self.detector.take_conclusions() {
+            if let Conclusion::Report(members) = &conclusion {
+                let report = OwnAttributes::Unreachable(members.clone());
+                self.shared.table.set_own(self.now, &report).expect("it fits");
+            }
             if let Conclusion::Claim(update) = conclusion {
                 let reason = update.evidence.map(|evidence| evidence.reason);
                 self.claims.push((self.now, update.claim.status(), reason));
                 self.hear_claim(&update);
+            } else {
+                self.conclusions.push((self.now, conclusion));
             }
         }
         for outgoing in self.shared.outbox.take() {
@@ -83,7 +110,7 @@ impl Cluster {
             live: self.shared.table.live_len(),
             detection_time: self.shared.config.detection_time,
         };
-        self.detector.records.member_changed(&change);
+        self.detector.member_changed(&change);
         self.detect(|detector, cx| detector.follow_change(cx, &change));
     }
 
@@ -101,6 +128,7 @@ impl Cluster {
                 }
             }
             Body::Query { nonce, .. } => {
+                self.asked.push(from);
                 let opinion = self.opinion;
                 self.detect(|detector, cx| detector.receive_opinion(cx, from, nonce, opinion));
             }

@@ -137,3 +137,22 @@ impl FailureDetector {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_begins_again_if_the_link_turns_bad_and_lasts_at_most_thirty_minutes() {
+        let at = |secs: u64| Time::from_millis(secs * 1_000);
+        let mut backoff = Backoff::new(at(0), Reason::Link, GOOD_FOR);
+        let mut ends_after = |pings_at_secs: std::ops::Range<u64>, is_acked| {
+            pings_at_secs.for_each(|secs| backoff.record(at(secs), is_acked));
+            backoff.ends()
+        };
+        assert_eq!(ends_after(0..8, true), at(17));
+        assert_eq!(ends_after(8..16, false), at(17), "half of the pings were answered");
+        assert_eq!(ends_after(16..17, false), at(1_800));
+        assert_eq!(ends_after(1_788..1_796, true), at(1_800));
+    }
+}

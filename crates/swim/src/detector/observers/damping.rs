@@ -99,7 +99,12 @@ fn is_needed_by_pool(cx: &Context<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use headcount_state::{Attributes, Status, Trust};
+
     use super::*;
+    use crate::shared::fixture::{START, attributes, claim, set_status, shared_state};
 
     #[test]
     fn damping_begins_at_the_fourth_outage_within_ten_minutes() {
@@ -113,5 +118,28 @@ mod tests {
         assert_eq!(damped_until(&[0, 10, 20, 601, 611, 621]), None);
         assert_eq!(damped_until(&[0, 10, 20, 600]), Some(at(780)));
         assert_eq!(damped_until(&[0, 10, 20, 600, 700]), Some(at(880)));
+    }
+
+    #[test]
+    fn a_pool_has_only_the_live_members_of_the_own_zone() {
+        let serves = ("", Serving::Serving, Status::Alive);
+        let starts = ("", Serving::Starting, Status::Alive);
+        for (peers, is_needed) in [
+            (&[serves][..], false),
+            (&[serves, starts], true),
+            (&[("other", Serving::Serving, Status::Alive)], true),
+            (&[serves, ("other", Serving::Starting, Status::Alive)], false),
+            (&[("", Serving::Serving, Status::Failed)], true),
+        ] {
+            let mut shared = shared_state(1);
+            for (place, &(zone, serving, status)) in (1..).zip(peers) {
+                let peer = Attributes { zone: zone.to_owned(), serving, ..attributes(place, 1) };
+                let alive = Update::claim(claim(place, Status::Alive));
+                let alive = Update { attributes: Some(Arc::new(peer)), ..alive };
+                shared.table.merge(START, &alive, Trust::Accept);
+                set_status(&mut shared, place, status);
+            }
+            assert_eq!(is_needed_by_pool(&shared.at(START)), is_needed, "{peers:?}");
+        }
     }
 }

@@ -110,3 +110,21 @@ impl FailureDetector {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{START, after, shared_state};
+
+    #[test]
+    fn a_node_that_no_ping_reaches_tries_again_after_ten_minutes() {
+        let mut shared = shared_state(3);
+        let mut detector = FailureDetector::new(&shared.config, START);
+        detector.inbound.unreached = true;
+        detector.begin_backoff(&mut shared.at(START), Reason::Silent, detector.timing.period);
+        for (ms, conclusions) in [(599_999, &[][..]), (600_000, &[Conclusion::Rejoin])] {
+            detector.backoff_due(&mut shared.at(after(ms)));
+            assert_eq!(detector.take_conclusions(), conclusions);
+        }
+    }
+}

@@ -188,6 +188,19 @@ mod tests {
     }
 
     #[test]
+    fn a_second_rise_needs_a_hold_time_of_its_own() {
+        let steps = [
+            (0, Failed),
+            (1, Degraded),
+            (11, Healthy),
+            (12, Healthy),
+            (21, Healthy),
+            (22, Healthy),
+        ];
+        assert_eq!(levels(&steps), [Failed, Failed, Degraded, Degraded, Degraded, Healthy]);
+    }
+
+    #[test]
     fn a_flapping_member_changes_the_level_once() {
         let mut steady = SteadyLevel::default();
         let toggles = (0..100).filter_map(|turn| {

@@ -203,8 +203,24 @@ fn latest(cx: &Context<'_>, count: usize, matches: impl Fn(&Record<'_>) -> bool)
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use headcount_state::{Trust, Update};
+
     use super::*;
-    use crate::shared::fixture::{START, id, shared_state};
+    use crate::shared::SharedState;
+    use crate::shared::fixture::{START, address, after, attributes, claim, id, shared_state};
+
+    /// A member joins or leaves.
+    fn change_view(shared: &mut SharedState, now: Time, place: usize, status: Status) {
+        let attributes = Some(Arc::new(attributes(place, 1)));
+        let update = Update { attributes, ..Update::claim(claim(place, status)) };
+        shared.table.merge(now, &update, Trust::Accept);
+        match status {
+            Status::Alive => _ = shared.peers.insert(id(place), &mut shared.rng),
+            _ => _ = shared.peers.remove(id(place)),
+        }
+    }
 
     #[test]
     fn leaving_is_done_once_when_enough_peers_have_acknowledged_it() {
@@ -235,5 +251,57 @@ mod tests {
         let asked: Vec<BTreeSet<MemberId>> = (0..=ATTEMPTS).map(round).collect();
         let as_at_first: Vec<bool> = asked.iter().map(|peers| *peers == asked[0]).collect();
         assert_eq!((asked[0].len(), as_at_first), (ACKS_WANTED, vec![true, true, true, false]));
+    }
+
+    #[test]
+    fn only_acks_of_pings_after_the_last_change_of_the_view_count() {
+        let (mut shared, mut leaving) = (shared_state(4), Leaving::new(3));
+        let (before, now) = (after(10_000), after(10_100));
+        leaving.ask_for_acks(&mut shared.at(before));
+        change_view(&mut shared, now, 3, Status::Left);
+        (1..=2).for_each(|peer| leaving.ack(&mut shared.at(now), id(peer), before));
+        leaving.ask_for_acks(&mut shared.at(now));
+        let is_done = [(1, before), (2, now), (1, now)].map(|(peer, sent)| {
+            leaving.ack(&mut shared.at(now), id(peer), sent);
+            leaving.take_done()
+        });
+        assert_eq!(is_done, [false, false, true]);
+    }
+
+    #[test]
+    fn a_newcomer_is_pinged_in_the_next_round_and_pings_carry_recent_joins_and_leaves() {
+        let (mut shared, mut leaving, now) = (shared_state(100), Leaving::new(99), after(10_000));
+        leaving.ask_for_acks(&mut shared.at(now));
+        shared.outbox.take();
+        change_view(&mut shared, now, 100, Status::Alive);
+        change_view(&mut shared, now, 5, Status::Left);
+        leaving.ask_for_acks(&mut shared.at(now));
+        let (mut pings, newcomer) = (shared.outbox.take(), Some(id(100)));
+        pings.sort_by_key(|ping| ping.peer != newcomer);
+        assert_eq!((pings[0].peer, &pings[0].news), (newcomer, &vec![id(0), id(5)]));
+        assert_eq!(pings[1].news, [0, 100, 5].map(id));
+    }
+
+    #[test]
+    fn after_five_rounds_the_acks_of_an_earlier_view_are_enough() {
+        let (mut shared, mut leaving) = (shared_state(2), Leaving::new(1));
+        leaving.ask_for_acks(&mut shared.at(START));
+        change_view(&mut shared, START, 2, Status::Alive);
+        // This ack begins the second round.
+        leaving.ack(&mut shared.at(after(1)), id(1), START);
+        let is_done = [3, 4, 5, 6].map(|round| {
+            leaving.ask_for_acks(&mut shared.at(after(round * 200)));
+            leaving.take_done()
+        });
+        assert_eq!(is_done, [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_seed_that_never_answers_delays_a_leave_by_five_rounds() {
+        let (mut shared, seeds) = (shared_state(1), [address(1)]);
+        let cx = &mut shared.at(START);
+        let mut leaving = Leaving::without_peers(cx, seeds.into_iter());
+        let rounds = (0..9).take_while(|_| leaving.wait_for_seeds(cx, &seeds)).count();
+        assert_eq!((rounds, cx.outbox.take().len(), leaving.take_done()), (5, 6, true));
     }
 }

@@ -67,3 +67,18 @@ impl Doubts {
         self.first_meeting.is_some_and(|met| now.since(met) >= time)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::after;
+
+    #[test]
+    fn later_peers_neither_delay_nor_undo_the_acceptance_of_a_state_file() {
+        let mut doubts = Doubts::default();
+        assert_eq!([0, 2_000].map(|ms| doubts.meet(after(ms), false)), [false; 2]);
+        assert_eq!([2_999, 3_000, 3_001].map(|ms| doubts.accepts(after(ms))), [false, true, false]);
+        assert_eq!([4_999, 5_000].map(|ms| doubts.is_established(after(ms))), [false, true]);
+        assert!(!doubts.meet(after(6_000), true), "no doubtful facts are left to drop");
+    }
+}

@@ -1,5 +1,6 @@
 //! The laws of the merge, its limits, and a model of three nodes with state files.
 
+mod fetches;
 mod older_releases;
 mod one_node;
 
@@ -17,7 +18,7 @@ use super::members::CLAIMS_MAX;
 use super::setting_facts::{BAN_FACTS_MAX, SettingFacts};
 use super::settings::Clocks;
 use super::*;
-use crate::shared::fixture::{START, attributes, heartbeat, id, life, name, shared_state};
+use crate::shared::fixture::{START, after, attributes, heartbeat, id, life, name, shared_state};
 
 const FOREVER: u64 = u64::MAX;
 
@@ -178,6 +179,32 @@ fn beyond_the_limits_the_oldest_facts_go_and_bans_and_failures_go_last() {
     assert_eq!([0, 1, 2].map(|place| members.claim(id(place)).is_some()), [true, false, true]);
     members.expire(START, Duration::ZERO);
     assert_eq!(members.hash(Scope::All), 0);
+}
+
+#[test]
+fn a_failure_that_is_reported_twice_expires_by_the_earlier_time() {
+    for ages_ms in [[9_000, 2_000], [2_000, 9_000]] {
+        let mut members = MemberFacts::default();
+        let is_news = ages_ms.map(|ms| members.merge(START, &claim(1, 0, Status::Failed, ms)));
+        assert_eq!(is_news, [true, false]);
+        let age_ms = |ms| {
+            members.expire(after(ms), Duration::from_secs(10));
+            members.get(after(ms), id(1)).map(|fact| fact.age.as_millis())
+        };
+        assert_eq!([999, 1_000].map(age_ms), [Some(9_999), None]);
+    }
+}
+
+#[test]
+fn a_session_fetches_only_the_leave_that_ends_a_failure() {
+    let [mut agent, mut session] = [(); 2].map(|()| ClusterFacts::new(&shared_state(1).config));
+    session.members.merge(START, &claim(1, 0, Status::Failed, 0));
+    (1..=2).for_each(|place| _ = agent.members.merge(START, &claim(place, 0, Status::Left, 0)));
+    assert_ne!(agent.hash_of(Scope::Failures), 0, "the session would ignore this hash");
+    let page = agent.answer(START, &session.request(START, 0, Scope::Failures), Scope::Failures);
+    assert_eq!(page.facts.members, [claim(1, 0, Status::Left, 0)]);
+    session.members.merge(START, &page.facts.members[0]);
+    assert_eq!(session.hash_of(Scope::Failures), agent.hash_of(Scope::Failures));
 }
 
 #[test]

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{
-    Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, MemberId, Name, Serving, Status,
-    Table, Tags, Time, Trust, Update, Version,
+    Attributes, AttributesVersion, ChangeKind, Claim, Instance, KeyIds, Life, MemberId, Name,
+    Serving, Status, Table, Tags, Time, Trust, Update, Version,
 };
 use headcount_wire::{Body, ClusterId, Heartbeat, PROTOCOL, Target};
 
 use crate::config::Config;
 use crate::config::settings::Settings;
+use crate::lifecycle::MemberChange;
 use crate::member::{Member, Observed};
 use crate::shared::SharedState;
 use crate::shared::outbox::Outgoing;
@@ -56,6 +57,22 @@ pub(crate) fn attributes(place: usize, port: u16) -> Attributes {
 
 pub(crate) fn claim(place: usize, status: Status) -> Claim {
     Claim { id: id(place), version: Version::new(life(place), 0, status), over: None }
+}
+
+/// A change of a member that this node has not heard lately, in a cluster with the default detection time.
+pub(crate) fn change(now: Time, place: usize, kind: ChangeKind, status: Status) -> MemberChange {
+    MemberChange {
+        now,
+        id: id(place),
+        kind,
+        claim: claim(place, status),
+        since: now,
+        accuser: None,
+        evidence: None,
+        heard: None,
+        live: 10,
+        detection_time: Duration::from_secs(5),
+    }
 }
 
 /// A heartbeat of a member whose table is like no other.

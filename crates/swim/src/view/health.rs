@@ -153,3 +153,51 @@ impl HealthState {
 fn percent(score: f32) -> u8 {
     (score * 100.0).round().clamp(0.0, 100.0) as u8
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::Status;
+
+    use super::*;
+    use crate::shared::fixture::{START, after, id, set_status, shared_state};
+
+    #[test]
+    fn a_member_is_steady_after_ten_periods_below_20_percent_and_may_degrade_again() {
+        let (mut shared, mut health) = (shared_state(1), HealthState::default());
+        let warnings = [&[49, 50][..], &[90; 15], &[19; 5], &[20], &[19; 12], &[49, 60]].concat();
+        let (mut degrading, mut steady) = (Vec::new(), Vec::new());
+        for (period, warning) in (0..).zip(warnings) {
+            let cx = &shared.at(after(period * 1_000));
+            degrading.extend(health.newly_degrading(cx, warning).iter().map(|it| (period, it.1)));
+            steady.extend(health.newly_steady(cx).iter().map(|_| period));
+        }
+        // The last warning of 20 % is in period 22.
+        assert_eq!((degrading, steady), (vec![(1, 50), (36, 60)], vec![33]));
+    }
+
+    #[test]
+    fn the_grade_of_an_observer_counts_for_24_periods() {
+        let mut health = HealthState::default();
+        health.record_grade(START, id(1), 80);
+        let warning = |ms| health.own_warning(after(ms), Duration::from_secs(1), 0.0, None);
+        assert_eq!([24_000, 24_001].map(warning), [80, 0]);
+    }
+
+    #[test]
+    fn the_cause_is_a_partition_if_half_of_the_members_without_a_successor_are_cut_off() {
+        use MissingCause::{CutOff, Failed};
+        let mut shared = shared_state(20);
+        (1..=6).for_each(|place| set_status(&mut shared, place, Status::Failed));
+        for (together, silent, replaced, cause) in [
+            (3, 0, 0, CutOff),
+            (2, 0, 0, Failed),
+            (2, 2, 0, CutOff),
+            (2, 0, 2, CutOff),
+            (2, 0, 1, Failed),
+            (0, 0, 6, Failed),
+        ] {
+            let health = HealthState::default().cluster(&shared, 0, together, silent, replaced);
+            assert_eq!(health.cause, Some(cause), "{together} {silent} {replaced}");
+        }
+    }
+}

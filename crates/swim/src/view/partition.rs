@@ -196,3 +196,43 @@ impl IsolationEnd {
         Some(self.returned).filter(|returned| *returned > 0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::{Status, Trust, Update};
+
+    use super::*;
+    use crate::shared::fixture::{after, change, id, shared_state};
+
+    /// Member 9 declares a silent member failed.
+    fn fail(shared: &mut SharedState, losses: &mut Losses, place: usize, ms: u64) {
+        let failure = change(after(ms), place, ChangeKind::Failed, Status::Failed);
+        shared.table.merge(after(ms), &Update::claim(failure.claim), Trust::Accept);
+        shared.lost.member_changed(&failure);
+        losses.member_changed(&MemberChange { accuser: Some(id(9)), ..failure });
+    }
+
+    #[test]
+    fn each_loss_of_a_tenth_of_the_members_is_reported_once_with_its_own_size() {
+        let (mut shared, mut losses) = (shared_state(50), Losses::default());
+        let bursts = [(10..14, None), (14..22, Some(8)), (22..23, None), (23..28, Some(5))];
+        for (minute, (places, lost)) in (0..).zip(bursts) {
+            let start_ms = minute * 60_000;
+            places.for_each(|place| fail(&mut shared, &mut losses, place, start_ms));
+            let reports =
+                [999, 1_000, 2_000].map(|ms| losses.review(&shared, after(start_ms + ms)));
+            assert_eq!(reports, [None, lost, None], "minute {minute}");
+        }
+    }
+
+    #[test]
+    fn a_second_failure_is_no_partition_if_it_is_late_or_of_the_accuser_or_of_the_same_member() {
+        for (second, ms, together) in [(2, 20_000, 2), (2, 20_001, 0), (9, 500, 0), (1, 500, 0)] {
+            let (mut shared, mut losses) = (shared_state(10), Losses::default());
+            fail(&mut shared, &mut losses, 1, 0);
+            fail(&mut shared, &mut losses, second, ms);
+            losses.review(&shared, after(ms));
+            assert_eq!(losses.together(), together, "member {second} after {ms} ms");
+        }
+    }
+}

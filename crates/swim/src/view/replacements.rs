@@ -459,4 +459,19 @@ mod tests {
         state.1.update(&state.0, &Strangers::default(), &|_| None, LATER + Duration::from_secs(1));
         assert_eq!(state.1.count(), 50);
     }
+
+    #[test]
+    fn a_successor_that_fails_has_one_second_to_restart() {
+        let mut state = (fixture::shared_state(3), Replacements::default());
+        apply(&mut state, LATER, (1, 1), Status::Failed);
+        apply(&mut state, LATER, (9, 1), Status::Alive);
+        let failed_at = LATER + Duration::from_secs(60);
+        apply(&mut state, failed_at, (9, 1), Status::Failed);
+        let successor = |ms| {
+            let now = failed_at + Duration::from_millis(ms);
+            state.1.update(&state.0, &Strangers::default(), &|_| None, now);
+            state.1.successor_of(id(1))
+        };
+        assert_eq!([999, 1_000].map(successor), [Some(id(9)), None]);
+    }
 }

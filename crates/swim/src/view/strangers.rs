@@ -134,8 +134,10 @@ impl LifeCycle for Strangers {
 
 #[cfg(test)]
 mod tests {
+    use headcount_state::ChangeKind;
+
     use super::*;
-    use crate::shared::fixture::{address, after, id};
+    use crate::shared::fixture::{address, after, change, id, life, set_status, shared_state};
 
     #[test]
     fn the_64_strangers_heard_last_are_remembered_for_ten_minutes() {
@@ -146,5 +148,18 @@ mod tests {
         assert!((0..=64).filter(|place| strangers.failed(id(*place)).is_none()).eq([1]));
         strangers.expire(after(600_065), Duration::from_secs(4));
         assert!(strangers.ids().eq([id(64)]));
+    }
+
+    #[test]
+    fn a_failed_member_that_is_heard_for_three_periods_is_reported_once_per_failure() {
+        let (mut shared, mut strangers) = (shared_state(2), Strangers::default());
+        set_status(&mut shared, 1, Status::Failed);
+        let (sender, host) = (Target::of(id(1), life(1)), address(1).ip());
+        for start_ms in [0, 60_000] {
+            let hear = |ms| strangers.hear_failed(&shared.at(after(start_ms + ms)), sender, host);
+            assert_eq!([0, 3_000, 3_001, 4_000].map(hear), [false, false, true, false]);
+            let back = change(after(start_ms + 5_000), 1, ChangeKind::Recovered, Status::Alive);
+            strangers.member_changed(&back);
+        }
     }
 }

@@ -260,4 +260,16 @@ mod tests {
         (3..20).for_each(|peer| clock.record(id(peer), -70_000));
         assert_eq!((clock.median(), clock.readings.len()), (-70_000, PEERS));
     }
+
+    #[test]
+    fn a_sample_of_a_larger_cluster_moves_the_time_only_if_it_is_unanimous() {
+        for (peers, ahead, step_ms) in [(8, 4, 0), (8, 5, 90_000), (9, 7, 0), (9, 8, 90_000)] {
+            let mut clock = WallClock::default();
+            for peer in 0..PEERS {
+                clock
+                    .record(MemberId::of(&peer.to_string()), if peer < ahead { 90_000 } else { 0 });
+            }
+            assert_eq!(clock.vote(peers), step_ms, "{ahead} of {peers} peers are ahead");
+        }
+    }
 }

@@ -122,3 +122,23 @@ fn a_missing_ban_of_an_evicted_node_is_reported_once_after_five_periods() {
         assert_eq!([4, 5, 6].map(lacks), expected);
     }
 }
+
+#[test]
+fn a_second_set_wins_although_the_clock_has_gone_back() {
+    let mut node = node();
+    node.set(at(50), 1, parameters(7));
+    let peer = node.clone();
+    node.set(at(10), 1, parameters(6));
+    fetch(&mut node, at(10), &peer);
+    assert_eq!(node.parameters().detection_time.as_secs(), 6);
+}
+
+#[test]
+fn a_doubtful_ban_that_is_lifted_stays_lifted_when_the_file_is_accepted() {
+    // The file was written by a clock that was ahead.
+    let doubtful = Facts { bans: vec![fact(50, ban(1, FOREVER))], ..Facts::default() };
+    let mut node = restored(&Facts::default(), &doubtful);
+    assert!(node.unban(at(10), 1, &name(1)));
+    node.accept_doubtful(at(10));
+    assert_eq!(node.bans(), []);
+}

@@ -336,3 +336,80 @@ impl ServingControl {
         self.0.inputs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use headcount::testing::Cluster;
+
+    use super::*;
+
+    /// A member with two passing checks. The listener never answers, so only [`pass`] gives the checks results.
+    async fn serving_member() -> (ServingControl, Cluster, TcpListener) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let target = |path: &str| Target::parse(&format!("http://{address}/{path}")).unwrap();
+        let (targets, timeout) = (vec![target("a"), target("b")], Duration::from_secs(3_600));
+        let startup = Startup::read(Settings { targets, timeout, ..Settings::default() }, None);
+        let cluster = Cluster::start(1).await;
+        let control = ServingControl::start(cluster.node("n0"), startup);
+        pass(&control, 2);
+        (control, cluster, listener)
+    }
+
+    /// Records a successful attempt for each of the first `checks` checks.
+    fn pass(control: &ServingControl, checks: usize) {
+        let targets = control.inputs().settings.targets.clone();
+        for target in &targets[..checks] {
+            control.record(target, Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_failing_check_outranks_a_pending_check() {
+        use CheckState::{Failing, Passing, Pending};
+        for (checks, expected) in [
+            ([Pending, Failing], Serving::NotServing),
+            ([Failing, Pending], Serving::NotServing),
+            ([Passing, Pending], Serving::Starting),
+        ] {
+            assert_eq!(decide(false, Serving::Serving, checks.into_iter()), expected);
+        }
+    }
+
+    #[test]
+    fn a_requested_state_outranks_the_checks_and_yields_to_a_persistent_drain() {
+        for requested in [Serving::Starting, Serving::NotServing, Serving::Draining] {
+            for check in CheckState::ALL {
+                assert_eq!(decide(false, requested, [check].into_iter()), requested);
+                assert_eq!(decide(true, requested, [check].into_iter()), Serving::Draining);
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_drain_waits_up_to_two_seconds_for_every_check_to_pass_again() {
+        for (checks, expected, time_ms) in
+            [(1, Serving::Starting, 2_000), (2, Serving::Serving, 505)]
+        {
+            let (control, _cluster, _listener) = serving_member().await;
+            control.request(Serving::Draining).await.unwrap();
+            let start = Instant::now();
+            let attempts = async {
+                sleep(Duration::from_millis(505)).await;
+                pass(&control, checks);
+            };
+            let (serving, ()) = tokio::join!(control.request(Serving::Serving), attempts);
+            let waited_ms = start.elapsed().as_millis();
+            assert_eq!(serving.unwrap(), expected);
+            assert!((time_ms..time_ms + 20).contains(&waited_ms), "{waited_ms} ms");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_repeated_request_to_serve_does_not_restart_the_checks() {
+        let (control, _cluster, _listener) = serving_member().await;
+        assert_eq!(control.request(Serving::Serving).await.unwrap(), Serving::Serving);
+    }
+}

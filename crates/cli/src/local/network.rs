@@ -169,3 +169,35 @@ impl Network {
         self.callers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn each_partition_makes_another_side() {
+        let network = Network::default();
+        network.partition(&[1, 2, 3]);
+        network.partition(&[4]);
+        network.partition(&[3]);
+        let hosts = network.hosts();
+        let reached = |own: HostId| -> Vec<HostId> {
+            (0..5).filter(|peer| hosts.connects(own, Some(*peer))).collect()
+        };
+        assert_eq!([0, 1, 3, 4].map(reached), [vec![0], vec![1, 2], vec![3], vec![4]]);
+    }
+
+    #[test]
+    fn heal_ends_loss_and_delay_together_and_leaves_a_host_powered_off() {
+        let network = Network::default();
+        network.set_power(0, Power::Off);
+        network.change_link(1, LinkChange::LossPercent(60));
+        network.change_link(1, LinkChange::Delay(Duration::from_secs(1)));
+        assert_eq!(network.hosts().link(1).to_string(), "60% loss, 1s delay");
+        network.heal();
+        let hosts = network.hosts();
+        assert_eq!((hosts.power(0), hosts.link(1)), (Power::Off, Impairment::default()));
+    }
+}

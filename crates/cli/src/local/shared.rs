@@ -116,3 +116,49 @@ impl SharedCluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount::Node;
+    use headcount::config::Detector;
+
+    use super::*;
+    use crate::local::action::Verb;
+    use crate::local::cluster::{CLUSTER, State};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Four hosts without processes, of which the first counts as running.
+    fn four_hosts() -> SharedCluster {
+        let mut cluster = Cluster::new(4, SECOND, Detector::Observers, Node::builder(CLUSTER));
+        cluster.resume(0);
+        SharedCluster::new(cluster)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timer_of_an_earlier_pause_does_not_end_a_later_pause() {
+        let shared = four_hosts();
+        for (verb, duration) in
+            [(Verb::Pause, Some(SECOND * 3)), (Verb::Resume, None), (Verb::Pause, Some(SECOND * 5))]
+        {
+            sleep(SECOND).await;
+            shared.perform(Action { verb, nodes: vec!["n1".to_owned()], duration }).await.unwrap();
+        }
+        for (time_ms, expected) in [(4_990, State::Paused), (20, State::Running)] {
+            sleep(Duration::from_millis(time_ms)).await;
+            assert_eq!(shared.lock().await.slots()[0].state, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cut_of_two_ranges_separates_every_pair_in_both_directions() {
+        let shared = four_hosts();
+        shared.cut("n1-n2", "n3-n4").await.unwrap();
+        let cluster = shared.lock().await;
+        let hosts = cluster.network().hosts();
+        let separated = |own: HostId| -> Vec<HostId> {
+            (0..4).filter(|peer| hosts.separates(own, Some(*peer))).collect()
+        };
+        assert_eq!([0, 1, 2, 3].map(separated), [[2, 3], [2, 3], [0, 1], [0, 1]]);
+    }
+}

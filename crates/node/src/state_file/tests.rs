@@ -60,6 +60,19 @@ async fn the_file_is_written_within_ten_seconds_of_a_change_and_not_otherwise() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_write_is_repeated_within_ten_seconds_although_nothing_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("lib/state");
+    let cluster = settled_cluster(&path).await;
+    let has_problem = || cluster.node("a").problems().iter().any(|it| it.kind == "state_file");
+    assert!(has_problem());
+    std::fs::create_dir(folder.path().join("lib")).unwrap();
+    sleep(SECOND * 10).await;
+    assert!(!has_problem());
+    assert_eq!(names(&read(&path).known), ["n0", "n2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unacknowledged_leave_keeps_live_members_in_the_file_even_if_a_peer_left_earlier() {
     let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let mut cluster = settled_cluster(&path).await;

@@ -178,3 +178,24 @@ impl Store {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_peer_delays_a_flush_by_30_seconds_at_most() {
+        let mut cluster = Cluster::new(0);
+        for name in ["a", "b"] {
+            // The silent peer must stay a live member for longer than the flush.
+            cluster.add(name, |it| it.detection_time(Duration::from_secs(60))).await;
+        }
+        cluster.agreement().await;
+        cluster.freeze("b").await;
+        let (store, start) = (cluster.node("a").store(), Instant::now());
+        store.publish("topic", "last").unwrap();
+        assert!(!store.flush(Duration::from_secs(600)).await);
+        assert_eq!(start.elapsed().as_secs(), 30);
+    }
+}

@@ -151,3 +151,18 @@ impl SharedMap {
         self.store.follow(move |store| watch.next(store))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lifetime_is_rounded_down_to_seconds_and_is_at_least_one_second() {
+        let cluster = Cluster::start(1).await;
+        for (lifetime_ms, seconds) in [(500, 1), (2_999, 2)] {
+            let map = cluster.node("n0").store().map("m", Some(Duration::from_millis(lifetime_ms)));
+            assert_eq!(map.lifetime(), Some(Duration::from_secs(seconds)));
+        }
+    }
+}

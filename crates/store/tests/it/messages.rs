@@ -68,6 +68,19 @@ fn messages_of_two_processes_with_one_name_come_once_and_in_order() {
     assert_eq!(read(&mut subscription, &reader), ["c"]);
 }
 
+#[test]
+fn the_limit_of_64_messages_applies_to_every_span_of_five_seconds() {
+    let (mut owner, _) = pair(Limits::default());
+    let mut accepted = |at_ms, tries| {
+        (0..tries)
+            .filter(|_| owner.publish(Time::from_millis(at_ms), "topic", b"x").is_ok())
+            .count()
+    };
+    assert_eq!([accepted(0, 40), accepted(3_000, 99)], [40, 24]);
+    let later = [4_999, 5_000, 7_999, 8_000].map(|at_ms| accepted(at_ms, 99));
+    assert_eq!(later, [0, 40, 0, 24]);
+}
+
 /// Publishes messages of 20 kB until one is refused.
 fn fill(owner: &mut Store) -> usize {
     (0..).take_while(|_| owner.publish(Time::ZERO, "topic", &[b'x'; 20_000]).is_ok()).count()

@@ -1,9 +1,9 @@
-//! The room for the keys of leader election, and what receivers accept.
+//! The size limits, the room for the keys of leader election, and what receivers accept.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 use headcount_state::Time;
-use headcount_store::{Limits, Store};
+use headcount_store::{Error, Limits, MapName, Store};
 
 use crate::pair::{fetch, pair};
 
@@ -19,7 +19,7 @@ fn fill(store: &mut Store, prefix: &str) {
 fn a_member_with_a_full_store_can_still_write_leader_election_keys() {
     let (mut owner, mut reader) = pair(Limits::default());
     fill(&mut owner, "k");
-    for key in ["candidate/db", "leader/db", "resign/db", "ledger/db"] {
+    for key in ["candidate/db", "leader/db", "resign/db", "ledger/db", "hook-warning/db"] {
         owner.set(Time::ZERO, key, vec![0; 1_000]).unwrap();
     }
     owner.set(Time::ZERO, "k0", vec![1; 10_000]).expect("they take no room from other keys");
@@ -43,4 +43,23 @@ fn the_whole_state_with_its_deletions_stays_within_twice_the_limit() {
         let bytes = fetch(&mut reader, &mut owner);
         assert!((member_bytes..=2 * member_bytes).contains(&bytes), "{bytes} of {member_bytes}");
     }
+}
+
+#[test]
+fn a_key_has_at_most_255_bytes_and_a_value_64_kib() {
+    let (mut owner, _) = pair(Limits::default());
+    let mut set = |key: &str, bytes| owner.set(Time::ZERO, key, vec![0; bytes]).map(drop);
+    assert_eq!(set(&"k".repeat(255), 65_536), Ok(()));
+    assert_eq!(set(&"é".repeat(128), 0), Err(Error::Key(256)));
+    assert_eq!(set("k", 65_537), Err(Error::Value { key: "k".into(), bytes: 65_537, max: 65_536 }));
+}
+
+#[test]
+fn an_entry_of_full_shared_maps_can_be_replaced_but_cannot_grow() {
+    let (mut owner, _) = pair(Limits { shared_bytes: 1_000, ..Limits::default() });
+    let map = MapName { name: "map".into(), lifetime_s: 0 };
+    let mut put = |value: Vec<u8>| owner.put(Time::ZERO, &map, "k", Some(value.into()), None);
+    // The map name, the key and the overhead take 36 bytes.
+    assert_eq!([put(vec![1; 964]), put(vec![2; 964])], [Ok(true), Ok(true)]);
+    assert_eq!(put(vec![3; 965]), Err(Error::Shared { bytes: 1_001, max: 1_000 }));
 }

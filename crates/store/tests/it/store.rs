@@ -130,6 +130,20 @@ fn a_conditional_write_changes_nothing_if_another_came_first() {
     assert!(write(&mut a, None, "4").is_ok(), "a deleted key is new again");
 }
 
+#[test]
+fn a_revision_survives_writes_to_other_keys_but_not_a_restart() {
+    let mut first = store("a");
+    let mut second =
+        Store::new(Time::ZERO, &Name::new("a").unwrap(), instance(2), Limits::default(), 1);
+    first.set(Time::ZERO, "k", "v").unwrap();
+    second.set(Time::ZERO, "k", "v").unwrap();
+    let revision = first.revision(MemberId::of("a"), "k");
+    first.set(Time::ZERO, "other", "v").unwrap();
+    let write = |store: &mut Store| store.write_if(Time::ZERO, "k", revision, Batch::default());
+    assert_eq!(write(&mut first), Ok(revision));
+    assert_eq!(write(&mut second), Err(Error::Changed("k".to_owned())));
+}
+
 fn map(lifetime_s: u32) -> MapName {
     MapName { name: "silences".into(), lifetime_s }
 }

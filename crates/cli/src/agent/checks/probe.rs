@@ -108,3 +108,55 @@ async fn get(
         result = transfer => result,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncWriteExt, copy, sink};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Checks a service that sends this reply and nothing more.
+    async fn probe_reply(reply: String) -> Result<(), String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = Target::parse(&format!("http://{}/", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            // The check may close the connection at any time.
+            let _ = stream.write_all(reply.as_bytes()).await;
+            let _ = stream.shutdown().await;
+            // An unread request would reset the connection.
+            let _ = copy(&mut stream, &mut sink()).await;
+        });
+        probe(&target, &Settings { timeout: Duration::from_secs(60), ..Settings::default() }).await
+    }
+
+    #[tokio::test]
+    async fn only_a_status_from_200_to_399_passes() {
+        for status in [200, 204, 399, 400, 404, 429, 500] {
+            let reply = format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
+            let expected = if status < 400 { Ok(()) } else { Err(format!("status {status}")) };
+            assert_eq!(probe_reply(reply).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn headers_of_300_kib_pass_and_much_longer_headers_fail() {
+        let reply = |bytes: usize| format!("HTTP/1.1 204 X\r\nLong: {}\r\n\r\n", "x".repeat(bytes));
+        assert_eq!(probe_reply(reply((300 << 10) - reply(0).len())).await, Ok(()));
+        // hyper may read past its limit, as far as its buffer has capacity.
+        let error = probe_reply(reply(1 << 20)).await.unwrap_err();
+        assert!(error.contains("too large"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn only_the_first_10_kib_of_the_body_must_arrive() {
+        let head = "HTTP/1.1 200 OK\r\nContent-Length: 20000\r\n\r\n";
+        for (bytes, passes) in [(10_239, false), (10_240, true)] {
+            let result = probe_reply(format!("{head}{}", "x".repeat(bytes))).await;
+            assert_eq!(result.is_ok(), passes, "{bytes} bytes: {result:?}");
+        }
+    }
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headcount_state::{Attributes, AttributesVersion, Life};
 
 use super::*;
-use crate::shared::fixture::{after, attributes};
+use crate::shared::fixture::{after, attributes, congest};
 
 fn start_link_test(cluster: &mut Cluster) {
     cluster.detect(|detector, cx| detector.start_link_test(cx, id(SUBJECT), life(SUBJECT)));
@@ -79,5 +79,46 @@ fn an_unreachable_member_is_reachable_after_its_restart_but_not_after_a_refutati
             Attributes { version: AttributesVersion::new(life, 1), ..attributes(SUBJECT, 1) };
         cluster.hear_claim(&Update { attributes: Some(Arc::new(attributes)), ..update });
         assert_eq!(cluster.detector.is_unreachable(id(SUBJECT)), is_unreachable);
+    }
+}
+
+#[test]
+fn a_measurement_sends_ten_pings_half_a_period_apart_and_gives_the_last_one_a_period() {
+    let cluster = measured(|_| false, 6);
+    assert_eq!(
+        cluster.conclusions,
+        [(after(9 * 500 + 1_000), Conclusion::Unreachable(id(SUBJECT)))]
+    );
+}
+
+#[test]
+fn congestion_explains_a_bad_link_only_if_a_fifth_of_the_pings_to_others_are_lost() {
+    for (is_congested, lost_of_ten, explains) in
+        [(true, 1, false), (true, 2, true), (false, 2, false)]
+    {
+        let mut cluster = Cluster::new(9);
+        if is_congested {
+            congest(&mut cluster.shared);
+        }
+        (0..10).for_each(|ping| cluster.detector.own.record_ping(id(2), ping >= lost_of_ten));
+        let cx = cluster.shared.at(after(5_000));
+        assert_eq!(cluster.detector.is_behind_full_queue(&cx, id(SUBJECT)), explains);
+    }
+}
+
+#[test]
+fn late_acks_through_a_tunnel_count_only_if_no_datagram_passes() {
+    for (late, by_datagram, is_unreachable) in [(5, 0, false), (4, 0, true), (5, 1, true)] {
+        let mut cluster = measured(|_| false, 5);
+        for ping in 0..late + by_datagram {
+            let is_late = ping < late;
+            cluster.detector.measurement_acked(id(SUBJECT), after(ping * 500), is_late, is_late);
+        }
+        cluster.run_until(after(10_000));
+        assert_eq!(
+            cluster.detector.is_unreachable(id(SUBJECT)),
+            is_unreachable,
+            "{late} late acks"
+        );
     }
 }

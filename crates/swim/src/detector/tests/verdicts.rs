@@ -8,7 +8,7 @@ fn verify(cluster: &mut Cluster, incarnation: u32, reason: Reason) {
 }
 
 fn stall(cluster: &mut Cluster, span: Duration) {
-    cluster.now = cluster.now + span;
+    cluster.now += span;
     cluster.detect(|detector, cx| detector.quarantine(cx, span));
 }
 

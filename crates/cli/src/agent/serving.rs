@@ -412,4 +412,22 @@ mod tests {
         let (control, _cluster, _listener) = serving_member().await;
         assert_eq!(control.request(Serving::Serving).await.unwrap(), Serving::Serving);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_drain_waits_for_checks_that_failed_during_the_drain() {
+        let (control, _cluster, _listener) = serving_member().await;
+        control.request(Serving::Draining).await.unwrap();
+        let targets = control.inputs().settings.targets.clone();
+        for target in &targets {
+            for _ in 0..3 {
+                control.record(target, Err("the service restarts".to_owned()));
+            }
+        }
+        let attempts = async {
+            sleep(Duration::from_millis(505)).await;
+            pass(&control, 2);
+        };
+        let (serving, ()) = tokio::join!(control.request(Serving::Serving), attempts);
+        assert_eq!(serving.unwrap(), Serving::Serving);
+    }
 }

@@ -84,6 +84,7 @@ pub(crate) struct Attempts {
     successes: u32,
     failures: u32,
     is_presumed_passing: bool,
+    has_result: bool,
 }
 
 impl Attempts {
@@ -100,6 +101,7 @@ impl Attempts {
     /// Counts one attempt. Returns whether the state or the effective state has changed.
     pub(crate) fn record(&mut self, result: Result<(), String>, settings: &Settings) -> bool {
         let before = self.state;
+        self.has_result = true;
         let was_presumed = std::mem::take(&mut self.is_presumed_passing);
         match result {
             Ok(()) => {
@@ -125,15 +127,15 @@ impl Attempts {
 
     /// Discards the successes so far, so that only new attempts can make the check pass.
     pub(crate) fn forget_successes(&mut self) {
-        self.successes = 0;
+        (self.successes, self.has_result) = (0, false);
         if self.effective_state() == CheckState::Passing {
             *self = Attempts::default();
         }
     }
 
-    /// Whether any attempt counts.
+    /// Whether an attempt has ended since the start, or since [`Attempts::forget_successes`].
     pub(crate) fn has_result(&self) -> bool {
-        self.successes > 0 || self.failures > 0
+        self.has_result
     }
 }
 

@@ -28,6 +28,7 @@ use crate::error::NodeError;
 use crate::problem::{Problem, ProblemReporter};
 use crate::random::random;
 use crate::shared::command::Command;
+use crate::task::spawn_blocking;
 use crate::text;
 
 /// How often the key file is read, to notice a change.
@@ -121,7 +122,7 @@ fn secret(field: &'static str, problem: String) -> NodeError {
 pub(crate) async fn read(path: &Path) -> Result<KeyList, NodeError> {
     let problem = |problem: String| NodeError::setting("key_file", path.display(), problem);
     let file = path.to_owned();
-    let read = tokio::task::spawn_blocking(move || text::read(&file, FILE_BYTES_MAX)).await;
+    let read = spawn_blocking(move || text::read(&file, FILE_BYTES_MAX)).await;
     let text = read.unwrap_or_else(|error| Err(error.into()));
     let text = text.map_err(|error| problem(format!("cannot be read: {error}")))?;
     text.parse().map_err(|error: KeyListError| problem(error.to_string()))

@@ -101,11 +101,13 @@ pub mod quorum;
 mod random;
 mod rpc;
 mod shared;
+mod sort;
 mod start;
 mod state_file;
 pub mod stats;
 pub mod store;
 mod streams;
+mod task;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[doc(hidden)]

@@ -34,6 +34,8 @@ use crate::node::Node;
 use crate::shared::events::Events;
 use crate::shared::key_holders::{KeyHolders, SortedMembers, takes_keys};
 use crate::shared::pause::pause_after;
+use crate::sort::sort_by;
+use crate::task::boxed;
 
 /// Seed of the key hash, so that a key and a member's name of the same text have different hashes.
 const KEY_SEED: u64 = 0x68ea_dc07;
@@ -60,7 +62,7 @@ impl Assignment {
     }
 
     fn sorted(mut members: Vec<(MemberId, Arc<Member>)>) -> Assignment {
-        members.sort_by(|(_, a), (_, b)| a.name().cmp(b.name()));
+        sort_by(&mut members, |(_, a), (_, b)| a.name().cmp(b.name()));
         members.dedup_by_key(|(id, _)| *id);
         Assignment { members: Arc::new(members) }
     }
@@ -264,7 +266,8 @@ impl Stream for Changes {
         let pause = pause_after(&members);
         self.compared = Some(members);
         let Some(change) = change else { return Poll::Pending };
-        self.pause = Some(self.runtime.spawn(async move { tokio::time::sleep(pause).await }));
+        self.pause =
+            Some(self.runtime.spawn(boxed(async move { tokio::time::sleep(pause).await })));
         Poll::Ready(Some(change))
     }
 }

@@ -11,11 +11,10 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use tokio::task::spawn_blocking;
-
 pub use self::schedule::Schedule;
 pub(crate) use self::source::Source;
 use crate::error::NodeError;
+use crate::task::spawn_blocking;
 use crate::text;
 
 /// A seed file is at most this large. A few seeds are enough to find all members.

@@ -4,7 +4,7 @@
 //! in waves. Once a seed has admitted the node, the search skips the addresses of members, which normally ends it. It
 //! still tries the other addresses, because nodes that start together may have formed separate clusters there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::discovery::seeds::ResolvedSeeds;
+use crate::sort::map_of;
 
 /// The attempts of the first wave.
 const FIRST_WAVE: usize = 3;
@@ -128,7 +129,7 @@ impl SeedSearch {
         }
         let (count, mut taken) = (self.allowance.min(room), BTreeSet::new());
         if count > 0 && !self.admitting.is_empty() {
-            let heard: BTreeMap<SocketAddr, SocketAddr> = heard.collect();
+            let heard = map_of(heard);
             // A stranger that answers a ping becomes a member, but only a join brings the rest of its cluster at once.
             let mut admitters = self.admitting.iter().filter_map(|seed| heard.get(seed));
             if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {

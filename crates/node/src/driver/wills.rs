@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::task::boxed;
 use crate::transport::Transport;
 use crate::transport::connection::{Connection, StreamKeys};
 
@@ -77,10 +78,10 @@ impl Wills {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let closed = self.closed(id);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(boxed(async move {
             let in_order = wait_for_end(&mut connection, closed).await;
             Some(WillInput::Ended { id, in_order })
-        });
+        }));
     }
 
     fn give(
@@ -93,7 +94,7 @@ impl Wills {
     ) {
         let (closed, dial) = (self.closed(id), self.dial);
         let attempts: Vec<_> = keys.order().iter().map(|_| transport.connect(to)).collect();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(boxed(async move {
             // Boxed, so that a task which waits for months does not keep the memory of its handshake.
             let open = Box::pin(Connection::open(&keys, attempts));
             if let Ok(Ok(mut connection)) = timeout(dial, open).await
@@ -104,7 +105,7 @@ impl Wills {
                 let _ = connection.write_all(&TAKE_BACK).await;
             }
             Some(WillInput::Ended { id, in_order: false })
-        });
+        }));
     }
 
     fn probe_ports(&mut self, id: WillId, to: SocketAddr, transport: &impl Transport) {
@@ -115,9 +116,9 @@ impl Wills {
                 self.dial,
                 async move { datagram.await && stream.await.is_err_and(is_refusal) },
             );
-        self.tasks.spawn(async move {
+        self.tasks.spawn(boxed(async move {
             (refused.await == Ok(true)).then_some(WillInput::PortProbeRefused(id))
-        });
+        }));
     }
 
     fn closed(&mut self, id: WillId) -> oneshot::Receiver<()> {

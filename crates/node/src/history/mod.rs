@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Evidence, Name};
-use tokio::task::JoinHandle;
 
 use crate::error::NodeError;
 use crate::problem::Problem;
+use crate::task::spawn_blocking;
 use file::HistoryFile;
 use line::ObserverEvent;
 use timeline::Timeline;
@@ -25,12 +25,6 @@ pub(crate) use recorder::Recorder;
 
 /// The evidence of this many failures is kept.
 const FAILURES_MAX: usize = 1_024;
-
-/// Runs file operations on a blocking thread. Their log lines keep the span that names the node.
-fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    let span = tracing::Span::current();
-    tokio::task::spawn_blocking(move || span.in_scope(work))
-}
 
 /// A node's history, shared by its recorder and its readers. The lock is held only to add an event
 /// or to copy the history.

@@ -1,9 +1,10 @@
 use headcount_analytics::History;
 use tokio::task::JoinHandle;
 
+use super::SharedHistory;
 use super::file::HistoryFile;
-use super::{SharedHistory, spawn_blocking};
 use crate::problem::{Problem, ProblemReporter};
+use crate::task::spawn_blocking;
 
 /// At most this many bytes of lines wait while the disk is busy. Beyond that they are dropped, and
 /// the whole file is rewritten from memory, which loses nothing.

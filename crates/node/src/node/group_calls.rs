@@ -18,6 +18,7 @@ use crate::error::{CallError, NodeError};
 use crate::node::Node;
 use crate::rpc::client::Delivery;
 use crate::rpc::service::CallScope;
+use crate::task::boxed;
 
 impl Node {
     /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns one result per
@@ -104,7 +105,7 @@ impl Node {
         for name in names.iter().cloned() {
             if name.as_str() == self.name() {
                 let call = self.call_own_service(service, body.clone(), Some(deadline));
-                tasks.spawn_on(async { (name, call.await) }, self.runtime());
+                tasks.spawn_on(boxed(async { (name, call.await) }), self.runtime());
                 continue;
             }
             let requester = Arc::clone(&self.inner.requester);
@@ -114,7 +115,7 @@ impl Node {
                 let result = requester.ask(name.as_str(), request, delivery).await;
                 (name, result.map(Bytes::from))
             });
-            tasks.spawn_on(call, self.runtime());
+            tasks.spawn_on(boxed(call), self.runtime());
         }
         Calls { tasks, without_result: names }
     }

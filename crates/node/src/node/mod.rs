@@ -35,6 +35,7 @@ use crate::shared::events::Events;
 use crate::shared::remote_view::RemoteView;
 use crate::stats::{Condition, NodeStats, Parameters, Part};
 use crate::store::Store;
+use crate::task::boxed;
 
 /// Upper bound of a shutdown, even if the driver hangs.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -632,7 +633,7 @@ impl Node {
 
     /// Runs a task on the runtime of this node.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.inner.runtime.spawn(task);
+        self.inner.runtime.spawn(boxed(task));
     }
 
     pub(crate) fn runtime(&self) -> &Handle {

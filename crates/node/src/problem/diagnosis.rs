@@ -12,6 +12,7 @@ use crate::listing::Listing;
 use crate::problem::Problem;
 use crate::problem::seeds::SeedProblems;
 use crate::quorum::{Basis, Quorum};
+use crate::sort::{map_of, sort_by_key};
 use crate::stats::{Condition, Part};
 use crate::text;
 
@@ -74,7 +75,7 @@ impl Diagnosis<'_> {
         let at = self.members_by_address();
         // Live members come first, and then the latest failures.
         let mut members: Vec<&Member> = self.members.iter().collect();
-        members.sort_by_key(|member| (!member.is_live()).then(|| Reverse(member.since())));
+        sort_by_key(&mut members, |member| (!member.is_live()).then(|| Reverse(member.since())));
         let listed = members.into_iter().filter_map(|member| {
             let problem = of_shared_address(member, &at).or_else(|| self.of_damped(member));
             problem
@@ -99,7 +100,7 @@ impl Diagnosis<'_> {
     /// Sums up the members that have no problem among `named`.
     fn of_more_members(&self, more: usize, named: &[Problem]) -> Problem {
         let replaced = self.listing.replaced().map(|(old, new)| (old.to_string(), new.to_string()));
-        let mut replaced_by: BTreeMap<String, String> = replaced.collect();
+        let mut replaced_by = map_of(replaced);
         for name in named.iter().flat_map(|problem| problem.replaced_by.keys()) {
             replaced_by.remove(name);
         }
@@ -288,7 +289,7 @@ impl Diagnosis<'_> {
             let problem =
                 Problem::public("failed", message, format!("{forget} removes it from the list"));
             return Problem {
-                replaced_by: [(name.to_string(), successor.to_string())].into(),
+                replaced_by: map_of([(name.to_string(), successor.to_string())]),
                 ..problem
             };
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::listing::Listing;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
+use crate::sort::sort_by;
 use crate::text::escape_controls;
 
 /// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).
@@ -92,7 +93,7 @@ impl RemoteView {
         let ViewReply { name, view_id, joined, links, updates } = reply;
         let mut members: Vec<Member> =
             updates.iter().filter_map(|update| Member::reported(update, now)).collect();
-        members.sort_unstable_by(|a, b| a.name().cmp(b.name()));
+        sort_by(&mut members, |a, b| a.name().cmp(b.name()));
         let link = |link: LinkReport| RemoteLink {
             member: link.member,
             heard: link.heard,

@@ -47,6 +47,7 @@ use crate::streams::Streams;
 use crate::streams::faults::StreamFaults;
 use crate::streams::incoming::{Answers, Room};
 use crate::streams::inspections::Inspections;
+use crate::task::boxed;
 use crate::transport::{Transport, is_tcp_only};
 
 /// A node without seeds looks for the peers of its last run for this many periods.
@@ -134,9 +135,9 @@ impl Prepared {
             publisher,
         };
 
-        let driver = Box::new(driver).run().in_current_span();
+        let driver = boxed(Box::new(driver).run().in_current_span());
         let driver = match thread {
-            Some(thread) => tokio::spawn(while_open(writing, thread.run(driver))),
+            Some(thread) => tokio::spawn(boxed(while_open(writing, thread.run(driver)))),
             None => tokio::spawn(driver),
         };
         let node = Node::new(Inner {
@@ -251,16 +252,18 @@ impl Prepared {
     ) {
         if let Some(path) = self.settings.keys.file.take() {
             let (keys, reporter) = (self.keys.clone(), shared.problems.reporter());
-            tokio::spawn(keys::watch(path, keys, commands.downgrade(), reporter).in_current_span());
+            tokio::spawn(boxed(
+                keys::watch(path, keys, commands.downgrade(), reporter).in_current_span(),
+            ));
         }
         if let Some(file) = self.state_file.take() {
             let (saved, ttl) = (self.saved.clone(), self.engine.config().missing_ttl);
             let keep = state_file::keep(file, saved, Arc::clone(shared), commands.downgrade(), ttl);
-            tokio::spawn(while_open(writing.clone(), keep).in_current_span());
+            tokio::spawn(boxed(while_open(writing.clone(), keep).in_current_span()));
         }
         let recorder = Recorder::new(&mut self.history, self.name.id(), shared.problems.reporter());
         let events = Events::new(shared.subscribe(), Arc::clone(shared));
-        tokio::spawn(while_open(writing, recorder.run(events)).in_current_span());
+        tokio::spawn(boxed(while_open(writing, recorder.run(events)).in_current_span()));
     }
 }
 
@@ -275,7 +278,7 @@ fn spawn_store_task(name: Name, store: &Store, shared: &Arc<Shared>) -> mpsc::Se
         events: Events::new(shared.subscribe(), Arc::clone(shared)),
         requests: JoinSet::new(),
     };
-    tokio::spawn(task.run().in_current_span());
+    tokio::spawn(boxed(task.run().in_current_span()));
     sender
 }
 

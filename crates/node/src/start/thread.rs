@@ -10,6 +10,8 @@ use std::time::Duration;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 
+use crate::task::boxed;
+
 /// How long the ending thread waits for a name lookup, which cannot be cancelled.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -53,7 +55,7 @@ impl ProtocolThread {
         self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> impl Future<Output = ()> {
-        let task = self.runtime.spawn(task);
+        let task = self.runtime.spawn(boxed(task));
         async move {
             let _ = task.await;
             drop(self);

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use headcount_state::Name;
 use tempfile::NamedTempFile;
-use tokio::task::spawn_blocking;
 
 use super::{Saved, SavedPeer, VERSION};
 use crate::error::NodeError;
 use crate::problem::Problem;
+use crate::task::spawn_blocking;
 
 /// Log filters name this released target, which differs from the module path.
 const LOG_TARGET: &str = "headcount::saved::file";

@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::shared::command::Command;
 use crate::shared::{Persistent, Shared};
+use crate::sort::{map_of, sort_by_key};
 use facts::{SavedBan, SavedFacts, SavedParameters, parse_version, version_text};
 pub(crate) use file::StateFile;
 
@@ -200,7 +201,7 @@ impl Saved {
 
     fn follow_members(&mut self, members: &Members, shared: &Shared) {
         let before = self.members.take().unwrap_or_default();
-        let before: BTreeMap<&str, u64> = before.iter().map(|it| (&*it.name, it.lost_ms)).collect();
+        let before = map_of(before.iter().map(|it| (&*it.name, it.lost_ms)));
         let (missing, now, now_ms) = (shared.missing.load(), shared.now(), shared.unix_ms());
         let missing = missing.members().iter().map(|member| {
             let lost_ms = now_ms.saturating_sub(now.since(member.since()).as_millis() as u64);
@@ -248,7 +249,7 @@ impl Saved {
             !is_banned && !is_gone && !is_over
         });
         let mut lost: Vec<SavedPeer> = lost.into_values().collect();
-        lost.sort_by_key(|peer| Reverse(peer.lost_ms));
+        sort_by_key(&mut lost, |peer| Reverse(peer.lost_ms));
         lost.truncate(PEERS_MAX);
         let step = live.len().div_ceil(PEERS_MAX).max(1);
         self.known = live.into_iter().step_by(step).map(|member| peer(member, 0)).collect();

@@ -9,6 +9,7 @@ use headcount_swim::Member;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::sort::sort_by_key;
 use crate::store::{ASK_INTERVAL, Store, process};
 
 /// A flush takes this long at most, whatever the deadline of the leave.
@@ -121,7 +122,9 @@ impl Store {
         let (mut peers, members) = (self.live_peers(), self.inner.shared.members());
         // A session ends with its agent, so it holds no independent copy.
         peers.retain(|peer| !members.is_session(peer));
-        peers.sort_by_key(|peer| (peer.is_unreachable(), peer.id().as_u64().wrapping_sub(own)));
+        sort_by_key(&mut peers, |peer| {
+            (peer.is_unreachable(), peer.id().as_u64().wrapping_sub(own))
+        });
         peers
     }
 

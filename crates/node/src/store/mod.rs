@@ -50,6 +50,7 @@ use tokio::time::{sleep, timeout};
 use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::shared::Shared;
+use crate::sort::sort_by_key;
 use crate::transport::meter::Meter;
 use downloads::Downloads;
 pub(crate) use initial::InitialKeys;
@@ -296,7 +297,7 @@ impl Store {
         let own = self.lock().owner().member;
         let others = self.inner.shared.directory.iter().filter(|it| it.is_live() && it.id() != own);
         let mut peers: Vec<Member> = others.map(|member| Member::clone(&member)).collect();
-        peers.sort_by_key(Member::id);
+        sort_by_key(&mut peers, Member::id);
         peers
     }
 

@@ -32,6 +32,7 @@ use crate::rpc::capacity::PerClass;
 use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
+use crate::task::boxed;
 use crate::transport::Transport;
 use crate::transport::connection::{
     Connection, ConnectionError, NOT_FINISHED, SENT_NOTHING, StreamKeys, TOO_SLOW,
@@ -174,7 +175,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
             let _ = to_driver.send(accepted);
         };
         reap(&mut self.proving);
-        self.unproven.add(|place| self.proving.spawn(prove(place)))
+        self.unproven.add(|place| self.proving.spawn(boxed(prove(place))))
     }
 
     /// Serves an accepted stream. Returns false if too many are open.
@@ -227,19 +228,19 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         if tasks.len() >= class.slots() {
             outgoing.room.notify_one();
         }
-        tasks.spawn(outgoing.clone().run(dial, connect, report));
+        tasks.spawn(boxed(outgoing.clone().run(dial, connect, report)));
     }
 
     /// Answers the requests of a member.
     pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Arc<Answers>) {
         let (total, to_driver) = (self.limits.total, self.to_driver.clone());
         reap(&mut self.answered);
-        self.answered.spawn(async move {
+        self.answered.spawn(boxed(async move {
             if let Some((will, connection)) = answers.answer_all(connection, total).await {
                 // Fails only if the driver has ended.
                 let _ = to_driver.send(StreamInput::Will(will, connection));
             }
-        });
+        }));
     }
 }
 
@@ -252,7 +253,7 @@ fn spawn(
     reap(tasks);
     let room = tasks.len() < most;
     if room {
-        tasks.spawn(task);
+        tasks.spawn(boxed(task));
     }
     room
 }

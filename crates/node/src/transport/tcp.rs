@@ -31,6 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::error::NodeError;
+use crate::task::boxed;
 use crate::transport::udp::{canonical, connect, listen, on_all_families, without_delay};
 use crate::transport::{Inbox, Transport};
 
@@ -101,7 +102,7 @@ impl Tcp {
         while connections.try_join_next().is_some() {}
         let has_room = connections.len() < CONNECTIONS_MAX;
         if has_room {
-            connections.spawn(connection);
+            connections.spawn(boxed(connection));
         }
         has_room
     }

@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
+use crate::sort::{map_of, sort_by};
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};
 pub use quorum::QuorumView;
@@ -247,7 +248,7 @@ impl View {
         let listed = listing.iter().filter(|member| is_listed(member));
         let mut members: Vec<_> =
             listed.map(|member| MemberView::new(member, &names, now)).collect();
-        members.sort_by(|one, other| one.name.cmp(&other.name));
+        sort_by(&mut members, |one, other| one.name.cmp(&other.name));
         View {
             node: node.to_owned(),
             cluster: String::new(),
@@ -336,7 +337,7 @@ enum Names<'a> {
 
 impl<'a> Names<'a> {
     fn of(members: impl Iterator<Item = &'a Member>) -> Names<'a> {
-        Names::Indexed(members.map(|member| (member.id(), member.name())).collect())
+        Names::Indexed(map_of(members.map(|member| (member.id(), member.name()))))
     }
 
     fn listed(listing: &'a Listing) -> Names<'a> {

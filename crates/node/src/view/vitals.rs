@@ -7,6 +7,7 @@ use headcount_swim::Member;
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
+use crate::sort::map_of;
 
 /// What a member reports about its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,9 +31,8 @@ impl VitalsView {
         let own = node.shared().report.load().vitals;
         let all =
             members.live().filter_map(of).chain([(node.name().to_owned(), own.load, own.uptime)]);
-        all.map(|(name, load, uptime)| {
+        map_of(all.map(|(name, load, uptime)| {
             (name, VitalsView { load, uptime_s: Some(uptime.as_secs()) })
-        })
-        .collect()
+        }))
     }
 }

@@ -10,7 +10,7 @@ trap 'rm -rf "$work"' EXIT
 
 # The excluded crates are those with `publish = false`.
 cargo package --quiet --manifest-path "$root/Cargo.toml" --workspace --no-verify --allow-dirty --exclude-lockfile \
-    --exclude headcount-lab --exclude headcount-skip --exclude headcount-tests --target-dir "$work/packaged"
+    --exclude headcount-lab --exclude headcount-tiers --exclude headcount-tests --target-dir "$work/packaged"
 
 mkdir "$work/packages" "$work/src"
 cp "$root/crates/node/examples/embed.rs" "$work/src/main.rs"

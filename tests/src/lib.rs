@@ -1,8 +1,9 @@
-//! Helpers of the end-to-end tests: the program, agent processes and network namespaces.
+//! Helpers of the end-to-end tests and of the CLI's tests: the program, agent processes and network namespaces.
 
 mod agent;
 #[cfg(target_os = "linux")]
 mod capture;
+mod commands;
 mod distance;
 mod host;
 mod http;
@@ -12,22 +13,31 @@ pub mod networks;
 mod parallel;
 mod process;
 mod program;
+mod running;
 mod usage;
 
-pub use agent::Agent;
+pub use agent::{Agent, lead_files};
 #[cfg(target_os = "linux")]
 pub use capture::Capture;
+pub use commands::{
+    Finished, assert_refused, headcount, headcount_with, headcount_without_reader, program_command,
+    spawn,
+};
 pub use distance::Distance;
-pub use headcount_skip::skip;
+pub use headcount_tiers::skip;
 pub use host::Host;
-pub use http::{get_as, request};
+pub use http::{exchange, get_as, request};
 pub use namespace::{Namespace, in_namespace};
 pub use parallel::cluster_name;
 pub use process::{children, runs, signal, signal_all};
 pub use program::{example, program};
+pub use running::Running;
 pub use usage::Usage;
 
 use std::time::{Duration, Instant};
+
+/// The deadline of a command or a request. Far longer than any test needs, so that only a hang exceeds it.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Waits until `done`. Panics with `what` after 90 s, which is far longer than any wait takes on a
 /// slow machine.
@@ -36,7 +46,9 @@ pub fn eventually(what: &str, mut done: impl FnMut() -> bool) {
     let started = Instant::now();
     while !done() {
         assert!(started.elapsed() < Duration::from_secs(90), "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(50));
+        // Most conditions start a process, so a long wait asks less often.
+        let pause = started.elapsed() / 10;
+        std::thread::sleep(pause.clamp(Duration::from_millis(50), Duration::from_millis(150)));
     }
 }
 

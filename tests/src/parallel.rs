@@ -1,5 +1,4 @@
-//! Keeps parallel tests from disturbing each other. Each runs in a thread of its own. The tests of the CLI include this
-//! file too.
+//! Keeps parallel tests from disturbing each other. Each runs in a thread of its own.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex};

@@ -1,5 +1,4 @@
-//! Signals and finds processes without `kill` and `ps`, which small images lack. The tests of the CLI include this file
-//! too.
+//! Signals and finds processes without `kill` and `ps`, which small images lack.
 
 use std::fs;
 use std::process::Command;

@@ -69,7 +69,7 @@ mod tests {
         let package = root.path().join(PACKAGE);
         fs::create_dir_all(&package).expect("a folder");
         if git(&package, &["--version"]).is_none() {
-            return headcount_skip::skip("git (apt install git)");
+            return headcount_tiers::skip("git (apt install git)");
         }
         let run = |line: &str| {
             let line = format!("-c user.name=test -c user.email= -c commit.gpgsign=false {line}");

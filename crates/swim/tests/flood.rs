@@ -3,7 +3,7 @@
 //! The default number of datagrams takes a second. To send ten million:
 //!
 //! ```text
-//! HEADCOUNT_FLOOD=10000000 cargo test --release -p headcount-swim --test flood
+//! HEADCOUNT_TEST_RUNS=10000000 cargo test --release -p headcount-swim --test flood
 //! ```
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
@@ -18,8 +18,6 @@ use headcount_swim::{Config, Engine, Identity};
 use headcount_wire::{Body, ClusterId, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, Target};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
-
-const DEFAULT_FLOOD: u64 = 20_000;
 
 /// Twice as much as the replay windows and buffers of this test can take.
 const GROWTH_BYTES_MAX: u64 = 8 << 20;
@@ -140,7 +138,7 @@ fn resident_bytes() -> Option<u64> {
 }
 
 fn flood(seal: bool) {
-    let sent = std::env::var("HEADCOUNT_FLOOD").ok().map_or(DEFAULT_FLOOD, |n| n.parse().unwrap());
+    let sent = headcount_tiers::runs(20_000, 1_000_000);
     let mut flood = Flood {
         rng: Xoshiro256PlusPlus::seed_from_u64(1),
         seq: 0,

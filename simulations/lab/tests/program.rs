@@ -1,5 +1,7 @@
 //! Tests of the `headcount-lab` program: output and exit codes.
 
+#![cfg(feature = "system-tests")]
+
 use std::fs;
 use std::process::{Command, Output};
 

@@ -67,7 +67,10 @@ fn every_impossible_expectation_fails_alone_and_beside_each_harmless_fault() {
             "it runs",
         ),
     ] {
-        for fault in HARMLESS {
+        // The README's tests try only the last two entries: one fault, and none.
+        for fault in
+            &HARMLESS[if cfg!(feature = "system-tests") { 0 } else { HARMLESS.len() - 2 }..]
+        {
             let line = line(&run(settings, fault), check);
             assert!(line.starts_with("FAIL") && line.contains(seen), "{settings}, {fault}: {line}");
         }

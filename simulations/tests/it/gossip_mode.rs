@@ -28,9 +28,10 @@ fn an_error_in_the_engine_table_names_its_line_and_the_choices() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn random_scenarios_pass_with_tables() {
-    for seed in 1..=if crate::thorough() { 300 } else { 3 } {
+    for seed in headcount_tiers::seeds(1..4, 301) {
         let scenario =
             swarm::draw(seed).unwrap().with_settings(&["engine.gossip=tables".to_owned()]);
         let report = Simulation::new(&scenario.unwrap(), seed).unwrap().run();

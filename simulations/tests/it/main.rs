@@ -1,9 +1,13 @@
 //! Tests of the simulator, and of whole clusters in it.
 
+// Some helpers serve only the tests of a higher tier.
+#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+
 mod common;
 mod congestion;
 mod cuts;
 mod excuses;
+#[cfg(feature = "system-tests")]
 mod experiments;
 mod extra_faults;
 mod faults;
@@ -17,12 +21,9 @@ mod planted;
 mod quorum;
 mod recorder;
 mod regressions;
+#[cfg(feature = "system-tests")]
 mod scale;
 mod scenarios;
 mod steps;
+#[cfg(feature = "system-tests")]
 mod week;
-
-/// Whether to repeat tests for longer, as `.ci/release` does.
-fn thorough() -> bool {
-    std::env::var_os("HEADCOUNT_THOROUGH").is_some()
-}

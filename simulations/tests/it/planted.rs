@@ -115,12 +115,14 @@ fn assert_noticed_by_keys(rules: headcount_store::Rules, expected: &str) {
     assert!(report.check(expected).is_some_and(|check| !check.pass), "{report}");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn keys_of_an_earlier_process_are_noticed() {
     let rules = headcount_store::Rules { one_process: false, ..Default::default() };
     assert_noticed_by_keys(rules, "keys_are_real");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn an_entry_that_is_overwritten_by_an_older_one_is_noticed() {
     let rules = headcount_store::Rules { latest_wins: false, ..Default::default() };

@@ -1,7 +1,8 @@
 //! Majorities in scenarios drawn at random, as by `headcount sim swarm`. At most one side has a
 //! majority, and every node has one that should.
 //!
-//! Thousands of scenarios: `HEADCOUNT_QUORUM=2000 cargo test --release -p headcount-sim --test it quorum`.
+//! Thousands of scenarios: `HEADCOUNT_TEST_RUNS=2000 cargo test --release -p headcount-sim
+//! --features system-tests --test it quorum`.
 
 #![allow(clippy::print_stdout, reason = "what is counted and measured is printed")]
 
@@ -37,8 +38,7 @@ fn judge(report: &Report, scenario: &Scenario, counts: &mut Counts) {
 
 /// Number of scenarios for each detector.
 fn many() -> usize {
-    let asked = std::env::var("HEADCOUNT_QUORUM").map(|count| count.parse().expect("a number"));
-    asked.unwrap_or(if crate::thorough() { 80 } else { 10 })
+    headcount_tiers::runs(10, 80) as usize
 }
 
 /// Runs the first `many` scenarios from seed `first` on that define a quorum. Returns their metrics.
@@ -103,16 +103,19 @@ fn late_answers_do_not_extend_a_majority_beyond_a_cut() {
     judge(&report, &scenario, &mut Counts::new());
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn quorum_checks_pass_with_observers() {
     assert_checks_exercised(&run(1_000, many(), Detector::Observers), many());
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn quorum_checks_pass_with_lifeguard() {
     assert_checks_exercised(&run(3_000, many(), Detector::Lifeguard), many());
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn quorum_checks_pass_with_swim() {
     assert_checks_exercised(&run(5_000, many(), Detector::Swim), many());
@@ -161,7 +164,7 @@ fn the_cost_is_proportional_to_the_voters() {
         (50, 50),
     ]
     .into_iter()
-    .filter(|(nodes, _)| *nodes < 50 || crate::thorough())
+    .filter(|(nodes, _)| *nodes < 50 || headcount_tiers::thorough())
     {
         let costs = [Detector::Observers, Detector::Lifeguard, Detector::Swim]
             .map(|detector| cost(nodes, voters, detector));

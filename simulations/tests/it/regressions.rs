@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use headcount_sim::{Class, Expect, Fault, Regression, Report, Scenario, Simulation, Targets};
 
+use crate::common::is_in_tier;
+
 /// The report of the first seed with which a regression fails again.
 fn relapse(scenario: &Scenario) -> Option<Report> {
     let regression = scenario.regression.as_ref()?;
@@ -21,9 +23,12 @@ fn fixed_bugs_stay_fixed() {
     for file in files.filter(|file| file.extension() == Some("toml".as_ref())) {
         let scenario = Scenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(Some(scenario.name.as_str()), file.file_stem().and_then(|name| name.to_str()));
-        assert!(scenario.regression.is_some(), "{}: no [regression]", file.display());
+        let Some(regression) = &scenario.regression else {
+            panic!("{}: no [regression]", file.display())
+        };
         // CI sweeps the long regressions.
         if scenario.class != Class::Long
+            && is_in_tier(&scenario, regression.seeds.len())
             && let Some(report) = relapse(&scenario)
         {
             panic!("{report}");

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use headcount_sim::{Class, MetricRule, Report, Scenario, Simulation, run_twice};
 
+use crate::common::is_in_tier;
+
 fn shipped() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let entries = std::fs::read_dir(folder).expect("the folder is there");
@@ -50,7 +52,8 @@ fn every_scenario_is_unchanged_after_writing_and_reading() {
 
 #[test]
 fn every_quick_scenario_has_the_expected_result() {
-    for scenario in shipped().iter().map(|file| read(file)).filter(|s| s.class == Class::Quick) {
+    let is_selected = |it: &Scenario| it.class == Class::Quick && is_in_tier(it, 1);
+    for scenario in shipped().iter().map(|file| read(file)).filter(is_selected) {
         let report = run(&scenario, 1);
         assert!(report.outcome().is_good(), "{report}");
         assert!(report.check("faults_struck").is_none_or(|check| check.pass), "{report}");
@@ -63,7 +66,7 @@ fn every_quick_scenario_has_the_expected_result() {
 #[test]
 fn a_replaced_process_leaves_the_name_to_its_successor_with_every_seed() {
     for scenario in ["replaced-after-stall", "replaced-after-partition"].map(load) {
-        for report in (1..=100).map(|seed| run(&scenario, seed)) {
+        for report in headcount_tiers::seeds(1..21, 101).map(|seed| run(&scenario, seed)) {
             assert!(report.passed(), "{report}");
         }
     }
@@ -108,6 +111,7 @@ fn the_readme_lists_every_scenario_and_whether_it_passes() {
 }
 
 /// Uses less virtual time than the scenario, since ten seconds are enough.
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_thousand_nodes_join_through_one_seed_within_ten_seconds() {
     let mut scenario = load("join-1000");
@@ -119,6 +123,7 @@ fn a_thousand_nodes_join_through_one_seed_within_ten_seconds() {
 
 /// Lifeguard (arXiv 1707.00788v2), table V: medians of first detection and full dissemination of a
 /// crash among 128 nodes.
+#[cfg(feature = "system-tests")]
 #[test]
 fn detection_times_match_the_published_ones() {
     for (detector, first, all) in [("swim", 12.44, 12.90), ("lifeguard", 12.45, 12.91)] {

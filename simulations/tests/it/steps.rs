@@ -176,6 +176,7 @@ fn joins_through_a_delayed_seed_take_longer() {
     assert_eq!(slow, fast * 21, "every trip of 1 ms takes 21 ms");
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_shorter_period_detects_sooner() {
     let detected = |period| {

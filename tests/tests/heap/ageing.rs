@@ -242,6 +242,7 @@ fn gossip_of_changes_does_not_wear_out() {
     assert_eq!(assert_no_wear(short_plan(GossipMode::Changes, 15)), 0);
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn gossip_of_tables_does_not_wear_out() {
     // A round has 12 datagrams. If they shared a sequence number, encryption would stop after 2^16 repetitions.

@@ -75,6 +75,7 @@ fn the_keys_of_a_member_take_the_documented_memory() {
     assert_about(heap_bytes(fill_keys), MEMBER_MIB);
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn the_keys_of_ended_processes_take_the_documented_memory() {
     let bytes = heap_bytes(|reader| {

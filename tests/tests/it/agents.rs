@@ -15,9 +15,9 @@ fn expected(list: &[(&str, &str)]) -> Vec<(String, String)> {
 
 #[test]
 fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
-    let a = Agent::start("a", &[]);
-    let b = Agent::start("b", &[&a.gossip]);
-    let c = Agent::start("c", &[&b.gossip]);
+    let a = Agent::join("a", &[]);
+    let b = Agent::join("b", &[&a.gossip]);
+    let c = Agent::join("c", &[&b.gossip]);
     let together = expected(&[("a", "alive"), ("b", "alive"), ("c", "alive")]);
     for agent in [&a, &b, &c] {
         eventually("three members everywhere", || statuses(agent) == together);
@@ -36,7 +36,7 @@ fn a_killed_agent_fails_and_returns_as_one_member_with_its_new_address() {
 
     // Occupies the old port, unless another test has taken it already.
     let _occupied = std::net::UdpSocket::bind(&old);
-    let b = Agent::start("b", &[&c.gossip]);
+    let b = Agent::join("b", &[&c.gossip]);
     assert_ne!(b.gossip, old);
     for agent in [&a, &b, &c] {
         eventually("b is back as one member", || statuses(agent) == together);
@@ -71,7 +71,7 @@ fn the_version_flag_and_the_metrics_name_the_same_build() {
     let commit = line.strip_prefix(&format!("headcount {version} (")).expect("the version first");
     let commit = commit.strip_suffix(")\n").expect("one line");
 
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     let (_, metrics) = request(&agent.http, "GET", "/metrics", "");
     let sample = format!("headcount_build_info{{version=\"{version}\",commit=\"{commit}\"}} 1");
     assert!(metrics.lines().any(|line| line == sample), "{metrics}");

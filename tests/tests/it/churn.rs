@@ -5,15 +5,16 @@
 //! For an hour of it:
 //!
 //! ```sh
-//! HEADCOUNT_CHURN=3600 cargo test -p headcount-tests --features system-tests --test it churn -- --nocapture
+//! HEADCOUNT_TEST_RUNS=3600 cargo test -p headcount-tests --features system-tests --test it churn -- --nocapture
 //! ```
 //!
-//! `HEADCOUNT_CHURN_SEED` selects other faults.
+//! `HEADCOUNT_TEST_SEED` selects other faults.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use headcount_tests::{Agent, Namespace, Usage, in_namespace, program};
+use headcount_tiers::{runs, seeds};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
@@ -83,10 +84,9 @@ struct Churn {
 
 impl Churn {
     fn start() -> Churn {
-        let seconds = setting("HEADCOUNT_CHURN").unwrap_or(60);
-        let seed = setting("HEADCOUNT_CHURN_SEED").unwrap_or(1);
+        let (seconds, seed) = (runs(60, 900), seeds(1..2, 2).start);
         let mut churn = Churn {
-            settings: format!("HEADCOUNT_CHURN={seconds} HEADCOUNT_CHURN_SEED={seed}"),
+            settings: format!("HEADCOUNT_TEST_RUNS={seconds} HEADCOUNT_TEST_SEED={seed}"),
             steps: seconds * STEPS_PER_SECOND,
             random: Xoshiro256PlusPlus::seed_from_u64(seed),
             folder: tempfile::tempdir().expect("a folder"),
@@ -324,11 +324,6 @@ impl Drop for Churn {
 /// Removes a random item from a list that is not empty.
 fn take<T>(random: &mut Xoshiro256PlusPlus, list: &mut Vec<T>) -> T {
     list.swap_remove(random.random_range(0..list.len()))
-}
-
-fn setting(variable: &str) -> Option<u64> {
-    let value = std::env::var(variable).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{variable}={value} is no number")))
 }
 
 fn name(index: usize) -> String {

@@ -28,7 +28,7 @@ fn the_program_asks_the_agent_at_the_default_socket_and_there_is_only_one() {
         let socket = Some(DEFAULT_SOCKET);
         let a = Agent::start_with("a", &[], &["--http", DEFAULT_HTTP]);
         assert_eq!(a.socket.as_deref(), socket);
-        let other_port = Agent::start("other-port", &[]);
+        let other_port = Agent::join("other-port", &[]);
         assert_eq!(other_port.socket, None);
         assert_default("a");
 

@@ -23,10 +23,10 @@ fn the_program_and_the_library_need_few_crates() {
 }
 
 /// The crates of a build with these flags, each with its features.
-fn features(flags: &[&str]) -> BTreeSet<String> {
+fn tree(flags: &[&str]) -> BTreeSet<String> {
     let mut command = Command::new(env!("CARGO"));
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    command.args(["tree", "--offline", "--edges", "normal,build", "--prefix", "none"]);
+    command.args(["tree", "--offline", "--prefix", "none"]);
     let listed = command.args(["--format", "{p} [{f}]"]).args(flags).output().expect("cargo runs");
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
     String::from_utf8_lossy(&listed.stdout).lines().map(|line| line.replace(" (*)", "")).collect()
@@ -34,7 +34,17 @@ fn features(flags: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn a_plain_build_reuses_a_build_of_the_program_alone() {
-    let (alone, plain) = (features(&["--package", "headcount-cli"]), features(&[]));
+    let alone = tree(&["--edges", "normal,build", "--package", "headcount-cli"]);
+    let plain = tree(&["--edges", "normal,build"]);
     let rebuilt: Vec<_> = alone.difference(&plain).collect();
     assert!(rebuilt.is_empty(), "the workspace enables more features of {rebuilt:#?}");
+}
+
+/// Cargo would build such a crate with another profile. All macros, and all crates that use them, would then be built
+/// again after `cargo run`.
+#[test]
+fn no_test_of_the_readme_links_a_dependency_of_the_proc_macros() {
+    let linked = tree(&["--workspace", "--edges", "normal,dev,no-proc-macro"]);
+    assert!(linked.iter().any(|line| line.starts_with("proptest ")), "{linked:#?}");
+    assert_eq!(linked.iter().find(|line| line.starts_with("unicode-ident ")), None);
 }

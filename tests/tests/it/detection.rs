@@ -1,11 +1,11 @@
 //! Failure detection with agent processes that are killed or paused, without fast crash detection.
 //!
-//! The tests print detection times but do not check them. To measure with a release build and more
+//! The tests print detection times but do not check them. To measure with a release build and 50
 //! agents:
 //!
 //! ```console
 //! $ cargo build --release
-//! $ HEADCOUNT_AGENTS=50 HEADCOUNT_TRIES=30 cargo test --release -p headcount-tests --features system-tests \
+//! $ HEADCOUNT_THOROUGH=1 cargo test --release -p headcount-tests --features system-tests \
 //!       --test it detection -- --nocapture --test-threads 1
 //! ```
 
@@ -17,17 +17,13 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use headcount_tests::{Agent, eventually, request};
+use headcount_tiers::{runs, thorough};
 
 const NO_WILL: &[&str] = &["--will", "off"];
 
-/// Reads a number from the environment.
-fn number(variable: &str, default: usize) -> usize {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
-
 /// Starts agents with the default detection time of 5 s, and waits until each knows all others.
 fn cluster() -> Vec<Agent> {
-    let count = number("HEADCOUNT_AGENTS", 8);
+    let count = if thorough() { 50 } else { 8 };
     let mut agents = vec![Agent::start_with("n0", &[], NO_WILL)];
     for index in 1..count {
         let seed = agents[0].gossip.clone();
@@ -84,7 +80,7 @@ fn restart_last(agents: &mut Vec<Agent>) {
 fn all_agents_detect_a_killed_agent_and_no_other_failure() {
     let mut agents = cluster();
     let mut times = vec![kill_last(&mut agents)];
-    for _ in 1..number("HEADCOUNT_TRIES", 2) {
+    for _ in 1..runs(2, 30) {
         restart_last(&mut agents);
         times.push(kill_last(&mut agents));
     }
@@ -158,7 +154,7 @@ impl Clients {
 fn two_hundred_clients_of_an_agent_do_not_keep_it_from_detecting_failures() {
     let mut agents = cluster();
     let (mut alone, mut with_clients) = (Vec::new(), Vec::new());
-    for _ in 0..number("HEADCOUNT_TRIES", 1) {
+    for _ in 0..runs(1, 30) {
         alone.push(kill_last(&mut agents));
         restart_last(&mut agents);
         let clients = Clients::of(&agents[0]);
@@ -170,7 +166,7 @@ fn two_hundred_clients_of_an_agent_do_not_keep_it_from_detecting_failures() {
     print("with 200 clients", with_clients);
     for agent in &agents {
         let failed = agent.events().into_iter().filter(|(_, event, _)| event == "failed");
-        assert!(failed.count() <= 2 * number("HEADCOUNT_TRIES", 1), "a false failure");
+        assert!(failed.count() as u64 <= 2 * runs(1, 30), "a false failure");
     }
 }
 
@@ -179,7 +175,7 @@ fn a_paused_agent_fails_only_after_the_detection_time() {
     let agents = cluster();
     let (paused, others) = agents.split_last().expect("some agents");
     let name = format!("n{}", others.len());
-    for _ in 0..number("HEADCOUNT_TRIES", 2) {
+    for _ in 0..runs(2, 30) {
         paused.signal("STOP");
         std::thread::sleep(Duration::from_millis(3_500));
         paused.signal("CONT");

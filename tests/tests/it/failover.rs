@@ -3,10 +3,10 @@
 //! the last fault there must be one. A paused group must name its primary, or nobody if it has none.
 //!
 //! ```sh
-//! HEADCOUNT_FAILOVER=300 cargo test -p headcount-tests --features system-tests --test it failover -- --nocapture
+//! HEADCOUNT_TEST_RUNS=300 cargo test -p headcount-tests --features system-tests --test it failover -- --nocapture
 //! ```
 //!
-//! runs 300 trials of about 10 s. `HEADCOUNT_FAILOVER_SEED` is the seed of the first trial, by default 1.
+//! runs 300 trials of about 10 s. `HEADCOUNT_TEST_SEED` is the seed of the first trial, by default 1.
 //!
 //! Nothing is promised on a machine that is too slow to start a fence in time. A trial that has two primaries only at
 //! such moments is inconclusive: it is printed, and another trial takes its place.
@@ -518,14 +518,10 @@ impl Drop for Trials {
     }
 }
 
-fn setting(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().expect("a number"))
-}
-
 #[test]
 fn a_service_has_one_primary_whatever_fails() {
-    let first_seed = setting("HEADCOUNT_FAILOVER_SEED").unwrap_or(1);
-    let count = setting("HEADCOUNT_FAILOVER").unwrap_or(6);
+    let seeds = headcount_tiers::seeds(1..7, 61);
+    let (first_seed, count) = (seeds.start, seeds.end - seeds.start);
     let mut trials = Trials::start();
     let (mut failed, mut recoveries) = (Vec::new(), Vec::new());
     let (mut conclusive, mut inconclusive) = (0, 0);
@@ -535,7 +531,7 @@ fn a_service_has_one_primary_whatever_fails() {
         println!("seed {seed}: {:?}, two: {}", outcome.recovery, outcome.steps_with_two);
         if outcome.steps_with_two > 0 || outcome.recovery.is_none() {
             println!("{outcome:#?}\n{}", trials.logs());
-            failed.push(format!("HEADCOUNT_FAILOVER=1 HEADCOUNT_FAILOVER_SEED={seed}"));
+            failed.push(format!("HEADCOUNT_TEST_SEED={seed}"));
         } else if outcome.slow_steps_with_two > 0 {
             // Unlike `eprintln!`, this is also shown if the test passes.
             writeln!(io::stderr(), "failover seed {seed} is inconclusive: {outcome:?}")

@@ -13,6 +13,7 @@ mod churn;
 mod cut_links;
 #[cfg(feature = "system-tests")]
 mod default_socket;
+#[cfg(feature = "system-tests")]
 mod dependencies;
 mod deploy;
 #[cfg(feature = "system-tests")]
@@ -28,8 +29,11 @@ mod failover;
 #[cfg(feature = "system-tests")]
 mod fencing;
 mod flapping;
+#[cfg(feature = "system-tests")]
+mod generated;
 #[cfg(feature = "release-tests")]
 mod half_upgraded;
+#[cfg(feature = "system-tests")]
 mod imports;
 #[cfg(feature = "system-tests")]
 mod ipv6;
@@ -58,6 +62,7 @@ mod slow_resolver;
 #[cfg(feature = "release-tests")]
 mod soak;
 mod testing_guide;
+#[cfg(feature = "system-tests")]
 mod tonic;
 #[cfg(feature = "system-tests")]
 mod upgrade;

@@ -18,8 +18,8 @@ const LEFT_OUT: [&str; 7] = [
 
 #[test]
 fn random_requests_get_documented_answers_and_never_an_internal_error() {
-    let a = Agent::start("a", &[]);
-    let _b = Agent::start("b", &[&a.gossip]);
+    let a = Agent::join("a", &[]);
+    let _b = Agent::join("b", &[&a.gossip]);
     let mut schemathesis = Command::new("schemathesis");
     schemathesis.args(["run", &format!("http://{}/v1/openapi.json", a.http)]);
     for path in LEFT_OUT {

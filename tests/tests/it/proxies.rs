@@ -41,7 +41,7 @@ pub(crate) fn start(program: &str, arguments: &[&str], configuration: &str) -> O
 
 #[test]
 fn events_arrive_at_once_through_nginx() {
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     let configuration = format!(
         "daemon off; user root; pid FOLDER/pid; error_log stderr; events {{}}
          http {{ access_log off; server {{ listen 127.0.0.1:27946; location / {{ proxy_pass http://{}; }} }} }}",
@@ -63,7 +63,7 @@ fn events_arrive_at_once_through_nginx() {
 
 #[test]
 fn haproxy_finds_an_agent_ready() {
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     let configuration = format!(
         "global
            log stdout format raw local0

@@ -28,7 +28,7 @@ fn agents_and_commands_wait_for_the_second_name_server() {
             ["127.0.0.54:53", "127.0.0.53:53"].map(|it| UdpSocket::bind(it).expect("it is free"));
         thread::spawn(move || serve_names(&live));
 
-        let seed = Agent::start("a", &[]);
+        let seed = Agent::join("a", &[]);
         let by_name = |address: &str| address.replace("127.0.0.1", "a.example.test");
         let run = |arguments: &[&str]| {
             let mut command = Command::new(program());
@@ -40,7 +40,7 @@ fn agents_and_commands_wait_for_the_second_name_server() {
         let of_agent = run(&["members", "--agent", &by_name(&seed.http)]);
         let _joiner =
             Agent::start_with("b", &[&by_name(&seed.gossip)], &["--plain", "--period", "200ms"]);
-        let alone = Agent::start("c", &[]);
+        let alone = Agent::join("c", &[]);
         let join = run(&["join", &by_name(&seed.gossip), "--agent", &alone.http]);
         let join = join.wait_with_output().expect("it ends");
         assert!(join.status.success(), "{join:?}");

@@ -1,5 +1,5 @@
-//! Three agents stay while others come and go under new names, as with autoscaling. `HEADCOUNT_SOAK` is the length of
-//! that churn in seconds.
+//! Three agents stay while others come and go under new names, as with autoscaling. `HEADCOUNT_TEST_RUNS` is the length
+//! of that churn in seconds.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -81,7 +81,7 @@ fn churn(agents: &[Agent], time: Duration) -> usize {
 fn an_old_cluster_costs_about_what_a_young_one_does() {
     program(); // A build may need the network.
     in_namespace("an_old_cluster_costs_about_what_a_young_one_does", |_| {
-        let seconds = std::env::var("HEADCOUNT_SOAK").map_or(60, |it| it.parse().expect("seconds"));
+        let seconds = headcount_tiers::runs(60, 900);
         let agents =
             [start(0, &[]), start(1, &["127.0.0.1:10000"]), start(2, &["127.0.0.1:10000"])];
         Agent::await_probes(&agents, 15);

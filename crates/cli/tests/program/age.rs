@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
+use headcount_tests::{Agent, assert_refused, cluster_name, eventually, headcount, spawn};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::{Agent, assert_refused, cluster_name, eventually, headcount, spawn};
 
 fn get(agent: &Agent, path: &str) -> Value {
     serde_json::from_str(&agent.request("GET", path, "").1).expect("JSON")

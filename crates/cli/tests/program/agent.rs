@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use headcount_tests::{Agent, cluster_name, eventually, headcount};
 use serde_json::Value;
 
-use crate::support::{Agent, VIEW_FIELDS, cluster_name, eventually, headcount, keys};
+use crate::fields::{VIEW_FIELDS, keys};
 
 fn cluster() -> [Agent; 3] {
     let a = Agent::start("a", &["--tag", "role=db", "--zone", "east"]);

@@ -1,8 +1,7 @@
 //! The HTTP API: errors, changes, the view of other members, and the OpenAPI document.
 
+use headcount_tests::{Agent, eventually, headcount};
 use serde_json::{Value, json};
-
-use crate::support::{Agent, eventually, headcount};
 
 fn json(answer: (u16, String)) -> (u16, Value) {
     let (status, body) = answer;

@@ -1,7 +1,7 @@
 use std::fs;
 use std::net::TcpListener;
 
-use crate::support::{assert_refused, headcount};
+use headcount_tests::{assert_refused, headcount};
 
 #[test]
 fn an_invalid_flag_is_refused_with_a_fix() {

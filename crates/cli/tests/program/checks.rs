@@ -6,12 +6,12 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use headcount_tests::{
+    Agent, HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, headcount_with,
+};
 use serde_json::Value;
 
 use crate::doctor::problem;
-use crate::support::{
-    Agent, HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, headcount_with,
-};
 
 type Reply = fn(&mut TcpStream) -> io::Result<()>;
 
@@ -428,7 +428,7 @@ fn checks_come_from_the_environment_and_bad_ones_are_refused() {
     let service = Service::start(BROKEN);
     let urls = format!("tcp://{}, {}", service.address, service.url());
     let variables = [("HEADCOUNT_CHECK", &*urls), ("HEADCOUNT_CHECK_FAILURE_THRESHOLD", "1")];
-    let a = Agent::start_with(&variables, "a", &[]);
+    let a = Agent::start_with_variables(&variables, "a", &[]);
     becomes(&a, "not_serving");
     assert_eq!(get(&a, "/v1/members/a/checks")["checks"][1]["target"], service.url());
 

@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::Value;
 
-use crate::support::{Agent, assert_refused, eventually, headcount, keys};
+use crate::fields::keys;
 
 fn two() -> [Agent; 2] {
     let a = Agent::start("a", &[]);

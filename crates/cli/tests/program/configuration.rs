@@ -2,9 +2,8 @@
 
 use std::fs;
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount, headcount_with};
 use serde_json::json;
-
-use crate::support::{Agent, assert_refused, eventually, headcount, headcount_with};
 
 /// What a node says of itself.
 fn own(agent: &Agent) -> serde_json::Value {
@@ -28,7 +27,7 @@ fn flags_override_variables_and_variables_override_the_file() {
         ("HEADCOUNT_SEED", &format!("127.0.0.1:9,{}", peer.gossip)),
         ("HEADCOUNT_OBSERVE", ""),
     ];
-    let agent = Agent::start_with(&variables, "flag", &["--tag", "rack=4"]);
+    let agent = Agent::start_with_variables(&variables, "flag", &["--tag", "rack=4"]);
     let own = own(&agent);
     assert_eq!((&own["name"], &own["zone"]), (&"flag".into(), &"variable".into()));
     assert_eq!(own["tags"], json!({ "tier": "1", "role": "variable", "rack": "4" }));
@@ -59,7 +58,7 @@ fn variables_of_kubernetes_have_no_effect_and_a_misspelt_one_is_logged() {
         ("HEADCOUNT_PORT_7946_TCP_ADDR", "10.0.0.1"),
         ("HEADCOUNT_SEEDS", "a:1"),
     ];
-    let agent = Agent::start_with(&variables, "pod", &[]);
+    let agent = Agent::start_with_variables(&variables, "pod", &[]);
     eventually("a warning", || {
         agent.log().lines().any(|line| line.contains("WARN") && line.contains("HEADCOUNT_SEEDS"))
     });
@@ -82,7 +81,7 @@ fn sighup_reads_the_file_again() {
     let peer = Agent::start("peer", &[]);
     let config = ["--config", file.to_str().expect("text"), "--zone", "flag"];
     // RUST_LOG would override the log level of the file.
-    let agent = Agent::start_with(&[("RUST_LOG", "")], "a", &config);
+    let agent = Agent::start_with_variables(&[("RUST_LOG", "")], "a", &config);
     let hang_up = |expected: &str| {
         agent.signal("HUP");
         eventually(expected, || agent.log().contains(expected));
@@ -139,7 +138,7 @@ fn a_log_level_and_a_format_are_checked() {
 #[test]
 fn sighup_says_that_a_changed_ticket_needs_a_restart() {
     let ticket = headcount(&["ticket", "--new", "--seed", "127.0.0.1:9"]).stdout;
-    let agent = Agent::start_with(&[("HEADCOUNT_TICKET", ticket.trim())], "a", &[]);
+    let agent = Agent::start_with_variables(&[("HEADCOUNT_TICKET", ticket.trim())], "a", &[]);
     agent.signal("HUP");
     eventually("it says so", || agent.log().contains("a changed ticket needs a restart"));
 }

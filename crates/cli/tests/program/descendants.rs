@@ -3,11 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
-use headcount_skip::skip;
+use headcount_tests::{Agent, Running, eventually, headcount, runs, signal, skip};
 
 use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Agent, Running, eventually, headcount, runs, signal};
 
 /// `sh work NAME` records its process id in the file NAME, and hangs.
 const WORK: &str = "echo $$ > $1; exec sleep 600";

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use headcount_tests::{Agent, cluster_name, eventually, headcount};
+
 use crate::screen::Terminal;
-use crate::support::{Agent, cluster_name, eventually, headcount};
 
 const GREEN: &str = "\x1b[32m";
 
@@ -65,7 +66,7 @@ fn lasting_warnings_are_problems() {
     let files = ["--key-file", &keys, "--state", &state, "--arbiter", &arbiter];
     let variables =
         [("HEADCOUNT_CLUSTER", "'shop'"), ("HEADCOUNT_ZONES", "a"), ("HEADCOUNT_VOTER", "a,b,c")];
-    let agent = Agent::start_with(&variables, "a", &files);
+    let agent = Agent::start_with_variables(&variables, "a", &files);
     fs::write(&keys, "no key").expect("written");
     let _without_key = Agent::start("d", &["--seed", &agent.gossip]);
     for (kind, text) in [

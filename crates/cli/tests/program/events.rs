@@ -3,9 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
+use headcount_tests::{Agent, HANG_TIMEOUT, eventually, headcount};
 use serde_json::Value;
-
-use crate::support::{Agent, HANG_TIMEOUT, eventually, headcount};
 
 /// A client that reads events.
 pub(crate) struct Reader(BufReader<TcpStream>);

@@ -1,9 +1,9 @@
 //! Leaders that nobody could replace, and groups that have no leader or may have two.
 
+use headcount_tests::{Agent, Running, eventually, headcount, signal_all, spawn};
 use tempfile::TempDir;
 
 use crate::lead::Voter;
-use crate::support::{Agent, Running, eventually, headcount, signal_all, spawn};
 
 const CLAIM: &str = r#"{"term": 1, "lease_ms": 60000}"#;
 const WARNING: &str = "a leads g, and nobody takes over if it fails";

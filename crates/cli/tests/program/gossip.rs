@@ -1,10 +1,10 @@
 //! The settings of the protocol, and the commands that show what it spreads: versions, load and uptime.
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::json;
 
 use crate::doctor::problem;
 use crate::inspect::Embedded;
-use crate::support::{Agent, assert_refused, eventually, headcount};
 
 #[test]
 fn agents_with_different_gossip_modes_reach_equal_version_vectors() {

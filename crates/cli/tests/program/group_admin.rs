@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use crate::support::{Finished, headcount};
+use headcount_tests::{Finished, headcount};
 
 const LOST: (u16, &str) = (503, r#"{"error": {"code": "unavailable", "message": "no majority"}}"#);
 const REFUSED: (u16, &str) = (409, r#"{"error": {"code": "refused", "message": "no loss"}}"#);

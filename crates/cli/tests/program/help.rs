@@ -1,6 +1,6 @@
 //! `headcount --help`.
 
-use crate::support::headcount;
+use headcount_tests::headcount;
 
 #[test]
 fn every_command_is_listed_once_under_its_task() {

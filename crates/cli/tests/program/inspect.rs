@@ -11,13 +11,12 @@ use headcount_state::{
     Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, Name, Serving, Status, Tags,
     Update, Version,
 };
+use headcount_tests::{
+    Agent, Finished, assert_refused, cluster_name, eventually, headcount, headcount_with,
+};
 use headcount_wire::{ClusterId, Frame, FrameMessage, Heartbeat, Hello, PROTOCOL, Purpose, Target};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
-
-use crate::support::{
-    Agent, Finished, assert_refused, cluster_name, eventually, headcount, headcount_with,
-};
 
 /// Nodes of the test's cluster in this process, as a service embeds them.
 pub(crate) struct Embedded {
@@ -260,7 +259,7 @@ fn no_path_and_no_text_of_the_application_is_sent() {
 fn many_inspectors_are_served_without_blocking_members() {
     let cluster = Embedded::start(&["a", "b"], |node| node);
     let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
-    let (address, deadline) = (a.address().to_string(), crate::support::HANG_TIMEOUT);
+    let (address, deadline) = (a.address().to_string(), headcount_tests::HANG_TIMEOUT);
     cluster.runtime.block_on(async {
         let inspector = headcount::inspector::Inspector::new(&Node::builder(cluster_name())).await;
         let inspector = inspector.expect("no keys");

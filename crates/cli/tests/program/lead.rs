@@ -6,11 +6,10 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;
 
-use tempfile::TempDir;
-
-use crate::support::{
-    Agent, Running, assert_refused, eventually, headcount, lead_files, program, spawn,
+use headcount_tests::{
+    Agent, Running, assert_refused, eventually, headcount, lead_files, program_command, spawn,
 };
+use tempfile::TempDir;
 
 pub(crate) struct Voter {
     pub(crate) agent: Agent,
@@ -61,7 +60,7 @@ impl Voter {
             })
             .collect();
         arguments.extend(options.iter().map(String::as_str));
-        let mut command = program();
+        let mut command = program_command();
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         Running(command.spawn().expect("the program is built"))
     }

@@ -3,9 +3,10 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use headcount_tests::{Agent, Running, eventually, headcount, runs, signal, spawn};
+
 use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Agent, Running, eventually, headcount, runs, signal, spawn};
 
 /// The process whose id a command has written.
 fn process(voter: &Voter, file: &str) -> u32 {

@@ -3,9 +3,10 @@
 use std::os::unix::net::UnixListener;
 use std::time::Instant;
 
+use headcount_tests::{Agent, Running, assert_refused, eventually, headcount, signal, spawn};
+
 use crate::doctor::problem;
 use crate::lead::Voter;
-use crate::support::{Agent, Running, assert_refused, eventually, headcount, signal, spawn};
 
 /// A service whose position is in the file with its name. Its commands write to `NAME.log`.
 fn candidate(voter: &Voter, agent: &Agent, name: &str) -> Running {
@@ -180,8 +181,10 @@ fn a_switchover_to_a_replica_that_stays_behind_is_refused() {
     voter.write("a", "1 70 primary");
     voter.write("b", "1 30");
     let rule = ["--hosts=a,b", "--max-lag=39"];
-    let _candidates =
+    let [_leader, mut replica] =
         [(a, "a"), (b, "b")].map(|(at, name)| candidate_with(&voter, at, name, &rule));
+    // A replica is a candidate before and after its hook `--on-follow`, but not while the hook runs.
+    replica.says("copies");
     until(b, "leaders", "g b can lead 1:30 40 B");
     let orders = [&["resign", "g"][..], &["resign", "g", "--to=b"]];
     for mut order in orders.map(|it| spawn(&[], &[it, &["--agent", &a.http]].concat())) {

@@ -6,13 +6,14 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
+use headcount_tests::{Agent, Running, assert_refused, eventually, signal, spawn};
+
 use crate::lead::Voter;
-use crate::support::{Agent, Running, assert_refused, eventually, signal, spawn};
 
 /// The guard of a `headcount lead`.
 #[cfg(target_os = "linux")]
 fn guard(program: &Running) -> Option<u32> {
-    crate::process::children(program.id()).first().copied()
+    headcount_tests::children(program.id()).first().copied()
 }
 
 fn leads(voter: &Voter) -> u64 {

@@ -1,8 +1,9 @@
 use std::process::Command;
 
+use headcount_tests::{headcount, headcount_without_reader};
 use serde_json::Value;
 
-use crate::support::{VIEW_FIELDS, headcount, headcount_without_reader, keys};
+use crate::fields::{VIEW_FIELDS, keys};
 
 const FIELDS: [&str; 19] = [
     "all_failed_ms",
@@ -180,7 +181,7 @@ fn on_a_terminal_the_demo_is_slower_and_redraws_its_table() {
     let command = format!("{} local --nodes 2 --steps converge", env!("CARGO_BIN_EXE_headcount"));
     // util-linux has the program, which runs a command on a terminal of its own.
     let Ok(ended) = Command::new("script").args(["-qec", &command, "/dev/null"]).output() else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     let text = String::from_utf8_lossy(&ended.stdout);
     assert!(ended.status.success(), "{text}");

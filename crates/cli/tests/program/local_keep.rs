@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use headcount::Node;
+use headcount_tests::{
+    Running, assert_refused, eventually, exchange, headcount, program_command, signal,
+};
 use serde_json::{Value, json};
 
-use crate::support::{
-    Running, assert_refused, eventually, exchange, headcount, keys, program, signal,
-};
+use crate::fields::keys;
 
 const GUIDE: &str = include_str!("../../../../docs/local.md");
 const PROGRAM: &str = env!("CARGO_BIN_EXE_headcount");
@@ -31,7 +32,7 @@ impl Local {
     }
 
     fn run(args: &[&str]) -> Local {
-        let mut command = program();
+        let mut command = program_command();
         // Under cargo, the suggested commands begin with `cargo run`.
         command.args(args).env_remove("CARGO").stdin(Stdio::null()).stdout(Stdio::piped());
         let mut process = Running(command.spawn().expect("the program is built"));
@@ -95,7 +96,7 @@ impl Local {
 #[test]
 fn the_guide_can_be_followed() {
     if Command::new("curl").arg("--version").output().is_err() {
-        return headcount_skip::skip("curl (apt install curl)");
+        return headcount_tests::skip("curl (apt install curl)");
     }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut blocks = GUIDE.split("```").skip(1).step_by(2);
@@ -255,7 +256,7 @@ fn only_the_routes_of_the_local_cluster_accept_an_origin_and_only_their_own() {
 
 #[test]
 fn an_agent_has_neither_the_routes_nor_the_controls() {
-    let agent = crate::support::Agent::start("a", &[]);
+    let agent = headcount_tests::Agent::start("a", &[]);
     assert_eq!(agent.send("POST", "/local/kill", r#"{"nodes": ["a"]}"#).0, 404);
     assert_eq!(agent.request("GET", "/page/local.js", "").0, 404);
     assert!(!agent.request("GET", "/", "").1.contains("local"));
@@ -331,7 +332,7 @@ impl Session {
 fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
     let command = format!("exec {PROGRAM} local --nodes 3 --steps converge --fast --keep");
     let Some(mut session) = Session::start(&command) else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     session.expect("", "local> ");
     session.expect("kill n3\n", ": n3 failed");
@@ -357,7 +358,7 @@ fn a_signal_at_the_prompt_ends_the_program_and_restores_the_terminal() {
     let job = format!("echo pid=$$; exec {PROGRAM} local --nodes 1 --steps converge --fast --keep");
     for name in ["INT", "TERM"] {
         let Some(mut session) = Session::start(&format!("sh -c '{job}'; stty -a")) else {
-            return headcount_skip::skip("script (apt install bsdutils)");
+            return headcount_tests::skip("script (apt install bsdutils)");
         };
         session.expect("", "local> ");
         session.expect("ki", "ki");
@@ -373,7 +374,7 @@ fn a_signal_at_the_prompt_ends_the_program_and_restores_the_terminal() {
 fn a_job_in_the_background_neither_prompts_nor_reads_until_it_is_in_the_foreground() {
     let job = format!("{PROGRAM} local --nodes 1 --steps converge --fast --keep");
     let Some(mut session) = Session::start(&format!("set -m; {job} & read -r line; fg")) else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     session.expect("", "Join a node");
     let screen = session.screen();
@@ -393,7 +394,7 @@ fn the_prompt_summarizes_a_burst_of_events() {
     let command =
         format!("exec {PROGRAM} local --nodes 16 --steps converge --period 1s --fast --keep");
     let Some(mut session) = Session::start(&command) else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     session.expect("", "local> ");
     session.expect("leave n05-n16\n", "1 view among 4 nodes");
@@ -410,7 +411,7 @@ fn at_the_prompt(wrapper: &str, test: impl FnOnce(&mut Session)) {
     let command =
         format!("exec {wrapper} {PROGRAM} local --nodes 3 --steps converge --fast --keep");
     let Some(mut session) = Session::start(&command) else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     session.expect("", "local> ");
     test(&mut session);
@@ -456,7 +457,7 @@ fn the_prompt_erases_and_completes_and_keeps_a_line_while_events_arrive() {
 fn events_arrive_after_ctrl_z_and_after_an_ambiguous_completion() {
     let job = format!("{PROGRAM} local --nodes 3 --steps converge --fast --keep");
     let Some(mut session) = Session::start(&format!("set -m; {job}; stty -a")) else {
-        return headcount_skip::skip("script (apt install bsdutils)");
+        return headcount_tests::skip("script (apt install bsdutils)");
     };
     session.expect("", "local> ");
     session.expect("\x1apower-off n2\nkill n\t", ": n2 failed");

@@ -1,8 +1,7 @@
 //! What an operator reads in the log of an agent.
 
+use headcount_tests::{Agent, cluster_name, eventually};
 use serde_json::Value;
-
-use crate::support::{Agent, cluster_name, eventually};
 
 /// The lines of a log in JSON.
 fn lines(agent: &Agent) -> Vec<Value> {

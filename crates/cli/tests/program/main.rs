@@ -14,6 +14,7 @@ mod configuration;
 mod descendants;
 mod doctor;
 mod events;
+mod fields;
 mod followers;
 mod gossip;
 mod group_admin;
@@ -32,14 +33,8 @@ mod metrics;
 mod missing;
 mod mistakes;
 mod operations;
-#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
-#[path = "../../../../tests/src/parallel.rs"]
-mod parallel;
 mod plot;
 mod plot_spread;
-#[expect(unreachable_pub, reason = "the end-to-end tests export this helper")]
-#[path = "../../../../tests/src/process.rs"]
-mod process;
 mod replaced;
 mod restarts;
 mod screen;
@@ -48,12 +43,12 @@ mod sessions;
 mod sim;
 mod sim_failures;
 mod sim_guide;
+#[cfg(feature = "system-tests")]
 mod sim_progress;
 mod sim_spellings;
 mod sim_views;
 mod socket;
 mod state;
-mod support;
 mod tickets;
 mod ui;
 mod wait;

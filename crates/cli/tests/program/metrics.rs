@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::support::{Agent, eventually};
+use headcount_tests::{Agent, eventually};
 
 /// The series of a scrape, without their values.
 fn series(text: &str) -> BTreeSet<&str> {

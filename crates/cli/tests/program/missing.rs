@@ -1,9 +1,9 @@
 //! A missing member is the same for people and programs, also when its record has expired.
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::{Value, json};
 
 use crate::events::Reader;
-use crate::support::{Agent, assert_refused, eventually, headcount};
 
 fn get(agent: &Agent, path: &str) -> Value {
     serde_json::from_str(&agent.request("GET", path, "").1).expect("JSON")

@@ -3,8 +3,9 @@
 use std::fs;
 use std::net::UdpSocket;
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount, headcount_with};
+
 use crate::doctor::problem;
-use crate::support::{Agent, assert_refused, eventually, headcount, headcount_with};
 
 const AGENT: [&str; 5] = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
 
@@ -49,7 +50,7 @@ fn an_agent_that_has_not_joined_calls_no_key_safe_to_remove() {
     let keys = headcount(&["keygen"]).stdout + "plain";
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let seed = silent.local_addr().expect("bound").to_string();
-    let agent = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &["--seed", &seed]);
+    let agent = Agent::start_with_variables(&[("HEADCOUNT_KEYS", &keys)], "a", &["--seed", &seed]);
     let text = headcount(&["keys", "--agent", &agent.http]);
     assert!(text.code == Some(1) && text.stdout.starts_with("NOT JOINED"), "{}", text.stdout);
     let json = headcount(&["keys", "--json", "--agent", &agent.http]);

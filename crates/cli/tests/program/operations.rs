@@ -1,4 +1,4 @@
-use crate::support::{Agent, eventually, headcount};
+use headcount_tests::{Agent, eventually, headcount};
 
 fn ok(arguments: &[&str], agent: &Agent) -> String {
     let ended = headcount(&[arguments, &["--agent", &agent.http]].concat());

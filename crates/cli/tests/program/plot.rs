@@ -2,7 +2,9 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::support::{assert_refused, headcount, keys};
+use headcount_tests::{assert_refused, headcount};
+
+use crate::fields::keys;
 
 /// A scenario with a crash, a leave and a join. The page must escape its name and description.
 const SCENARIO: &str = r#"
@@ -132,7 +134,7 @@ fn a_browser_renders_the_page() {
         run.is_ok_and(|status| status.success())
     });
     let Some(browser) = found else {
-        return headcount_skip::skip("Chromium or Chrome (apt install chromium)");
+        return headcount_tests::skip("Chromium or Chrome (apt install chromium)");
     };
     let dir = tempfile::tempdir().expect("a directory");
     page(dir.path(), &["--observer", "n0"]);

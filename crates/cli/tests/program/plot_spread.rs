@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use headcount_tests::headcount;
 use serde_json::Value;
-
-use crate::support::headcount;
 
 /// With this much loss, gossip misses some nodes, and pings and table exchanges inform them.
 const SCENARIO: &str = r#"
@@ -50,6 +49,7 @@ fn data_of(page: &str) -> Value {
     serde_json::from_str(data.expect("the data")).expect("JSON")
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn each_drawn_arrival_is_the_microsecond_in_which_a_message_changed_that_table() {
     let folder = tempfile::tempdir().expect("a folder");

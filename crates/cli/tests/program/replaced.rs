@@ -1,8 +1,7 @@
 //! What commands and the web UI say about a failed member whose place is taken.
 
+use headcount_tests::{Agent, eventually, headcount};
 use serde_json::{Value, json};
-
-use crate::support::{Agent, eventually, headcount};
 
 #[test]
 fn a_replaced_member_is_listed_with_its_successor_in_a_healthy_cluster() {

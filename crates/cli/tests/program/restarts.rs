@@ -3,9 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use headcount_tests::{Agent, eventually, headcount};
 use serde_json::json;
-
-use crate::support::{Agent, eventually, headcount};
 
 #[test]
 fn members_lists_the_release_of_each_live_member() {
@@ -39,7 +38,7 @@ fn a_graceful_leave_after_a_crash_is_explained_as_a_leave() {
 #[test]
 fn another_protocol_on_the_gossip_port_is_counted_and_is_no_key_problem() {
     let key = headcount(&["keygen"]).stdout;
-    let agent = Agent::start_with(&[("HEADCOUNT_KEYS", &key)], "a", &[]);
+    let agent = Agent::start_with_variables(&[("HEADCOUNT_KEYS", &key)], "a", &[]);
     for first_bytes in
         [&b"GET /metrics HTTP/1.1\r\n\r\n"[..], b"HEAD / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02"]
     {

@@ -5,10 +5,9 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
 use std::process::{Child, Stdio};
 
+use headcount_tests::{Agent, eventually, headcount, program_command, signal};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
-
-use crate::support::{Agent, eventually, headcount, program, signal};
 
 /// A pseudo-terminal with the program in it.
 pub(crate) struct Terminal {
@@ -26,7 +25,7 @@ impl Terminal {
         let path = ptsname(&master, Vec::new()).expect("a path").into_string().expect("text");
         let end = File::options().read(true).write(true).open(path).expect("the other end");
         let copy = || end.try_clone().expect("a file");
-        let mut command = program();
+        let mut command = program_command();
         command.args(args).env_remove("NO_COLOR").env("TERM", "xterm").env(variable.0, variable.1);
         let program = command.stdin(copy()).stdout(copy()).stderr(copy()).spawn();
         Terminal { screen: master.into(), program: program.expect("the program is built") }
@@ -115,7 +114,7 @@ fn every_line_fits_the_terminal_with_and_without_colours() {
 #[test]
 fn irreversible_commands_ask_for_confirmation_on_a_terminal() {
     // An empty variable leaves the default name.
-    let mut agent = Agent::start_with(&[("HEADCOUNT_CLUSTER", "")], "a", &[]);
+    let mut agent = Agent::start_with_variables(&[("HEADCOUNT_CLUSTER", "")], "a", &[]);
     let leave = |answer: &str| {
         let args = ["leave", "--agent", &agent.http];
         let mut terminal = Terminal::run(&args, 80, 24, ("NO_COLOR", "1"));
@@ -148,8 +147,10 @@ fn a_watched_table_follows_the_cluster_and_leaves_the_terminal_as_it_was() {
 #[test]
 fn without_a_terminal_a_watched_table_is_a_series_of_blocks() {
     let a = Agent::start("a", &[]);
-    let program =
-        program().args(["members", "--watch", "--agent", &a.http]).stdout(Stdio::piped()).spawn();
+    let program = program_command()
+        .args(["members", "--watch", "--agent", &a.http])
+        .stdout(Stdio::piped())
+        .spawn();
     let mut program = program.expect("the program is built");
     let lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     // On a busy host, the agent wakes up late, which is a problem.

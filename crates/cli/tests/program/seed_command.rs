@@ -3,9 +3,8 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount, runs};
 use serde_json::Value;
-
-use crate::support::{Agent, assert_refused, eventually, headcount, runs};
 
 fn doctor_says(agent: &Agent, text: &str) -> bool {
     headcount(&["doctor", "--agent", &agent.http]).stdout.contains(text)
@@ -49,7 +48,7 @@ fn only_the_agent_runs_the_command_and_neither_its_start_nor_its_exit_waits() {
         ("HEADCOUNT_KEYS", key.trim()),
         ("CLOUD_REGION", "north"),
     ];
-    let mut agent = Agent::start_with(&variables, "a", &[]);
+    let mut agent = Agent::start_with_variables(&variables, "a", &[]);
     let ids = || fs::read_to_string(&ids).unwrap_or_default();
     eventually("the command runs", || ids().ends_with('\n'));
     let environment = fs::read_to_string(environment).expect("written");

@@ -1,6 +1,7 @@
+use headcount_tests::{Agent, eventually, headcount};
 use serde_json::{Value, json};
 
-use crate::support::{Agent, eventually, headcount, keys};
+use crate::fields::keys;
 
 fn two_agents() -> [Agent; 2] {
     let a = Agent::start("a", &["--tag", "role=host", "--zone", "east"]);

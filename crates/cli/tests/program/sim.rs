@@ -1,10 +1,11 @@
 use std::fs;
 use std::path::Path;
 
+use headcount_tests::{Finished, assert_refused, headcount, headcount_without_reader};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Finished, assert_refused, headcount, headcount_without_reader, keys};
+use crate::fields::keys;
 
 const CALM: &str = "name = \"calm\"\nnodes = 5\nduration = \"5s\"\n";
 
@@ -292,6 +293,7 @@ fn an_unwritable_file_is_refused() {
     );
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_swarm_lists_the_seeds_that_fail_and_writes_them_as_smaller_scenarios() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,6 @@
 //! What a failed check of a simulation says.
 
-use crate::support::headcount;
+use headcount_tests::headcount;
 
 /// The output of a run in which n3 of eight nodes loses power at 10 s.
 fn failing(settings: &[&str]) -> String {

@@ -1,6 +1,6 @@
 //! The samples in `docs/simulation.md` are those of the program.
 
-use crate::support::headcount;
+use headcount_tests::headcount;
 
 const GUIDE: &str = include_str!("../../../../docs/simulation.md");
 

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use crate::support::{Running, eventually, program};
+use headcount_tests::{Running, eventually, program_command};
 
 #[test]
 fn a_sweep_shows_its_progress_before_its_first_run_ends() {
     let log = tempfile::NamedTempFile::new().expect("a file");
-    let mut command = program();
+    let mut command = program_command();
     command.args(["sim", "sweep", "example", "--seeds", "1..2", "--set", "duration=30d"]);
     let _sweep =
         Running(command.stderr(log.reopen().expect("it exists")).spawn().expect("it is built"));

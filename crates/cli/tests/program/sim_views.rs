@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 use std::process::Command;
 
+use headcount_tests::{Finished, assert_refused, headcount};
 use serde_json::{Value, json};
 
 use crate::screen::Terminal;
-use crate::support::{Finished, assert_refused, headcount};
 
 fn sim(args: &[&str]) -> Finished {
     let ended = headcount(&[&["sim"], args].concat());

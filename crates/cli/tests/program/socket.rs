@@ -4,9 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use headcount_tests::{Agent, HANG_TIMEOUT, assert_refused, eventually, headcount};
 use tempfile::TempDir;
-
-use crate::support::{Agent, HANG_TIMEOUT, assert_refused, eventually, headcount};
 
 const NO_HTTP: [&str; 3] = ["--http", "off", "--socket"];
 
@@ -80,7 +79,7 @@ fn the_socket_of_a_killed_agent_is_replaced_and_that_of_a_living_one_is_not() {
 #[test]
 fn socket_off_disables_the_socket_and_creates_no_file() {
     let args = ["agent", "--bind", "127.0.0.1:0", "--http", "off", "--socket", "off"];
-    crate::support::assert_refused(&args, &["socket: off", "--http off"]);
+    headcount_tests::assert_refused(&args, &["socket: off", "--http off"]);
     let _agent = Agent::start("a", &["--socket", "off"]);
     assert!(!std::path::Path::new("off").exists());
 }

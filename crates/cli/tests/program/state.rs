@@ -3,10 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use headcount_tests::{Agent, eventually, headcount};
 use serde_json::{Value, json};
 
 use crate::events::Reader;
-use crate::support::{Agent, eventually, headcount};
 
 fn run(agent: &Agent, arguments: &[&str]) -> String {
     let ended = headcount(&[&["state"], arguments, &["--agent", &agent.http]].concat());
@@ -59,7 +59,8 @@ fn exchange_at(
     header: &str,
     body: &str,
 ) -> (u16, String, String) {
-    let (status, head, body) = agent.exchange(&agent.http, method, path, header, body);
+    let (status, head, body) =
+        headcount_tests::exchange(&agent.http, &agent.http, method, path, header, body);
     let etag = head.lines().find_map(|line| line.strip_prefix("etag: "));
     (status, etag.unwrap_or_default().to_owned(), body)
 }

@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
+
 use crate::inspect::closed_port;
-use crate::support::{Agent, assert_refused, eventually, headcount};
 
 /// The commands of a page of the manual that contain one of these texts.
 fn commands(page: &str, texts: &[&str]) -> String {
@@ -39,9 +40,13 @@ fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
     // Each step of the rotation joins the step before, here through a seed on loopback.
     for [before, after] in [["ticket", "first-ticket"], ["first-ticket", "second-ticket"]] {
         let keys = headcount(&["ticket", "--from", &path(before)]).stdout;
-        let a = Agent::start_with(&[("HEADCOUNT_KEYS", &keys)], "a", &["--cluster", "production"]);
+        let a = Agent::start_with_variables(
+            &[("HEADCOUNT_KEYS", &keys)],
+            "a",
+            &["--cluster", "production"],
+        );
         let ticket = headcount(&["ticket", "--from", &path(after), "--seed", &a.gossip]).stdout;
-        let _b = Agent::start_with(&[("HEADCOUNT_TICKET", &ticket)], "b", &[]);
+        let _b = Agent::start_with_variables(&[("HEADCOUNT_TICKET", &ticket)], "b", &[]);
         eventually("it joins", || a.members().len() == 2);
     }
     assert_refused(&["ticket", "--from", &path("old.key")], &["is not a ticket"]);

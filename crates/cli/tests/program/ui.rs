@@ -3,12 +3,12 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
+use headcount_tests::{
+    HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, signal, spawn,
+};
 use serde_json::Value;
 
 use crate::inspect::{Embedded, closed_port};
-use crate::support::{
-    HANG_TIMEOUT, assert_refused, cluster_name, eventually, headcount, signal, spawn,
-};
 
 fn request(address: &str, host: &str, line: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("it listens");

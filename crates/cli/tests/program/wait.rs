@@ -3,8 +3,9 @@
 use std::io::Read;
 use std::time::Duration;
 
+use headcount_tests::{Agent, eventually, headcount, headcount_with, spawn};
+
 use crate::inspect::{Embedded, closed_port};
-use crate::support::{Agent, eventually, headcount, headcount_with, spawn};
 
 #[test]
 fn wait_retries_until_a_node_listens_and_the_members_have_converged() {

@@ -14,7 +14,7 @@ use crate::{LEASE, MEMBERS, STEP, TIMEOUT, ms, rules};
 const FAULTS_END: Time = Time::from_millis(10_000);
 
 fn seeds() -> u64 {
-    if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 300 } else { 100 }
+    headcount_tiers::runs(100, 300)
 }
 
 /// What a service is.

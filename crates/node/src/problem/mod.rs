@@ -186,7 +186,9 @@ impl Problem {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Problem {
-        debug_assert!(Problem::KINDS.contains(&kind), "{kind} is not in the list");
+        // The tests of this workspace have no debug assertions.
+        #[cfg(any(debug_assertions, test, feature = "system-tests"))]
+        assert!(Problem::KINDS.contains(&kind), "{kind} is not in the list");
         Problem::custom(kind, message).with_remedy(remedy)
     }
 

@@ -1,5 +1,9 @@
 //! Nodes on sockets and in memory, through the public API.
 
+// Some helpers serve only the tests of a higher tier.
+#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+
+#[cfg(feature = "system-tests")]
 mod abandoned_calls;
 mod bursts;
 mod cache;
@@ -7,6 +11,7 @@ mod call_all;
 mod calls;
 mod dedicated_thread;
 mod delivery;
+#[cfg(feature = "system-tests")]
 mod distant_calls;
 mod failed_joins;
 mod isolation;
@@ -29,11 +34,7 @@ mod steady_writes;
 mod survival;
 mod transports;
 mod unsent_calls;
+#[cfg(feature = "system-tests")]
 mod waiting_calls;
 mod whole_node;
 mod wills;
-
-/// Whether to repeat tests for longer, as `.ci/release` does.
-fn thorough() -> bool {
-    std::env::var_os("HEADCOUNT_THOROUGH").is_some()
-}

@@ -98,7 +98,7 @@ async fn a_node_merges_all_clusters_that_its_seeds_belong_to() {
 
 #[tokio::test(start_paused = true)]
 async fn fifty_nodes_that_start_together_form_one_cluster_within_half_a_second() {
-    for random_seed in 0..if crate::thorough() { 10 } else { 1 } {
+    for random_seed in headcount_tiers::seeds(0..1, 10) {
         for pause_ms in [0, 20] {
             let mut cluster = Cluster::new(random_seed);
             for number in 0..50 {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use headcount::health::Standing;
 use headcount::testing::Cluster;
 use headcount::{Event, Node, Status};
+use headcount_tiers::thorough;
 use tokio::time::{Instant, sleep};
 
 use eventful::{NODES, run};
@@ -84,7 +85,7 @@ async fn each_member_heard_is_found_by_its_id() {
 
 #[test]
 fn runs_with_the_same_seed_give_the_same_events() {
-    let (many, nodes) = if crate::thorough() { (5, NODES) } else { (1, 15) };
+    let (many, nodes) = if thorough() { (5, NODES) } else { (1, 15) };
     let half = || std::thread::spawn(move || (0..many).map(|_| run(nodes)).collect::<Vec<_>>());
     let halves = [half(), half()].map(|half| half.join().expect("no run panics"));
     let runs = halves.concat();
@@ -92,6 +93,7 @@ fn runs_with_the_same_seed_give_the_same_events() {
     assert!(runs.iter().all(|run| *run == runs[0]));
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn an_evicted_member_stays_out_through_restarts_and_partitions_until_it_is_let_in() {
     let mut cluster = Cluster::start(5).await;
@@ -119,7 +121,7 @@ async fn an_evicted_member_stays_out_through_restarts_and_partitions_until_it_is
 
     assert!(cluster.node("n3").unban("n2").await.expect("it runs"));
     cluster.agreement().await;
-    let ban = if crate::thorough() { hour } else { hour / 6 };
+    let ban = if thorough() { hour } else { hour / 6 };
     cluster.node("n1").evict("n2", ban, "").await.expect("there is room");
     cluster.until(|| gone(&cluster, &["n0", "n1", "n3", "n4"])).await;
     sleep(ban).await;

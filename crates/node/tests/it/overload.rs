@@ -79,6 +79,7 @@ async fn a_thousand_concurrent_calls_all_succeed_and_each_runs_once() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn one_call_to_each_of_200_members_succeeds() {
     let mut cluster = Cluster::new(0);
@@ -103,6 +104,7 @@ async fn a_burst_of_encrypted_connections_from_distant_callers_is_accepted_whole
     all_succeed(calls).await;
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn large_calls_from_many_callers_all_succeed() {
     let cluster = Cluster::start(4).await;
@@ -118,6 +120,7 @@ async fn large_calls_from_many_callers_all_succeed() {
     assert!(cluster.node("n0").stats().calls.refused > 0, "some had to be sent again");
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn stuck_large_calls_hold_a_bounded_number_of_bytes_and_leave_room_for_others() {
     let cluster = Cluster::start(3).await;

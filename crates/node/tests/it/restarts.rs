@@ -92,7 +92,7 @@ async fn pause(rng: &mut Xoshiro256PlusPlus) {
 
 #[tokio::test(start_paused = true)]
 async fn members_that_stop_and_start_in_any_order_become_one_cluster() {
-    for seed in 0..if crate::thorough() { 25 } else { 5 } {
+    for seed in headcount_tiers::seeds(0..3, 25) {
         let live = run(seed).await;
         assert_eq!(live, vec![live.len(); live.len()], "seed {seed}");
     }

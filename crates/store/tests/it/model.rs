@@ -381,7 +381,7 @@ fn rules() -> Rules {
 
 #[test]
 fn readers_see_only_states_that_the_owner_had_and_converge_on_the_latest() {
-    for seed in 0..SCHEDULES {
+    for seed in headcount_tiers::seeds(0..SCHEDULES / 4, SCHEDULES * 4) {
         run(seed, rules()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
 }

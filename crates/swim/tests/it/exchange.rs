@@ -83,8 +83,6 @@ fn table() -> impl Strategy<Value = BTreeMap<u64, Entry>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
-
     #[test]
     fn all_exchanges_end_with_the_same_live_members(a in table(), b in table()) {
         let mut views = Vec::new();

@@ -1,5 +1,8 @@
 //! Engines on a simulated network.
 
+// Some helpers serve only the tests of a higher tier.
+#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+
 mod addresses;
 mod age;
 mod clocks;
@@ -9,6 +12,7 @@ mod gossip;
 mod link_votes;
 mod links;
 mod membership;
+#[cfg(feature = "system-tests")]
 mod memory;
 mod net;
 mod networks;
@@ -21,8 +25,3 @@ mod reach;
 mod sessions;
 mod tables;
 mod traffic;
-
-/// Whether to repeat tests for longer, as `.ci/release` does.
-fn thorough() -> bool {
-    std::env::var_os("HEADCOUNT_THOROUGH").is_some()
-}

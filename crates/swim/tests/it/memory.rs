@@ -51,7 +51,7 @@ impl Watched {
 #[test]
 fn members_that_join_and_leave_take_bounded_memory() {
     // The thorough run has the default limits.
-    let scale = if crate::thorough() { 1 } else { 2 };
+    let scale = if headcount_tiers::thorough() { 1 } else { 2 };
     let cycles = 100_000 / scale;
     let mut config = config();
     config.limits.graves /= scale as usize;

@@ -158,7 +158,7 @@ async fn compare_for(seconds: u64, mirrors: &[Mirror]) {
 
 #[tokio::test(start_paused = true)]
 async fn readers_learn_of_changes_made_during_cuts_and_stalls() {
-    for seed in 0..if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 100 } else { 3 } {
+    for seed in headcount_tiers::seeds(0..3, 100) {
         eprintln!("seed {seed}");
         let (mut cluster, mirrors) = start(seed).await;
         for (round, seconds) in [2, 2, 3, 8, 2, 3].into_iter().enumerate() {

@@ -1,4 +1,3 @@
 //! Tests of the wire format.
 
-mod generated;
 mod wire;

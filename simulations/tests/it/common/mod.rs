@@ -27,3 +27,10 @@ pub(crate) fn events(
     let matches = |event: &&ObservedEvent| event.observer == observer && event.kind == kind;
     simulation.events().filter(matches).copied().collect()
 }
+
+/// Whether this tier runs a shipped scenario with this many seeds. The README's tests run about half of the quick
+/// scenarios, which take an eighth of the time.
+pub(crate) fn is_in_tier(scenario: &Scenario, seeds: usize) -> bool {
+    let node_seconds = (scenario.nodes * seeds) as u64 * scenario.duration.as_secs();
+    cfg!(feature = "system-tests") || node_seconds <= 2_000
+}

@@ -14,7 +14,7 @@ print(*(family.name for family in parse(sys.stdin.read())))";
 #[cfg(feature = "system-tests")]
 #[test]
 fn prometheus_finds_no_fault_in_the_metrics() {
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     let (_, text) = request(&agent.api(), "GET", "/metrics", "");
     if let Some(faults) = check("promtool", &["check", "metrics"], &text) {
         assert_eq!(faults, "");
@@ -41,7 +41,7 @@ fn the_prometheus_configuration_and_rule_tests_pass_promtool() {
 #[cfg(target_os = "linux")]
 #[test]
 fn rules_and_dashboard_name_only_series_that_an_agent_has() {
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     let (_, metrics) = request(&agent.api(), "GET", "/metrics", "");
     let series: BTreeSet<&str> =
         metrics.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();

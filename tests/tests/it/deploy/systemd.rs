@@ -95,7 +95,7 @@ fn assert_notifies(systemd: &UnixDatagram, address: &str) {
     let first = receive();
     assert!(first.starts_with("STATUS=1 member; not joined") && first.contains("\nREADY=1\n"));
     assert_eq!(request(&agent.api(), "GET", "/readyz", "").0, 503);
-    let _peer = Agent::start("b", &[&agent.gossip]);
+    let _peer = Agent::join("b", &[&agent.gossip]);
     eventually("it counts its peer, and feeds the watchdog", || {
         let message = receive();
         message.starts_with("STATUS=2 members") && message.ends_with("\nWATCHDOG=1\n")

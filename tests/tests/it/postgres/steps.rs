@@ -9,7 +9,7 @@ pub(super) const RELOAD: &str =
 
 /// Whether to run further variants of faults that the tests cover in any case.
 pub(super) fn runs_all_variants() -> bool {
-    std::env::var_os("HEADCOUNT_POSTGRES_ALL").is_some()
+    headcount_tiers::thorough()
 }
 
 pub(super) fn await_row(group: &Group, host: usize, row: &str) {

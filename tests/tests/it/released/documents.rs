@@ -144,7 +144,7 @@ fn print(command: &str, args: &[&str], surface: &mut Surface) {
 
 #[test]
 fn the_api_has_the_same_routes_and_fields() {
-    let agent = Agent::start("a", &[]);
+    let agent = Agent::join("a", &[]);
     for path in ["/", "/healthz", "/readyz", "/metrics"] {
         eventually(path, || request(&agent.http, "GET", path, "").0 == 200);
     }

@@ -5,7 +5,9 @@ mod commands;
 mod documents;
 mod files;
 mod names;
+#[cfg(feature = "system-tests")]
 mod source;
+#[cfg(feature = "system-tests")]
 mod types;
 mod watch;
 

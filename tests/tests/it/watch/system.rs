@@ -27,7 +27,7 @@ fn a_bind_mount_is_written_and_an_acl_stays() {
     program(); // A build may need the network.
     in_namespace("a_bind_mount_is_written_and_an_acl_stays", |net| {
         net.empty_run_directory();
-        let agent = Agent::start("a", &[]);
+        let agent = Agent::join("a", &[]);
         shell(
             "echo old | tee source bound >acl; mount --bind source bound; setfacl -m u:nobody:r acl",
         );
@@ -46,7 +46,7 @@ fn as_process_1_watch_reaps_orphans() {
     program(); // A build may need the network.
     in_namespace("as_process_1_watch_reaps_orphans", |net| {
         net.empty_run_directory();
-        let agent = Agent::start("a", &[]);
+        let agent = Agent::join("a", &[]);
         let mut command = Command::new("unshare");
         command.args(["--pid", "--fork", "--kill-child"]).arg(program());
         command.args(["watch", "--agent", &agent.http, "--", "sh", "-c"]);

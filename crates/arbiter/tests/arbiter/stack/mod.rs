@@ -3,8 +3,6 @@
 //! Each round has faults, then a calm phase in which a new leader must appear, then a check of its history for
 //! linearizability. The seed determines the faults and the requests. It does not determine openraft's election
 //! timeouts, so a failure may need a few runs of its seed.
-//!
-//! `HEADCOUNT_STACK=100` runs that many seeds, and `HEADCOUNT_STACK_SEED=7` runs one.
 
 mod history;
 
@@ -34,7 +32,6 @@ const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 const VOTERS: usize = 3;
 const GROUP: &str = "job";
 const ROUNDS: usize = 4;
-const SEEDS: u64 = 1;
 
 /// More log entries than lie between two snapshots.
 const SNAPSHOT_ENTRIES: usize = 105;
@@ -333,7 +330,7 @@ async fn run(seed: u64) -> usize {
     for number in 0..ROUNDS {
         let leaders = watch::Sender::new(last);
         let round = Round { value: History::new(), leadership: History::new(), leaders };
-        let context = format!("HEADCOUNT_STACK_SEED={seed}, round {number}");
+        let context = format!("HEADCOUNT_TEST_SEED={seed}, round {number}");
         for host in 0..HOSTS.len() {
             world.start(cluster, host, &round).await;
         }
@@ -376,12 +373,7 @@ async fn run(seed: u64) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn leases_values_and_pauses_are_linearizable_and_a_leader_appears() {
-    let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = match variable("HEADCOUNT_STACK_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..variable("HEADCOUNT_STACK").unwrap_or(SEEDS),
-    };
-    for seed in seeds {
+    for seed in headcount_tiers::seeds(0..1, 20) {
         let checked = run(seed).await;
         eprintln!("seed {seed}: {checked} operations");
         assert!(checked > 100, "seed {seed} has checked only {checked} operations");

@@ -3,10 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use headcount_tests::{Agent, assert_refused, eventually, program_command, runs, signal};
 use serde_json::{Value, json};
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, assert_refused, eventually, program, runs, signal};
 
 /// The names in one list of a document.
 fn names(document: &Value, list: &str) -> String {
@@ -127,7 +127,7 @@ fn a_script_without_a_shebang_runs_and_its_arguments_stay_text() {
     install.args(["-ec", "mkdir bin; cp source bin/handler; chmod +x bin/handler"]);
     assert_eq!(folder.spawn("install", &mut install).expect("a shell").wait(), Some(0));
     for handler in ["bin/handler", "handler"] {
-        let mut watch = program();
+        let mut watch = program_command();
         watch.args(["watch", "--agent=unix:agent.sock", "--once", "--format=serf", "--"]);
         watch.args([handler, "$(exit); *"]).env("PATH", folder.path("bin"));
         assert_eq!(folder.spawn("watch", &mut watch).expect("it is built").wait(), Some(0));

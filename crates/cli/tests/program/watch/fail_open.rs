@@ -1,7 +1,8 @@
 //! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
 
+use headcount_tests::{Agent, eventually, headcount, signal_all};
+
 use super::Folder;
-use crate::support::{Agent, eventually, headcount, signal_all};
 
 const FLAGS: &str = "--serving --address-tag http --template nginx --write servers --coalesce 0s";
 

@@ -1,9 +1,9 @@
 //! When the file is written, and when it is kept.
 
+use headcount_tests::{Agent, eventually, signal, signal_all};
 use serde_json::json;
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, eventually, signal, signal_all};
 
 const FLAGS: &str = "--template list.j2 --write list --coalesce 0s";
 const PORTS: &str =

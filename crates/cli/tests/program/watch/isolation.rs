@@ -1,7 +1,8 @@
 //! What handlers are told while their agent is isolated.
 
+use headcount_tests::{Agent, eventually, signal_all};
+
 use super::Folder;
-use crate::support::{Agent, eventually, signal_all};
 
 #[test]
 fn an_isolated_watcher_reports_unreachable_members_only_on_request() {

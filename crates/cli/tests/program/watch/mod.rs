@@ -12,10 +12,9 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use headcount_tests::{Agent, Running, eventually, program_command};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::support::{Agent, Running, eventually, program};
 
 /// The working directory of watchers and their commands. It has the socket of their agent.
 struct Folder(TempDir);
@@ -56,7 +55,7 @@ impl Folder {
 
     /// Starts a watcher with these flags, separated by spaces, and with this shell script as its command, if any.
     fn watch(&self, flags: &str, script: &str) -> Running {
-        let mut command = program();
+        let mut command = program_command();
         command.args(["watch", "--agent", "unix:agent.sock"]).args(flags.split_whitespace());
         if !script.is_empty() {
             command.args(["--", "sh", "-c", script]);

@@ -8,10 +8,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use headcount_skip::skip;
+use headcount_tests::{HANG_TIMEOUT, Running, eventually, program_command, signal, skip};
 
 use super::Folder;
-use crate::support::{HANG_TIMEOUT, Running, eventually, program, signal};
 
 /// Host N has these ports plus N. Host 0 runs the proxy.
 const SERVICE_PORT: usize = 27_960;
@@ -92,7 +91,8 @@ impl Site {
         }
         let name = format!("agent{host}");
         self.folder.write(&format!("{name}.out"), "");
-        let agent = self.folder.spawn(&name, program().args(flags.split(' '))).expect("built");
+        let agent =
+            self.folder.spawn(&name, program_command().args(flags.split(' '))).expect("built");
         self.folder.wait_for(&format!("{name}.out"), "listening");
         agent
     }
@@ -104,7 +104,7 @@ impl Site {
 
     /// Runs a command of the program on a host, and returns its output.
     fn run(&self, host: usize, line: &str) -> String {
-        let mut command = program();
+        let mut command = program_command();
         command.args(line.split(' ')).args(["--agent", &format!("unix:{}", socket(host))]);
         let output = command.current_dir(&self.folder.0).output().expect("built");
         assert!(output.status.success(), "{line}: {output:?}");
@@ -181,7 +181,7 @@ fn nginx_follows_its_services_through_drains_restarts_and_failures() {
     site.run(3, "drain --persist");
     site.wait_until_served_by(&[1, 2]);
     eventually("the workers with the old list have finished", || {
-        crate::process::children(proxy.0.id()).len() == 1
+        headcount_tests::children(proxy.0.id()).len() == 1
     });
     let drained_at = site.answers().len();
     drop(service3);

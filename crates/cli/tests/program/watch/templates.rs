@@ -2,11 +2,10 @@
 
 use std::process::Command;
 
-use headcount_skip::skip;
+use headcount_tests::{Agent, eventually, headcount, skip};
 use serde_json::{Value, json};
 
 use super::{Folder, set_tags};
-use crate::support::{Agent, eventually, headcount};
 
 const FILES: [(&str, &str); 3] =
     [("nginx", "api.servers"), ("haproxy", "api.cfg"), ("prometheus", "api.json")];

@@ -347,13 +347,14 @@ fn check(seed: u64, omitted: Omitted) -> Result<usize, String> {
 
 #[test]
 fn no_schedule_has_two_leaders_or_a_stale_value() {
-    let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 1_000 } else { 200 };
+    let seeds = headcount_tiers::seeds(0..50, 1_000);
+    let runs = seeds.end - seeds.start;
     let mut changes = 0;
-    for seed in 0..seeds {
+    for seed in seeds {
         changes +=
             check(seed, Omitted::Nothing).map_err(|why| format!("seed {seed}: {why}")).unwrap();
     }
-    assert!(changes as u64 > seeds * 3, "the schedules change the leader often: {changes}");
+    assert!(changes as u64 > runs * 3, "the schedules change the leader often: {changes}");
 }
 
 #[test]

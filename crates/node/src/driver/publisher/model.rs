@@ -245,9 +245,8 @@ impl World {
 
 #[tokio::test(start_paused = true)]
 async fn the_published_state_equals_a_full_rebuild() {
-    let seeds = if std::env::var_os("HEADCOUNT_THOROUGH").is_some() { 40 } else { 4 };
     let mut seen = BTreeSet::new();
-    for seed in 0..seeds {
+    for seed in 0..headcount_tiers::runs(4, 40) {
         let mut world = World::new(seed);
         for _ in 0..FAULTS {
             let time = Duration::from_millis(world.random.random_range(0..15_000));

@@ -7,9 +7,10 @@ use tokio::time::sleep;
 
 use super::faulty::{Faults, FaultyNetwork, translated};
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn a_node_finds_a_second_cluster_among_many_aliases_of_the_first() {
-    let size = if crate::thorough() { 140 } else { 30 };
+    let size = if headcount_tiers::thorough() { 140 } else { 30 };
     for answers_from_alias in [true, false] {
         let network = FaultyNetwork::new();
         network.set(Faults {

@@ -78,6 +78,7 @@ async fn streams_that_do_not_open_are_reported_until_they_do() {
     all_recover(&network, &nodes).await;
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn constant_writes_slow_services_and_dead_members_are_no_network_problem() {
     let network = FaultyNetwork::new();

@@ -34,6 +34,7 @@ async fn cluster_with_entry_and_ban(hosts: usize) -> Cluster {
     cluster
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn a_minority_of_wrong_clocks_ends_no_entry_and_no_ban_on_other_hosts() {
     for (hosts, wrong) in [(2, 1), (3, 1), (5, 2), (11, 5)] {

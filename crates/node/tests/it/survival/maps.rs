@@ -23,6 +23,7 @@ fn limit_rate(cluster: &Cluster, hosts: &[&str]) {
     cluster.delay(Duration::from_millis(4), hosts, hosts);
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_keeps_64_mib_on_a_link_of_less_than_200_mbit() {
     const COUNT: usize = 1_023;

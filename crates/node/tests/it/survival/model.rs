@@ -376,11 +376,20 @@ impl World {
 
 #[tokio::test(start_paused = true)]
 async fn what_survives_random_restarts_and_wrong_clocks_is_what_the_manual_says() {
-    // In seed 20, only one returning file knows of a missing member.
-    for seed in (0..40).filter(|seed| crate::thorough() || matches!(seed, 0..4 | 20)) {
-        let mut world = World::new(seed).await;
-        for _ in 0..25 {
-            world.step().await;
-        }
+    for seed in headcount_tiers::seeds(0..1, 40) {
+        run(seed).await;
+    }
+}
+
+/// With this seed, only one returning file knows of a missing member.
+#[tokio::test(start_paused = true)]
+async fn a_missing_member_survives_in_a_single_file() {
+    run(20).await;
+}
+
+async fn run(seed: u64) {
+    let mut world = World::new(seed).await;
+    for _ in 0..25 {
+        world.step().await;
     }
 }

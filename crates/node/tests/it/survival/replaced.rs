@@ -280,6 +280,7 @@ impl Replaced {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn two_rolling_restarts_in_any_order_keep_a_replacement() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {

@@ -102,7 +102,7 @@ async fn a_forget_crosses_a_healed_partition_although_newer_sessions_announce_it
 
 #[tokio::test(start_paused = true)]
 async fn a_ban_reaches_an_agent_through_a_chain_of_its_own_sessions() {
-    for seed in 0..4 {
+    for seed in headcount_tiers::seeds(0..1, 4) {
         let mut cluster = Cluster::new(seed);
         for name in ["a", "b"] {
             cluster.add(name, |it| it).await;
@@ -115,6 +115,7 @@ async fn a_ban_reaches_an_agent_through_a_chain_of_its_own_sessions() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn an_agent_that_probes_only_its_sessions_catches_up() {
     for seed in 0..3 {

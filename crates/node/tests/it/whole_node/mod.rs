@@ -3,8 +3,6 @@
 //!
 //! A run has rounds. Each begins with faults, during which the safety promises of `docs/state.md` and
 //! `docs/embedding.md` are checked after every step. Then the network heals, and the cluster must converge and deliver.
-//!
-//! `HEADCOUNT_NODE_SEEDS=1000` runs more seeds, and `HEADCOUNT_NODE_SEED=7` runs that one.
 
 mod calls;
 mod endings;
@@ -31,9 +29,7 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(1_000);
 
 #[test]
 fn the_node_keeps_its_promises_while_everything_happens_at_once() {
-    let variable = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().expect("a number"));
-    let count = variable("HEADCOUNT_NODE_SEEDS").unwrap_or(if crate::thorough() { 6 } else { 2 });
-    for seed in variable("HEADCOUNT_NODE_SEED").map_or(0..count, |seed| seed..seed + 1) {
+    for seed in headcount_tiers::seeds(0..2, 6) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().expect("a runtime");
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -42,7 +38,7 @@ fn the_node_keeps_its_promises_while_everything_happens_at_once() {
         }));
         assert!(
             outcome.is_ok(),
-            "replay with: HEADCOUNT_NODE_SEED={seed} cargo test -p headcount --test it whole_node"
+            "replay with: HEADCOUNT_TEST_SEED={seed} cargo test -p headcount --test it whole_node"
         );
     }
 }

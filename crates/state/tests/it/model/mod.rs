@@ -8,10 +8,10 @@
 //!
 //! ```text
 //! cargo test -p headcount-state --test it model                               at most a minute
-//! HEADCOUNT_MODEL_SCHEDULES=3000000 cargo test --release -p headcount-state --test it model \
+//! HEADCOUNT_TEST_RUNS=3000000 cargo test --release -p headcount-state --test it model \
 //!     all_rules -- --nocapture                                            a long search
-//! HEADCOUNT_MODEL_SEED=7 HEADCOUNT_MODEL_WITHOUT=answers \
-//!     cargo test -p headcount-state --test it model replay -- --nocapture     replays one schedule
+//! HEADCOUNT_TEST_SEED=7 cargo test -p headcount-state --test it \
+//!     all_rules -- --nocapture                                            narrates one schedule
 //! ```
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]

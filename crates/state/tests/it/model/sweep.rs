@@ -1,15 +1,17 @@
 //! Sweeps over many schedules, with all rules and without single ones.
 
 use std::collections::BTreeMap;
-use std::env;
+use std::ops::Range;
+
+use headcount_tiers::seeds;
 
 use crate::model::findings::{Findings, Violation};
 use crate::model::switches::Switches;
 use crate::model::world::World;
 use crate::model::{calm, faults};
 
-/// Schedules with all rules. `HEADCOUNT_MODEL_SCHEDULES` overrides all three numbers.
-const SCHEDULES: u64 = 12_000;
+/// Schedules with all rules.
+const SCHEDULES: u64 = 4_000;
 /// Schedules without a rule whose absence shows often.
 const FEW: u64 = 1_000;
 /// Schedules without a rule whose absence shows rarely.
@@ -33,11 +35,12 @@ fn schedule(seed: u64, switches: Switches, narrate: bool) -> Findings {
     world.findings
 }
 
-fn sweep(schedules: u64, without: &str) -> Sweep {
-    let switches = Switches::without(without);
+/// Narrates the schedule if there is only one.
+fn sweep(seeds: Range<u64>, without: &str) -> Sweep {
+    let (switches, schedules) = (Switches::without(without), seeds.end - seeds.start);
     let mut sweep = Sweep { schedules, ..Sweep::default() };
-    for seed in 0..schedules {
-        let findings = schedule(seed, switches, false);
+    for seed in seeds {
+        let findings = schedule(seed, switches, schedules == 1);
         sweep.false_failures += u64::from(findings.false_failures);
         for (fault, times) in findings.faults {
             *sweep.faults.entry(fault).or_default() += times;
@@ -66,27 +69,22 @@ impl Sweep {
             self.failing, self.schedules, self.by_violation
         );
         if let Some(seed) = self.first_failing {
-            eprintln!("  replay: {}", replay_line(seed, without));
+            eprintln!("  replay: {}", replay_line(seed));
         }
     }
 }
 
-/// The number of schedules from the environment, or else `default`.
-fn schedules_or(default: u64) -> u64 {
-    let number = env::var("HEADCOUNT_MODEL_SCHEDULES").ok();
-    number.map_or(default, |n| n.parse().expect("a number of schedules"))
-}
-
-fn replay_line(seed: u64, without: &str) -> String {
+fn replay_line(seed: u64) -> String {
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("model");
     format!(
-        "HEADCOUNT_MODEL_SEED={seed} HEADCOUNT_MODEL_WITHOUT={without} \
-         cargo test -p headcount-state --test it model replay -- --nocapture"
+        "HEADCOUNT_TEST_SEED={seed} cargo test -p headcount-state --test it {test} -- --nocapture"
     )
 }
 
 /// Asserts that schedules without this rule show the violation.
 fn assert_noticed(without: &str, violation: Violation, schedules: u64) {
-    let found = sweep(schedules_or(schedules), without);
+    let found = sweep(seeds(0..schedules, schedules), without);
     assert!(
         found.by_violation.contains_key(&violation),
         "no {violation} without {without}; found {:?}",
@@ -96,15 +94,15 @@ fn assert_noticed(without: &str, violation: Violation, schedules: u64) {
 
 #[test]
 fn schedules_with_all_rules_have_no_violation() {
-    let found = sweep(schedules_or(SCHEDULES), "");
+    let found = sweep(seeds(0..SCHEDULES, SCHEDULES * 25), "");
     eprintln!("  faults: {:?}", found.faults);
-    let replay = found.first_failing.map(|seed| replay_line(seed, "")).unwrap_or_default();
+    let replay = found.first_failing.map(replay_line).unwrap_or_default();
     assert_eq!(found.failing, 0, "{:?}; {replay}", found.by_violation);
 }
 
 #[test]
 fn every_kind_of_fault_happens() {
-    let found = sweep(500, "");
+    let found = sweep(0..500, "");
     for fault in [
         "loss",
         "duplicate",
@@ -176,12 +174,4 @@ fn seeds_that_are_not_retried_are_noticed() {
 #[test]
 fn an_exchange_that_ignores_tombstones_is_noticed() {
     assert_noticed("dead-hash", Violation::DifferentTombstones, FEW);
-}
-
-#[test]
-fn replay() {
-    let seed = env::var("HEADCOUNT_MODEL_SEED").unwrap_or_else(|_| "1".to_owned());
-    let without = env::var("HEADCOUNT_MODEL_WITHOUT").unwrap_or_default();
-    let findings = schedule(seed.parse().expect("a seed"), Switches::without(&without), true);
-    assert!(findings.violations.is_empty(), "{findings:#?}");
 }

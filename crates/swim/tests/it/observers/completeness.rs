@@ -43,6 +43,7 @@ fn survivors_agree_when_source_addresses_differ_from_the_advertised_ones() {
     }
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn survivors_agree_when_only_streams_connect_them() {
     type Passes = fn(usize, usize) -> bool;

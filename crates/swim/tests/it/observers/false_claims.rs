@@ -129,6 +129,7 @@ fn successful(attacks: impl IntoIterator<Item = Attack>) -> Vec<String> {
     successful
 }
 
+#[cfg(feature = "system-tests")]
 #[test]
 fn a_broken_node_cannot_make_live_members_fail() {
     assert_eq!(successful(attacks()), Vec::<String>::new());

@@ -4,6 +4,7 @@ mod backoff;
 mod completeness;
 mod false_claims;
 mod inbound;
+#[cfg(feature = "system-tests")]
 mod invented;
 mod partitions;
 mod refusals;

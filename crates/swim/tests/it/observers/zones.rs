@@ -50,6 +50,7 @@ fn a_ping_to_a_suspect_carries_no_accusations_of_others() {
 }
 
 /// The partition ends while the suspicions and the verdicts of its sides are spreading.
+#[cfg(feature = "system-tests")]
 #[test]
 fn no_member_fails_on_its_own_side_whenever_a_partition_heals() {
     let side = |node: usize| node < 20;

@@ -161,6 +161,7 @@ fn bind(network: &Network, host: u8) -> impl Transport + use<> {
 }
 
 /// In virtual time, because on a busy machine the work on 2,000 members takes longer than the periods.
+#[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn invented_members_do_not_hide_a_death() {
     let network = Network::new(0);

@@ -2,7 +2,7 @@
 //! clocks and counters near their maximum. In the end all processes exchange their tables, and must agree.
 //!
 //! ```text
-//! HEADCOUNT_HISTORIES=200000 cargo test --release -p headcount-state --test it histories
+//! HEADCOUNT_TEST_RUNS=200000 cargo test --release -p headcount-state --test it histories
 //! ```
 //! A failure prints its seed and the whole history.
 
@@ -11,13 +11,8 @@ mod history;
 mod invariants;
 mod regime;
 
-use std::env;
-
 use history::History;
 use regime::Regime;
-
-/// Histories per regime. `HEADCOUNT_HISTORIES` overrides it.
-const HISTORIES: u64 = 2_000;
 
 /// Runs one history. Returns whether its processes had to agree in the end.
 fn run(seed: u64, regime: Regime, narrate: bool) -> Result<bool, String> {
@@ -27,10 +22,10 @@ fn run(seed: u64, regime: Regime, narrate: bool) -> Result<bool, String> {
 }
 
 fn check(regime: Regime) {
-    let histories = env::var("HEADCOUNT_HISTORIES").ok();
-    let histories = histories.map_or(HISTORIES, |n| n.parse().expect("a number of histories"));
+    let seeds = headcount_tiers::seeds(0..500, 10_000);
+    let histories = seeds.end - seeds.start;
     let mut agreed = 0;
-    for seed in 0..histories {
+    for seed in seeds {
         let result = run(seed, regime, false);
         agreed += u64::from(result.unwrap_or_else(|error| {
             _ = run(seed, regime, true);

@@ -1,4 +1,4 @@
-//! Checks that the checked-in Rust code matches the `.proto` files. So the crate builds without a
+//! Checks that the checked-in Rust code matches the `.proto` files. So `headcount-wire` builds without a
 //! build script and without protoc.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
@@ -6,13 +6,13 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, process};
 
-const COMMAND: &str = "HEADCOUNT_REGENERATE=1 cargo test -p headcount-wire --test it generated";
+const COMMAND: &str = "HEADCOUNT_REGENERATE=1 cargo test -p headcount-tests --features system-tests --test it generated";
 
 #[test]
 fn generated_code_matches_the_proto_files() {
-    let krate = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let checked_in = krate.join("src/generated/headcount.v1.rs");
-    let fresh = generate(&krate.join("../../proto"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let checked_in = root.join("crates/wire/src/generated/headcount.v1.rs");
+    let fresh = generate(&root.join("proto"));
 
     if env::var_os("HEADCOUNT_REGENERATE").is_some() {
         fs::write(&checked_in, &fresh).unwrap();

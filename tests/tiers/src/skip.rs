@@ -28,7 +28,7 @@ mod tests {
 
     #[test]
     fn a_skip_is_visible_and_fails_in_ci() {
-        const NAME: &str = "tests::a_skip_is_visible_and_fails_in_ci";
+        const NAME: &str = "skip::tests::a_skip_is_visible_and_fails_in_ci";
         if std::env::var_os("HEADCOUNT_TEST_SKIP").is_some() {
             return super::skip("a tool");
         }

@@ -55,6 +55,14 @@ groups:
           summary: "{{ $labels.job }}: a group has no leader"
           description: "`headcount doctor` names the group, and says why no candidate leads."
 
+      - alert: HeadcountNoneServing
+        expr: max by (job) (headcount_problems{kind="none_serving"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no member takes work"
+          description: "`headcount members` shows which members are draining, and which do not serve."
+
       - alert: HeadcountFailoverAtRisk
         expr: max by (job, kind) (headcount_problems{kind=~"cannot_lead|hook_warning|no_failover|no_follower"}) > 0
         for: 15m
@@ -72,7 +80,7 @@ groups:
           description: "If its maintenance is over, run `headcount resume GROUP`."
 
       - alert: HeadcountNetworkFault
-        expr: max by (job, kind) (headcount_problems{kind=~"failed_but_heard|flapping|keys_differ|no_streams|partially_reachable|unreachable"}) > 0
+        expr: max by (job, kind) (headcount_problems{kind=~"failed_but_heard|flapping|keys_differ|lossy_link|no_streams|partially_reachable|unreachable"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

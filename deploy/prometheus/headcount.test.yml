@@ -123,6 +123,20 @@ tests:
         eval_time: 13h
         exp_samples: [{labels: '{alertname="HeadcountStillDrained"}', value: 1}]
 
+  - name: a cluster in which no member serves raises an alert soon, and a lossy link later
+    interval: 1m
+    input_series:
+      - {series: 'up{job="headcount", instance="a"}', values: '1x60'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="none_serving"}', values: '1x12 0x48'}
+      - {series: 'headcount_problems{job="headcount", instance="a", kind="lossy_link"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="HeadcountNoneServing"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="HeadcountNetworkFault"}', value: 1}]
+
   - name: a group without a leader raises one alert soon, and other lasting problems later
     interval: 1m
     input_series:

@@ -132,7 +132,8 @@ impl Namespace {
         nft(&["delete", "table", "inet", "faults"]);
     }
 
-    fn filter(&self, rules: &[String]) {
+    /// Adds rules of nftables for incoming packets.
+    pub fn filter(&self, rules: &[String]) {
         nft(&["add", "table", "inet", "faults"]);
         let hook = "{ type filter hook input priority 0; }";
         nft(&["add", "chain", "inet", "faults", "input", hook]);

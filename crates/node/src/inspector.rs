@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::builder::Builder;
 use crate::error::NodeError;
 use crate::lookup::lookup;
+use crate::problem::cluster::{SILENT_TOGETHER, cut_off};
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
 use crate::transport::connection::{
@@ -29,6 +30,7 @@ use crate::transport::connection::{
 };
 use crate::transport::udp::without_delay;
 use crate::view::details::{BanDocument, Details};
+pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
 use crate::view::{HealthView, RemoteDocument, View};
 
@@ -43,6 +45,8 @@ const BUSY_PAUSE: Duration = Duration::from_millis(100);
 pub struct Inspector {
     cluster: String,
     keys: StreamKeys,
+    /// See [`Inspector::with_history`].
+    history: Option<String>,
 }
 
 /// What a node has told an inspector.
@@ -61,6 +65,8 @@ pub struct Inspection {
     pub release: Option<String>,
     /// The load and uptime of members, by name. Empty if the node runs 0.1.5 or older.
     pub vitals: BTreeMap<String, VitalsView>,
+    /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
+    pub history: Option<HistoryDocument>,
 }
 
 /// Why a node cannot be inspected.
@@ -115,7 +121,25 @@ impl Inspector {
         let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
         // The id matters only for datagrams, and an inspector sends none.
         let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
-        Ok(Inspector { cluster, keys })
+        Ok(Inspector { cluster, keys, history: None })
+    }
+
+    /// An inspector that also asks for a node's history of one member, or of all members.
+    pub fn with_history(&self, member: Option<&str>) -> Inspector {
+        Inspector { history: Some(member.unwrap_or_default().to_owned()), ..self.clone() }
+    }
+
+    /// As [`Inspector::inspect`], at an address that may belong to a stranger by now. It does not ask for the name of
+    /// another cluster, because the stranger would count that as a rejected frame.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn inspect_own_cluster(
+        &self,
+        address: SocketAddr,
+        deadline: Duration,
+    ) -> Result<Inspection, InspectError> {
+        self.read_view(ClusterId::of(&self.cluster), &[address], deadline).await
     }
 
     /// Asks the node at `address` (`host:port`) what it knows. The deadline includes the lookup. Cancel safe.
@@ -212,6 +236,7 @@ impl Inspector {
     ) -> Result<Vec<u8>, InspectError> {
         let mut header = RequestHeader::default();
         header.is_inspection = true;
+        header.history.clone_from(&self.history);
         let request = Request::View.encode(cluster, &header);
         let exchange = async {
             let mut connection = self.open(addresses).await?;
@@ -285,11 +310,19 @@ impl Inspector {
                 problems: Vec::new(),
             };
             let (bans, vitals) = (Vec::new(), BTreeMap::new());
-            return Ok(Inspection { view, records, health: None, bans, release, vitals });
+            return Ok(Inspection {
+                view,
+                records,
+                health: None,
+                bans,
+                release,
+                vitals,
+                history: None,
+            });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, vitals, .. } =
+        let Details { mut view, health, bans, vitals, history, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -299,6 +332,7 @@ impl Inspector {
             }
         }
         view.members = members;
+        add_partition(&mut view, &health);
         let (problems, contacts) = (view.problems.clone(), view.contacts.clone());
         let ban = |BanDocument { name, until_ms, reason }| {
             Ok(Ban { name: Name::new(&name).map_err(invalid)?, until_ms, reason })
@@ -311,8 +345,35 @@ impl Inspector {
             bans,
             release,
             vitals,
+            history,
         })
     }
+}
+
+/// Adds the problem `cut_off` to the view of a node that runs 0.1.7 or older, and reports a likely partition only as the
+/// cause in its health. Also replaces that node's advice to forget the silent members.
+pub fn add_partition(view: &mut View, health: &HealthView) {
+    let is_listed = view.problems.iter().any(|problem| problem.kind == "cut_off");
+    if is_listed || !view.joined || health.cause.as_deref() != Some("cut_off") {
+        return;
+    }
+    let member = |name: &str| view.members.iter().find(|member| member.name == name);
+    let Some(own) = member(&view.node) else { return };
+    for problem in &mut view.problems {
+        let accusation =
+            problem.about.as_deref().and_then(|name| member(name)?.accusation.as_ref());
+        let has_crashed = accusation.is_some_and(|it| it.reason.as_deref() == Some("refused"));
+        let is_down = matches!(problem.kind.as_str(), "failed" | "missing");
+        if is_down && !has_crashed && problem.replaced_by.is_empty() {
+            // The first two releases send the remedy as part of the message.
+            problem.message.truncate(problem.message.find("; ").unwrap_or(usize::MAX));
+            *problem = problem.clone().with_remedy(SILENT_TOGETHER);
+        }
+    }
+    view.problems.insert(
+        0,
+        cut_off("at least half of the missing members fell silent together", own.address),
+    );
 }
 
 fn empty_ping() -> FrameMessage {
@@ -355,6 +416,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_older_node_gets_the_problem_of_a_partition_and_loses_its_advice_to_forget() {
+        let cluster = crate::testing::Cluster::start(5).await;
+        cluster.cut(["n0", "n1", "n2"], ["n3", "n4"]);
+        sleep(Duration::from_secs(20)).await;
+        let (current, health) = (View::of(cluster.node("n0")), HealthView::of(cluster.node("n0")));
+        let mut older = current.clone();
+        older.problems =
+            current.problems[1..].iter().map(|it| it.clone().with_remedy("forget it")).collect();
+        // The second call finds the problem listed, as in the view of a newer node.
+        for _ in 0..2 {
+            add_partition(&mut older, &health);
+            let advice = |view: &View| {
+                Vec::from_iter(view.problems.iter().map(|it| (it.kind.clone(), it.remedy.clone())))
+            };
+            assert_eq!(advice(&older), advice(&current));
+        }
+    }
 
     #[test]
     fn no_text_of_a_document_keeps_a_control_character() {

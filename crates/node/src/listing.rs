@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
-use headcount_state::{MemberId, Name, Time};
+use headcount_state::{MemberId, Name, Reason, Time};
 use headcount_swim::{Engine, Member, Members};
 use rpds::RedBlackTreeMapSync;
 
@@ -30,6 +30,8 @@ struct Sorted {
     members: Vec<Arc<Member>>,
     /// The positions of those members that still have a record.
     recorded: Vec<usize>,
+    /// When those members failed that may still run. Without sessions, which fall silent with their agent.
+    silent_hosts: Vec<Time>,
 }
 
 impl Missing {
@@ -68,9 +70,26 @@ impl Missing {
         (member.name().as_str() == name).then_some(member)
     }
 
+    pub(crate) fn name_of(&self, id: MemberId) -> Option<&Name> {
+        Some(self.by_id.get(&id)?.member.name())
+    }
+
     /// The name of the member that has taken the place of a missing member.
     pub(crate) fn successor_of(&self, id: MemberId) -> Option<&Name> {
         self.by_id.get(&id)?.successor.as_ref()
+    }
+
+    /// Whether a failed member was only silent: its port has not refused, and no member has taken its place.
+    pub(crate) fn may_run(&self, member: &Member) -> bool {
+        member.evidence().is_none_or(|evidence| evidence.reason != Reason::Refused)
+            && self.successor_of(member.id()).is_none()
+    }
+
+    /// The number of hosts that failed within these times, and may still run.
+    pub(crate) fn silent_hosts(&self, times: RangeInclusive<Time>) -> usize {
+        let latest_first = &self.sorted().silent_hosts;
+        latest_first.partition_point(|at| at >= times.start())
+            - latest_first.partition_point(|at| at > times.end())
     }
 
     /// The latest failure comes first.
@@ -82,7 +101,10 @@ impl Missing {
         self.sorted.get_or_init(|| {
             let mut all: Vec<&MissingMember> = self.by_id.values().collect();
             all.sort_by_cached_key(|it| Reverse((it.member.since(), it.lost_at, it.member.id())));
+            let hosts =
+                all.iter().map(|it| &it.member).filter(|it| self.may_run(it) && !it.is_session());
             Sorted {
+                silent_hosts: hosts.map(|member| member.since()).collect(),
                 members: all.iter().map(|it| Arc::clone(&it.member)).collect(),
                 recorded: (0..all.len()).filter(|index| all[*index].has_record).collect(),
             }

@@ -41,6 +41,9 @@ pub struct RequestHeader {
     pub depth: u8,
     /// The caller of a [`Request::View`] is an inspector, not a member. It asks for details, and may get a [`Refusal`].
     pub is_inspection: bool,
+    /// The inspector also asks for the history of the member with this name, or of all members if it is empty.
+    #[doc(hidden)]
+    pub history: Option<String>,
 }
 
 /// A request.
@@ -67,7 +70,10 @@ impl Request {
         let (caller, callee, depth) =
             (text(&header.caller), text(&header.callee), header.depth.into());
         let kind = match self {
-            Request::View => Kind::View(proto::ViewRequest { details: header.is_inspection }),
+            Request::View => Kind::View(proto::ViewRequest {
+                details: header.is_inspection,
+                history: header.history.clone(),
+            }),
             Request::Store(message) => Kind::Store(store::to_proto(message)),
             Request::Call { service, body } => {
                 Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
@@ -86,11 +92,16 @@ impl Request {
             let name = (!text.is_empty()).then(|| Name::new(text));
             name.transpose().map_err(|_| DecodeError::invalid(field))
         };
+        let inspection = match &kind {
+            Some(Kind::View(view)) if view.details => Some(view),
+            _ => None,
+        };
         let header = RequestHeader {
             caller: name(&caller, "request.caller")?,
             callee: name(&callee, "request.callee")?,
             depth: u8::try_from(depth).unwrap_or(u8::MAX),
-            is_inspection: matches!(kind, Some(Kind::View(proto::ViewRequest { details: true }))),
+            is_inspection: inspection.is_some(),
+            history: inspection.and_then(|view| view.history.clone()),
         };
         Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
     }

@@ -58,6 +58,8 @@ mod rolling_upgrade;
 #[cfg(feature = "system-tests")]
 mod seed_recipe;
 #[cfg(feature = "system-tests")]
+mod situations;
+#[cfg(feature = "system-tests")]
 mod slow_resolver;
 #[cfg(feature = "release-tests")]
 mod soak;

@@ -370,6 +370,7 @@ fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
             ("health", 1, "UNKNOWN  2 of 2 members are up"),
             ("health --json", 1, "old_release"),
             ("doctor", 1, "n1 runs an older release"),
+            ("report", 1, "does not send its history"),
         ] {
             let (ended, text) = run(arguments);
             assert!(

@@ -1,10 +1,13 @@
 //! Requests to an agent over HTTP, and to any node over its gossip port.
 
+pub(crate) mod changes;
 mod connect;
 mod ledger;
 pub(crate) mod node;
 pub(crate) mod source;
 pub(crate) mod stream;
+pub(crate) mod suggestions;
+pub(crate) mod survey;
 
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use headcount::inspector::{InspectError, Inspection, Inspector};
+use futures_util::future::BoxFuture;
+use headcount::inspector::{HistoryDocument, InspectError, Inspection, Inspector};
 use headcount::keys::Ticket;
 use headcount::text::{clean, shell_word};
 use headcount::view::{HealthView, MemberView, RemoteDocument, View};
@@ -14,10 +15,12 @@ use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
 use crate::client::DEADLINE;
 use crate::client::connect::resolve;
+use crate::client::survey::{Asker, DOWN_DEADLINE};
 use crate::failure::Failure;
 use crate::input;
 use crate::show::format::age;
 use crate::show::state::State;
+use crate::show::terminal::remark;
 use crate::show::verdict::Counts;
 
 /// How long another member may take to tell its view.
@@ -58,7 +61,7 @@ pub(crate) struct NodeClient {
     settled: OnceLock<Inspector>,
     address: String,
     /// The flags that select this node, for commands that the output suggests.
-    pub(super) flags: String,
+    pub(crate) flags: String,
 }
 
 impl NodeArgs {
@@ -154,11 +157,36 @@ impl NodeClient {
         Ok(found)
     }
 
-    /// What a member of `view` sees. This client asks that member itself.
+    /// The node's history of one member, or of all members. Call it after a request for the view, which finds the
+    /// cluster's name. Says on the standard error if members are omitted.
     ///
     /// # Errors
-    /// The member is unknown or not live, or does not answer.
-    pub(super) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
+    /// The node does not answer, or runs an older release.
+    pub(crate) async fn history(&self, member: Option<&str>) -> Result<HistoryDocument, Failure> {
+        let resolved = resolve("node", &self.address).await?;
+        let found = self.inspector().with_history(member).inspect_at(&resolved, DEADLINE).await;
+        let Inspection { view, history, .. } =
+            found.map_err(|error| failure(&self.address, &error))?;
+        let history = history.ok_or_else(|| {
+            Failure::Unmet(format!(
+                "{} runs release 0.1.7 or older, which does not send its history; upgrade it, or use --agent if it is an agent",
+                view.node
+            ))
+        })?;
+        if history.omitted > 0 {
+            remark(&format!(
+                "note: the node sends only the members with the latest events; `headcount report --member NAME{}` shows any of the other {}",
+                self.flags, history.omitted
+            ));
+        }
+        Ok(history)
+    }
+
+    /// What a member of `view` sees. This client asks that member itself, even if it is listed as down.
+    ///
+    /// # Errors
+    /// The member is unknown or has left, or does not answer.
+    pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
         // The node may be reachable here only through a forwarded port, not at its own address.
         if name == view.node {
             return Ok(document(view.clone()));
@@ -172,8 +200,7 @@ impl NodeClient {
         view: &View,
         name: &str,
     ) -> Result<VersionedView, Failure> {
-        let found = self.inspect_member(view, name).await?;
-        Ok(VersionedView::new(document(found.view), &found.records))
+        Ok(versioned(self.inspect_member(view, name).await?))
     }
 
     /// The release that a member of `view` runs. Fails as [`NodeClient::view_of`].
@@ -193,9 +220,29 @@ impl NodeClient {
             let remedy = format!("`headcount members --all{}` lists all", self.flags);
             return Err(Failure::Input(format!("no member is called {name}; {remedy}")));
         };
-        if !State::of(member).is_live() {
-            let status = &member.status;
-            return Err(Failure::Input(format!("{name} is {status}; only live members answer")));
+        self.ask_member(view, member).await
+    }
+
+    /// Asks another member than the node that holds `view`.
+    async fn ask_member(&self, view: &View, member: &MemberView) -> Result<Inspection, Failure> {
+        let name = member.name.as_str();
+        match State::of(member) {
+            State::Left => {
+                return Err(Failure::Input(format!("{name} has left; only live members answer")));
+            }
+            State::Down => {
+                let found =
+                    self.inspector().inspect_own_cluster(member.address, DOWN_DEADLINE).await;
+                return found
+                    .ok()
+                    .filter(|found| still_runs(member, view, &found.view))
+                    .ok_or_else(|| {
+                        Failure::Input(format!(
+                            "{name} is listed as down, and has not answered this host as a member"
+                        ))
+                    });
+            }
+            _ => {}
         }
         let address = member.address.to_string();
         let problem = match self.inspector().inspect(&address, MEMBER_DEADLINE).await {
@@ -207,6 +254,28 @@ impl NodeClient {
             "{name} does not answer at {address}: {problem}; with --node, this host must reach each member by TCP"
         )))
     }
+}
+
+impl Asker for NodeClient {
+    fn ask<'a>(
+        &'a self,
+        view: &'a View,
+        member: &'a MemberView,
+    ) -> BoxFuture<'a, Option<VersionedView>> {
+        Box::pin(async move { self.ask_member(view, member).await.ok().map(versioned) })
+    }
+
+    fn reaches_down_members(&self) -> bool {
+        true
+    }
+}
+
+/// Whether `answer`, from the address of a member that is down in `view`, shows that the member still runs in a part of
+/// that cluster. A process that waits to rejoin does not, nor does one that has started another cluster of the same name.
+fn still_runs(member: &MemberView, view: &View, answer: &View) -> bool {
+    let listed = |name: &str| answer.members.iter().find(|it| it.name == name);
+    let is_same_life = listed(&member.name).is_some_and(|own| own.generation == member.generation);
+    answer.node == member.name && answer.joined && (is_same_life || listed(&view.node).is_some())
 }
 
 fn failure(address: &str, error: &InspectError) -> Failure {
@@ -228,7 +297,11 @@ fn failure(address: &str, error: &InspectError) -> Failure {
     Failure::NoAnswer(format!("node {address}: {error}; {remedy}"))
 }
 
-fn document(view: View) -> RemoteDocument {
+fn versioned(found: Inspection) -> VersionedView {
+    VersionedView::new(document(found.view), &found.records)
+}
+
+pub(crate) fn document(view: View) -> RemoteDocument {
     let View { node, joined, view_id, members, contacts, .. } = view;
     RemoteDocument { node, joined, view_id, members, contacts }
 }
@@ -271,5 +344,26 @@ pub(super) fn health_of_table(view: &View) -> HealthView {
         degrading: Vec::new(),
         problems: view.problems.clone(),
         contacts: view.contacts.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+
+    #[test]
+    fn only_a_joined_member_of_the_same_cluster_proves_that_it_still_runs() {
+        let (down, source) = (member("b", "failed"), view(Vec::new()));
+        for case in 0..16 {
+            let [has_name, joined, is_same_life, lists_source] =
+                [1, 2, 4, 8].map(|bit| case & bit != 0);
+            let own =
+                MemberView { generation: if is_same_life { 7 } else { 8 }, ..member("b", "alive") };
+            let members = [own].into_iter().chain(lists_source.then(|| member("n1", "failed")));
+            let node = if has_name { "b" } else { "c" }.to_owned();
+            let answer = View { node, joined, ..view(members.collect()) };
+            assert_eq!(still_runs(&down, &source, &answer), [7, 11, 15].contains(&case), "{case}");
+        }
     }
 }

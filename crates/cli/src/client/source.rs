@@ -1,7 +1,9 @@
 //! Where a command gets a view from: an agent, or any node.
 
+use futures_util::future::BoxFuture;
+use headcount::inspector::add_partition;
 use headcount::member::Ban;
-use headcount::view::{RemoteDocument, View};
+use headcount::view::{MemberView, RemoteDocument, View};
 
 use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
@@ -9,8 +11,11 @@ use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::vitals::{ViewWithVitals, Vitals};
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
+use crate::client::suggestions::Flags;
+use crate::client::survey::Asker;
 use crate::client::{Agent, member_path};
 use crate::failure::Failure;
+use crate::show::verdict::partition;
 
 /// The flags that choose the source.
 #[derive(Clone, clap::Args)]
@@ -44,16 +49,24 @@ impl SourceArgs {
 }
 
 impl Source {
+    /// The view, to be printed as text.
+    pub(crate) async fn view_for_text(&self) -> Result<View, Failure> {
+        let mut view = self.view().await?;
+        self.suggest_in(&mut view);
+        Ok(view)
+    }
+
     pub(crate) async fn view(&self) -> Result<View, Failure> {
-        match self {
-            Source::Agent(agent) => agent.get("/v1/view").await,
-            Source::Node(node) => Ok(node.inspect().await?.view),
-        }
+        Ok(self.view_with_vitals().await?.view)
     }
 
     pub(crate) async fn view_with_vitals(&self) -> Result<ViewWithVitals, Failure> {
         match self {
-            Source::Agent(agent) => agent.get("/v1/view").await,
+            Source::Agent(agent) => {
+                let mut found: ViewWithVitals = agent.get("/v1/view").await?;
+                complete_problems(agent, &mut found.view).await;
+                Ok(found)
+            }
             Source::Node(node) => {
                 let found = node.inspect().await?;
                 Ok(ViewWithVitals { view: found.view, vitals: Vitals(found.vitals) })
@@ -61,16 +74,19 @@ impl Source {
         }
     }
 
+    /// The view and the health, with the same problems.
     pub(crate) async fn view_and_health(&self) -> Result<(View, AgentHealth), Failure> {
-        match self {
+        let (view, mut health) = match self {
             // The view comes first, so that the level covers every failure that the view lists.
-            Source::Agent(agent) => Ok((self.view().await?, agent.get("/v1/health").await?)),
+            Source::Agent(agent) => (self.view().await?, agent.get("/v1/health").await?),
             Source::Node(node) => {
                 let found = node.inspect().await?;
                 let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
-                Ok((found.view, AgentHealth { cluster, warnings: Vec::new() }))
+                (found.view, AgentHealth { cluster, warnings: Vec::new() })
             }
-        }
+        };
+        health.cluster.problems.clone_from(&view.problems);
+        Ok((view, health))
     }
 
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
@@ -82,10 +98,12 @@ impl Source {
         }
     }
 
-    /// What a member of `view` sees. Also fails if that member is not live, or does not answer.
+    /// What a member of `view` sees. Also fails if that member does not answer. An agent asks only live members.
     pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
         match self {
-            Source::Agent(agent) => agent.view_of(name).await,
+            Source::Agent(agent) => {
+                agent.view_of(name).await.map_err(|failure| with_partition(failure, view, name))
+            }
             Source::Node(node) => node.view_of(view, name).await,
         }
     }
@@ -97,7 +115,10 @@ impl Source {
         name: &str,
     ) -> Result<VersionedView, Failure> {
         match self {
-            Source::Agent(agent) => agent.get(&format!("{}/view", member_path(name))).await,
+            Source::Agent(agent) => {
+                let answer = agent.get(&format!("{}/view", member_path(name))).await;
+                answer.map_err(|failure| with_partition(failure, view, name))
+            }
             Source::Node(node) => node.versioned_view_of(view, name).await,
         }
     }
@@ -119,11 +140,72 @@ impl Source {
         }
     }
 
+    /// Makes the commands in the remedies of `view` reach the same node.
+    pub(crate) fn suggest_in(&self, view: &mut View) {
+        match self {
+            Source::Agent(agent) => {
+                Flags::Agent(&agent.flags()).add_to_problems(&mut view.problems)
+            }
+            Source::Node(node) => Flags::Node(&node.flags).add_to_problems(&mut view.problems),
+        }
+    }
+
+    /// Makes the commands that `text` suggests reach the same node.
+    pub(crate) fn suggest(&self, text: &str) -> String {
+        match self {
+            Source::Agent(agent) => Flags::Agent(&agent.flags()).add_to(text),
+            Source::Node(node) => Flags::Node(&node.flags).add_to(text),
+        }
+    }
+
     /// The flags that a suggested command needs to reach the same node. Each begins with a space.
     pub(crate) fn flags(&self) -> String {
         match self {
             Source::Agent(agent) => agent.flags(),
             Source::Node(node) => node.flags.clone(),
         }
+    }
+}
+
+impl Asker for Source {
+    fn ask<'a>(
+        &'a self,
+        view: &'a View,
+        member: &'a MemberView,
+    ) -> BoxFuture<'a, Option<VersionedView>> {
+        match self {
+            Source::Agent(_) => {
+                Box::pin(async { self.versioned_view_of(view, &member.name).await.ok() })
+            }
+            Source::Node(node) => node.ask(view, member),
+        }
+    }
+
+    fn reaches_down_members(&self) -> bool {
+        matches!(self, Source::Node(_))
+    }
+}
+
+/// Adds to an agent's refusal to ask a member that this member may be behind a partition.
+fn with_partition(failure: Failure, view: &View, name: &str) -> Failure {
+    let member =
+        view.members.iter().find(|member| member.name == name && member.status == "failed");
+    match (failure, member.and(partition(view))) {
+        (Failure::Input(text), Some(_)) => Failure::Input(format!(
+            "{text}. It may be behind a network partition: use --node instead, which asks it from this host"
+        )),
+        (failure, _) => failure,
+    }
+}
+
+/// Adds the problem that an older agent reports only in its health.
+pub(crate) async fn complete_problems(agent: &Agent, view: &mut View) {
+    let misses_members =
+        view.failed_lately > 1 || view.members.iter().any(|member| member.unreachable);
+    if misses_members
+        && partition(view).is_none()
+        && let Ok(health) = agent.get("/v1/health").await
+    {
+        add_partition(view, &health);
     }
 }

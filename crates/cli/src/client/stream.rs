@@ -18,7 +18,7 @@ const SILENT_WAITS: u32 = 5;
 const WAIT: Duration = Duration::from_secs(3);
 
 /// How long to wait for an agent that restarts.
-const RETRY_FOR: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_FOR: Duration = Duration::from_secs(30);
 
 /// Passes the data of each event at `path` to `show`. Continues where it was if the connection breaks.
 ///

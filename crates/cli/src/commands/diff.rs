@@ -12,7 +12,8 @@ use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{age, plural};
-use crate::show::state::State;
+use crate::show::link::LinkFault;
+use crate::show::state::{State, attributes};
 use crate::show::terminal::Terminal;
 
 /// News that is older than this should have reached all members.
@@ -97,16 +98,25 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if json {
         output::json(&found)?;
     } else {
-        output::line(&text(&one, &other, &Terminal::now()))?;
+        let link = LinkFault::between(&one.view, &other.view, &view);
+        output::line(&text(&one, &other, link.as_ref(), &source.flags(), &Terminal::now()))?;
     }
     let well = found.is_empty() && one.view.joined && other.view.joined;
     if well { Ok(()) } else { Err(Failure::Reported) }
 }
 
 /// How the views of two members differ, and why.
-fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> String {
+fn text(
+    one: &VersionedView,
+    other: &VersionedView,
+    link: Option<&LinkFault>,
+    flags: &str,
+    terminal: &Terminal,
+) -> String {
     let found = differences(one, other);
-    let order = order(&found, one, other);
+    // No news crosses a partition, so neither side is merely behind.
+    let is_partition = link.is_some_and(|link| link.is_partition);
+    let order = order(&found, one, other).filter(|_| !is_partition);
     let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
     let mut lines = Vec::new();
@@ -118,9 +128,12 @@ fn text(one: &VersionedView, other: &VersionedView, terminal: &Terminal) -> Stri
         count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
     };
     lines.push(terminal.wrap(&summary, 2));
+    lines.extend(link.map(|link| terminal.wrap(&link.text, 2)));
     lines.extend(order.map(|order| terminal.wrap(&order, 2)));
     for difference in found.iter().take(LINES_MAX) {
-        lines.push(terminal.wrap(&format!("  {}", difference.describe(here, there)), 4));
+        let why = difference.reason(here, there, flags).filter(|_| !is_partition);
+        let why = why.map(|why| format!("; {why}")).unwrap_or_default();
+        lines.push(terminal.wrap(&format!("  {}{why}", difference.describe(here, there)), 4));
         for (node, version) in [(here, difference.one_version), (there, difference.other_version)] {
             lines.extend(
                 version.map(|version| terminal.wrap(&format!("    at {node}: {version}"), 6)),
@@ -186,17 +199,6 @@ fn claim(member: &MemberView) -> (&str, u64, u32) {
     (&member.status, member.generation, member.incarnation)
 }
 
-/// The attributes of a member in words.
-fn attributes(member: &MemberView) -> [String; 4] {
-    let tags: Vec<String> = member.tags.iter().map(|(key, tag)| format!("{key}={tag}")).collect();
-    [
-        format!("at {}", member.address),
-        member.serving.replace('_', " "),
-        if member.zone.is_empty() { "no zone".to_owned() } else { format!("zone {}", member.zone) },
-        if tags.is_empty() { "no tags".to_owned() } else { format!("tags {}", tags.join(" ")) },
-    ]
-}
-
 impl Difference<'_> {
     fn describe(&self, here: &str, there: &str) -> String {
         let name = self.name;
@@ -216,15 +218,20 @@ impl Difference<'_> {
                 (shown, seen) = (one.join(", "), other.join(", "));
             }
         }
-        let why = match self.newer {
+        format!("{name}: {shown} at {here}, {seen} at {there}")
+    }
+
+    /// Why the views differ. `None` if one of them lacks the member.
+    fn reason(&self, here: &str, there: &str, flags: &str) -> Option<String> {
+        let (one, other) = self.one.zip(self.other)?;
+        Some(match self.newer {
             // The age of a status says nothing about a change of attributes.
             Some(newer) if newer == Newer::Both || claim(one) == claim(other) => {
                 newer.describe(here, there)
             }
             None if claim(one) == claim(other) => "either may be newer".to_owned(),
-            newer => why((one, here), (other, there), newer),
-        };
-        format!("{name}: {shown} at {here}, {seen} at {there}; {why}")
+            newer => why((one, here), (other, there), newer, flags),
+        })
     }
 }
 
@@ -233,7 +240,12 @@ fn state(member: &MemberView) -> String {
 }
 
 /// Which of the two is behind, and by what.
-fn why(one: (&MemberView, &str), other: (&MemberView, &str), known: Option<Newer>) -> String {
+fn why(
+    one: (&MemberView, &str),
+    other: (&MemberView, &str),
+    known: Option<Newer>,
+    flags: &str,
+) -> String {
     let life = |(member, _): &(&MemberView, &str)| (member.generation, member.incarnation);
     let is_first = |guess: bool| known.map_or(guess, |newer| newer == Newer::One);
     let (newer, older) =
@@ -249,7 +261,7 @@ fn why(one: (&MemberView, &str), other: (&MemberView, &str), known: Option<Newer
     match latest.since_s < SPREAD_S {
         true => format!("{by} learned the latest {ago} ago, and the news is on its way"),
         false => format!(
-            "{by} has known the latest for {ago}: `headcount rtt {} {}` tells whether the two have a link",
+            "{by} has known the latest for {ago}: `headcount rtt{flags} {} {}` tells whether the two have a link",
             shell_word(one.1),
             shell_word(other.1)
         ),
@@ -277,7 +289,7 @@ mod tests {
     }
 
     fn shown(one: Vec<MemberView>, other: Vec<MemberView>) -> String {
-        text(&remote("n1", one), &remote("n2", other), &Terminal::PLAIN)
+        text(&remote("n1", one), &remote("n2", other), None, "", &Terminal::PLAIN)
     }
 
     #[test]
@@ -354,7 +366,7 @@ mod tests {
             (vec![("a", "suspect", 1, 0)], "each has news for the other"),
             (vec![("b", "alive", 0, 0)], "each has news for the other"),
         ] {
-            let text = text(&one, &versioned("n2", &other), &Terminal::PLAIN);
+            let text = text(&one, &versioned("n2", &other), None, "", &Terminal::PLAIN);
             assert_eq!(text.lines().nth(1), Some(order), "{text}");
             assert!(
                 text.contains("\n    at n1: generation 7, incarnation 1, alive, attributes 1"),

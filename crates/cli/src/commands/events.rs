@@ -1,14 +1,18 @@
 //! `headcount events`: what happened lately, and what happens.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
+use headcount::inspector::FailureDocument;
 use headcount::view::{AccusationView, MemberView, ReportView, View};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
-use crate::api::failures::FailureView;
 use crate::api::leaders::LeaderView;
-use crate::client::Agent;
-use crate::client::stream::follow;
+use crate::client::changes::Polled;
+use crate::client::node::NodeClient;
+use crate::client::source::{Source, SourceArgs};
+use crate::client::stream::{RETRY_FOR, follow};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{moment, plural};
@@ -20,13 +24,16 @@ use crate::show::terminal::Terminal;
 /// At most this many past events are listed for people.
 const EVENTS_MAX: usize = 50;
 
+/// With `--node`, `--follow` asks for the view at this interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The flags of `headcount events`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
-    /// Prints events as they happen, until Ctrl-C
+    /// Prints events as they happen, until Ctrl-C. With --node, it polls twice a second, and misses shorter changes
     #[arg(long, short)]
     follow: bool,
 
@@ -38,12 +45,45 @@ pub(crate) struct Args {
 /// Prints what happened to the members lately, or what happens from now on.
 ///
 /// # Errors
-/// No agent answers.
+/// The source does not answer.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    if args.follow {
-        return follow(&args.agent, "/v1/events", |data| show(data, args.json)).await;
+    let source = args.source.open().await?;
+    let show = |data: &str| show(data, &source, args.json);
+    match &source {
+        _ if !args.follow => past(&source, args.json).await,
+        Source::Agent(agent) => follow(agent, "/v1/events", show).await,
+        Source::Node(node) => poll(node, show).await,
     }
-    past(&args).await
+}
+
+/// Prints the view of a node, and then its changes. Waits for a node that restarts.
+async fn poll(
+    node: &NodeClient,
+    show: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let unix_ms = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64);
+    let mut before = Polled::of(node).await?;
+    let snapshot =
+        json!({"at_ms": unix_ms(), "event": "snapshot", "missed": 0, "view": before.view});
+    show(&snapshot.to_string())?;
+    let mut lost_at: Option<Instant> = None;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        match Polled::of(node).await {
+            Ok(after) => {
+                for event in after.events_since(&before, unix_ms()) {
+                    show(&event.to_string())?;
+                }
+                (before, lost_at) = (after, None);
+            }
+            Err(Failure::NoAnswer(_)) if lost_at.is_none() => {
+                output::note("the node does not answer; trying again");
+                lost_at = Some(Instant::now());
+            }
+            Err(Failure::NoAnswer(_)) if lost_at.is_some_and(|at| at.elapsed() < RETRY_FOR) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
 }
 
 /// An event of the past.
@@ -63,7 +103,7 @@ impl<'a> Past<'a> {
     /// The events of all members and leaders, oldest first.
     fn all(
         report: &'a ReportView,
-        failures: &[FailureView],
+        failures: &[FailureDocument],
         leaders: &'a [LeaderView],
         view: &'a View,
     ) -> Vec<Past<'a>> {
@@ -132,14 +172,22 @@ impl<'a> Past<'a> {
     }
 }
 
-async fn past(args: &Args) -> Result<(), Failure> {
-    let view: View = args.agent.get("/v1/view").await?;
-    let report: ReportView = args.agent.get("/v1/report?events=true").await?;
-    let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
-    let failures: Vec<FailureView> =
-        args.agent.get_if_known("/v1/failures").await?.unwrap_or_default();
+async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
+    let view = source.view_for_text().await?;
+    let (report, failures, leaders): (ReportView, Vec<FailureDocument>, Vec<LeaderView>) =
+        match source {
+            Source::Agent(agent) => (
+                agent.get("/v1/report?events=true").await?,
+                agent.get_if_known("/v1/failures").await?.unwrap_or_default(),
+                agent.get("/v1/leaders").await?,
+            ),
+            Source::Node(node) => {
+                let history = node.history(None).await?;
+                (history.report, history.failures, Vec::new())
+            }
+        };
     let events = Past::all(&report, &failures, &leaders, &view);
-    if args.json {
+    if as_json {
         return events.iter().try_for_each(|past| output::line(&past.document().to_string()));
     }
     let terminal = Terminal::now();
@@ -162,13 +210,14 @@ async fn past(args: &Args) -> Result<(), Failure> {
     ))
 }
 
-fn show(data: &str, as_json: bool) -> Result<(), Failure> {
+fn show(data: &str, source: &Source, as_json: bool) -> Result<(), Failure> {
     if as_json {
         return output::line(data);
     }
     let event: Value = serde_json::from_str(data).unwrap_or_default();
     let (terminal, at) = (Terminal::now(), moment(event["at_ms"].as_u64().unwrap_or_default()));
-    if let Ok(view) = serde_json::from_value::<View>(event["view"].clone()) {
+    if let Ok(mut view) = serde_json::from_value::<View>(event["view"].clone()) {
+        source.suggest_in(&mut view);
         if let Some(missed @ 1..) = event["missed"].as_u64() {
             output::line(&format!("{at}  {} missed", plural(missed, "event")))?;
         }

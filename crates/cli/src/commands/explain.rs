@@ -37,7 +37,10 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, name, json } = args;
     let source = source.open().await?;
-    let ViewWithVitals { view, vitals } = source.view_with_vitals().await?;
+    let ViewWithVitals { mut view, vitals } = source.view_with_vitals().await?;
+    if !json {
+        source.suggest_in(&mut view);
+    }
     let vitals = vitals.of(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
     // Once the record of a missing member has expired, an older agent names it only in its problems.
@@ -66,15 +69,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let bans = source.bans().await?;
         // An evicted node already reports its own ban as a problem.
         let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
-        let ban = ban.map(|ban| terminal.wrap(&banned(ban), 2));
+        let ban = ban.map(|ban| terminal.wrap(&source.suggest(&banned(ban)), 2));
         let lines: Vec<String> = known.into_iter().chain(ban).collect();
         if lines.is_empty() {
             return Err(unknown(&name, &view, &source));
         }
         output::line(&lines.join("\n"))?;
-        if let Some(old) = summary::old_release(&view).filter(|_| is_sure(&view)) {
-            output::line(&terminal.wrap(&old.message, 2))?;
-        }
     }
     if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
 }
@@ -115,7 +115,10 @@ fn text(
 ) -> String {
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;
-    let mut lines: Vec<String> = summary::doubt(view, terminal).into_iter().collect();
+    let mut lines: Vec<String> = match summary::doubt(view, terminal) {
+        Some(doubt) => vec![doubt],
+        None => summary::findings(view).iter().map(|finding| terminal.wrap(finding, 2)).collect(),
+    };
     // A node whose view cannot be trusted is not shown as up. The record may belong to another process with its name.
     if is_sure(view) || *name != view.node {
         let sign = state.sign().to_string();
@@ -132,10 +135,10 @@ fn text(
     }
     let replaced = successor(member, view).map(|name| format!("  replaced by {name}"));
     lines.extend(replaced.map(|replaced| terminal.wrap(&replaced, 2)));
-    // These causes are not part of the member's own record.
+    // The lines above already tell the other kinds.
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)
-            && ["damped", "flapping", "shared_address"].contains(&problem.kind.as_str())
+            && !["failed", "missing", "partially_reachable"].contains(&problem.kind.as_str())
     });
     lines.extend(causes.map(|problem| terminal.wrap(&format!("  {}", problem.message), 2)));
     lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));

@@ -1,11 +1,10 @@
 //! `headcount health` and `headcount doctor`: what is wrong, since when, why, and what to do.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount::Problem;
 use headcount::health::HealthLevel;
-use headcount::view::{ContactView, HealthView, MemberView, View};
+use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 
 use crate::api::UNKNOWN_LEVEL;
 use crate::client::source::SourceArgs;
@@ -13,14 +12,14 @@ use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
+use crate::show::names::ranges;
 use crate::show::state::{State, replaced_count, sentence};
-use crate::show::summary::{agreement, doubt, explain, with_remedy};
-use crate::show::table;
+use crate::show::summary::{agreement, doubt, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
 use crate::show::verdict::{Counts, Verdict, is_sure};
 
-/// At most this many bad links are listed.
-const LINKS_MAX: usize = 10;
+/// The list of degrading members is at most this wide.
+const NAMES_WIDTH: usize = 60;
 
 /// At most this many suspect members are named.
 const SUSPECTS_MAX: usize = 10;
@@ -49,17 +48,18 @@ pub(crate) struct Args {
 /// The source does not answer, or the cluster is not healthy.
 pub(crate) async fn health(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let (view, health) = source.view_and_health().await?;
+    let (mut view, health) = source.view_and_health().await?;
     if args.json {
         output::json(&health)?;
     } else {
         let terminal = Terminal::now();
+        source.suggest_in(&mut view);
         output::line(&text(&health.cluster, &view, &source.flags(), &terminal))?;
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
         let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
         for warning in health.warnings.iter().filter(is_new) {
-            output::line(&terminal.wrap(warning, 2))?;
+            output::line(&terminal.wrap(&source.suggest(warning), 2))?;
         }
     }
     let health = health.cluster;
@@ -73,17 +73,16 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 /// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let view = source.view().await?;
+    let view = if args.json { source.view().await? } else { source.view_for_text().await? };
     let terminal = Terminal::now();
     if args.json {
         output::json(&view.problems)?;
     } else {
-        let all = view.problems.iter().map(|problem| describe(problem, &view.members, &terminal));
         output::line(&match doubt(&view, &terminal) {
             // The node's problems with other members follow from its own, so they are omitted.
             Some(doubt) => doubt,
             None if view.problems.is_empty() => "no problems found".to_owned(),
-            None => all.collect::<Vec<_>>().join("\n"),
+            None => describe_all(&view.problems, &view.members, &terminal).join("\n"),
         })?;
         let asked = view.members.iter().step_by(view.members.len().div_ceil(RELEASES_ASKED).max(1));
         if let Some(mixture) = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture() {
@@ -91,15 +90,6 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
         }
     }
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
-}
-
-/// The zones that have failed members and no live one.
-fn lost_zones(view: &View) -> Vec<&str> {
-    let zones = |has_state: fn(State) -> bool| -> BTreeSet<&str> {
-        let members = view.members.iter().filter(|member| has_state(State::of(member)));
-        members.map(|member| member.zone.as_str()).filter(|zone| !zone.is_empty()).collect()
-    };
-    zones(|state| state == State::Down).difference(&zones(State::is_live)).copied().collect()
 }
 
 /// The number of missing members that lower the level.
@@ -120,8 +110,7 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
     }
-    let HealthView { level, present, suspect, .. } = health;
-    let missing = unreplaced(health);
+    let (level, missing) = (&health.level, unreplaced(health));
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
     let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && missing == 0;
@@ -136,23 +125,20 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
         "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };
-    let all = present + missing;
-    let percent = (present * 100).checked_div(all).unwrap_or(100);
-    let suspects = if *suspect > 0 { format!(", {suspect} suspect") } else { String::new() };
-    let suspects = match Counts::of(view).unreachable {
-        0 => suspects,
-        unreachable => format!("{suspects}, {unreachable} unreachable"),
-    };
-    let replaced = match health.missing - missing {
+    let Counts { all, up, unreachable, suspect, replaced, .. } = Counts::of(view);
+    let others = [(suspect, "suspect"), (unreachable, "unreachable")].into_iter();
+    let others: String = others
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, state)| format!(", {count} {state}"))
+        .collect();
+    let replaced = match replaced {
         0 => String::new(),
         replaced => format!("; {} replaced", plural(replaced as u64, "failed member")),
     };
     let agreement = agreement(health.agree, health.of, view);
     let summary = match all {
         1 => format!("this node is the only member{replaced}"),
-        _ => format!(
-            "{present} of {all} members are up ({percent} %){suspects}{replaced}; {agreement}"
-        ),
+        _ => format!("{up} of {all} members are up{others}{replaced}; {agreement}"),
     };
     let summary = terminal.wrap(&format!("{title}  {summary}"), 2);
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
@@ -162,26 +148,26 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
             2,
         )
     }));
-    let unreachable = view.members.iter().filter(|member| member.unreachable).count();
-    let cause = match health.cause.as_deref() {
-        Some("cut_off") if unreachable * 2 >= missing => Some(
-            "members that this node cannot reach count as missing, although no other member confirms their failure"
-                .to_owned(),
-        ),
-        Some("cut_off") => Some(match lost_zones(view).as_slice() {
-            [] => format!("at least half of the {missing} missing members fell silent at the same time: probably a network partition"),
-            [zone] => format!("zone {zone} is gone or cut off"),
-            zones => format!("zones {} are gone or cut off", zones.join(", ")),
-        }),
-        _ if recovers => {
-            Some("the cluster counts as healthy once this has lasted for two detection times".to_owned())
-        }
-        _ => None,
-    };
-    lines.extend(cause.map(|cause| terminal.wrap(&cause, 2)));
+    if recovers {
+        lines.push(
+            terminal.wrap(
+                "the cluster counts as healthy once this has lasted for two detection times",
+                2,
+            ),
+        );
+    }
     let suspects = view.members.iter().filter(|member| State::of(member) == State::Suspect);
     lines.extend(suspects.take(SUSPECTS_MAX).map(|member| terminal.wrap(&sentence(member), 2)));
-    lines.extend(health.problems.iter().map(|problem| describe(problem, &view.members, terminal)));
+    lines.extend(describe_all(&view.problems, &view.members, terminal));
+    if !health.degrading.is_empty() {
+        let names = ranges(health.degrading.iter().map(String::as_str), NAMES_WIDTH);
+        lines.push(
+            terminal.wrap(
+                &format!("degrading, with an early warning of {WARNING} % or more: {names}"),
+                2,
+            ),
+        );
+    }
     if health.local_health > 0 || health.warning >= WARNING {
         let HealthView { local_health, warning, .. } = health;
         let own = format!(
@@ -192,76 +178,59 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
     if !all_agree {
         lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }
-    lines.extend(links(&health.contacts, flags, terminal));
+    lines.extend(links(&health.contacts).map(|links| terminal.wrap(&links, 2)));
     lines.join("\n")
 }
 
-/// A problem and what to do. That of a failed member also says who declared it so.
-fn describe(problem: &Problem, members: &[MemberView], terminal: &Terminal) -> String {
-    let member = members.iter().find(|member| Some(&member.name) == problem.about.as_ref());
-    let remedy = problem.remedy.as_deref();
-    match (problem.kind.as_str(), member, remedy) {
-        ("failed" | "missing", Some(member), Some(_))
-            if State::of(member) == State::Down && problem.replaced_by.is_empty() =>
-        {
-            with_remedy(&sentence(member), remedy, terminal)
+/// The problems and what to do. Successive problems of one kind with the same remedy show it once, after the last.
+fn describe_all(problems: &[Problem], members: &[MemberView], terminal: &Terminal) -> Vec<String> {
+    let mut lines = Vec::new();
+    for run in problems.chunk_by(|one, next| (&one.kind, &one.remedy) == (&next.kind, &next.remedy))
+    {
+        for (place, problem) in run.iter().enumerate() {
+            let remedy = problem.remedy.as_deref().filter(|_| place + 1 == run.len());
+            lines.push(with_remedy(&describe(problem, members), remedy, terminal));
         }
-        _ => explain(problem, terminal),
+    }
+    lines
+}
+
+/// What is wrong. The problem of a failed member also says who has declared it so.
+fn describe(problem: &Problem, members: &[MemberView]) -> String {
+    let Some(about) = &problem.about else { return problem.message.clone() };
+    let is_failure = matches!(problem.kind.as_str(), "failed" | "missing")
+        && problem.remedy.is_some()
+        && problem.replaced_by.is_empty();
+    match members.iter().find(|member| member.name == *about) {
+        Some(member) if is_failure && State::of(member) == State::Down => sentence(member),
+        _ => format!("{about}: {}", problem.message),
     }
 }
 
-/// The links of this node: those that are bad, or how good all are.
-fn links(contacts: &[ContactView], flags: &str, terminal: &Terminal) -> Option<String> {
-    let measured = || {
-        let latency = |contact: &&ContactView| contact.link.as_ref()?.latency_ms;
-        contacts.iter().filter_map(move |contact| Some((latency(&contact)?, contact)))
-    };
-    let slowest = measured().max_by(|one, other| one.0.total_cmp(&other.0))?;
-    let is_bad = |contact: &&ContactView| {
-        contact.warning >= WARNING || contact.link.as_ref().is_some_and(|link| link.loss > 0.0)
-    };
-    let bad: Vec<&ContactView> = contacts.iter().filter(is_bad).collect();
-    if bad.is_empty() {
-        let (ms, ContactView { name, .. }) = slowest;
-        let peers = plural(measured().count() as u64, "peer");
-        let text = format!(
-            "links: no ping to {peers} was lost; the slowest answers in {ms:.2} ms ({name})"
-        );
-        return Some(terminal.wrap(&text, 2));
-    }
-    let titles = ["bad link to", "last seen", "round trip", "jitter", "lost pings", "warning"];
-    let table =
-        table::fit(titles, bad.iter().take(LINKS_MAX).map(|contact| cells(contact)), terminal);
-    let more = bad.len().saturating_sub(LINKS_MAX);
-    let more = if more > 0 {
-        format!("\nand {more} more: headcount health --json{flags}")
-    } else {
-        String::new()
-    };
-    Some(format!("\n{table}{more}"))
-}
-
-fn cells(contact: &ContactView) -> Vec<String> {
-    let link = contact.link.as_ref();
-    let ms = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms"));
-    vec![
-        contact.name.clone(),
-        format!("{:.1} s ago", contact.heard_s),
-        ms(link.and_then(|link| link.latency_ms)),
-        ms(link.map(|link| link.jitter_ms)),
-        link.map_or_else(
-            || "-".to_owned(),
-            |link| format!("{:.0} of {}", link.loss * link.samples as f32, link.samples),
+/// The measurements of this node's links. Only the problems say whether a link is bad.
+fn links(contacts: &[ContactView]) -> Option<String> {
+    let links =
+        || contacts.iter().filter_map(|contact| Some((&contact.name, contact.link.as_ref()?)));
+    let latencies = links().filter_map(|(name, link)| Some((name, link.latency_ms?)));
+    let (slowest, ms) = latencies.max_by(|one, other| one.1.total_cmp(&other.1))?;
+    let pings: u32 = links().map(|(_, link)| link.samples).sum();
+    let lost_of = |link: &LinkView| (link.loss * link.samples as f32).round() as u64;
+    let (worst, _) = links().max_by_key(|(_, link)| lost_of(link))?;
+    let peers = plural(links().count() as u64, "peer");
+    let loss = match links().map(|(_, link)| lost_of(link)).sum() {
+        0 => format!("no ping to {peers} was lost"),
+        lost => format!(
+            "{} among the last {pings} to {peers}, most to {worst}",
+            plural(lost, "lost ping")
         ),
-        format!("{} %", contact.warning),
-    ]
+    };
+    Some(format!("links: {loss}; the slowest answers in {ms:.2} ms ({slowest})"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::show::summary::tests::{accused, member, problem, view};
-    use headcount::view::LinkView;
 
     fn contact(name: &str, loss: f32) -> ContactView {
         let link =
@@ -307,7 +276,7 @@ mod tests {
     #[test]
     fn missing_members_have_their_reason_their_witnesses_and_a_remedy() {
         let (health, view) = critical();
-        let expected = "CRITICAL  2 of 3 members are up (66 %); converged (1 peer compared)\n\
+        let expected = "CRITICAL  2 of 3 members are up; converged (1 peer compared)\n\
                         n5 has been down for 12 min: silent for 4.7 s, reported by n1, n2 and n3\n  \
                         next: restart it\n\
                         links: no ping to 1 peer was lost; the slowest answers in 0.25 ms (n2)";
@@ -325,13 +294,17 @@ mod tests {
     }
 
     #[test]
-    fn bad_links_are_listed() {
+    fn lost_pings_are_counted_and_degrading_members_are_named() {
         let (health, view) = critical();
-        let contacts = vec![contact("n2", 0.0), contact("n3", 0.25)];
-        let text = shown(&HealthView { contacts, ..health }, &view);
-        let expected = "bad link to  last seen  round trip  jitter   lost pings  warning\n\
-                        n3           0.4 s ago  0.25 ms     0.03 ms  2 of 8      0 %";
-        assert!(text.ends_with(expected), "{text}");
+        let (contacts, degrading) =
+            (vec![contact("n2", 0.0), contact("n3", 0.25)], vec!["n3".to_owned()]);
+        let text = shown(&HealthView { contacts, degrading, ..health }, &view);
+        assert!(
+            text.contains(
+                "50 % or more: n3\nlinks: 2 lost pings among the last 16 to 2 peers, most to n3;"
+            ),
+            "{text}"
+        );
     }
 
     #[test]
@@ -353,7 +326,7 @@ mod tests {
     fn a_cluster_without_missing_members_recovers() {
         let (health, view) = critical();
         let health = HealthView { missing: 0, cause: None, problems: Vec::new(), ..health };
-        let text = shown(&health, &view);
+        let text = shown(&health, &View { members: view.members[..2].to_vec(), ..view });
         assert!(text.starts_with("RECOVERING  2 of 2 members are up"), "{text}");
         assert!(
             text.contains("\nthe cluster counts as healthy once") && !text.contains("CRITICAL"),
@@ -362,21 +335,12 @@ mod tests {
     }
 
     #[test]
-    fn the_probable_cause_of_many_failures_is_named() {
-        let (health, view) = critical();
-        let because = |cause: &str| {
-            shown(&HealthView { cause: Some(cause.to_owned()), ..health.clone() }, &view)
-        };
-        assert!(because("cut_off").contains("probably a network partition"));
-        let mut view = view.clone();
-        let east = |name| headcount::view::MemberView {
-            zone: "east".to_owned(),
-            ..member(name, "failed")
-        };
-        view.members.extend([east("x"), east("y")]);
-        let text =
-            shown(&HealthView { cause: Some("cut_off".to_owned()), ..health.clone() }, &view);
-        assert!(text.contains("\nzone east is gone or cut off\n"), "{text}");
+    fn a_remedy_that_several_members_share_is_shown_once() {
+        let problems = [("a", "check"), ("b", "check"), ("c", "restart")];
+        let problems =
+            problems.map(|(name, remedy)| problem("failed", Some(name), ["down", remedy]));
+        let lines = describe_all(&problems, &[], &Terminal::PLAIN);
+        assert_eq!(lines, ["a: down", "b: down\n  next: check", "c: down\n  next: restart"]);
     }
 
     #[test]
@@ -386,8 +350,6 @@ mod tests {
         let text = shown(&health, &view);
         assert!(text.starts_with("WAITING  2 of 3 members are up"), "{text}");
         assert!(text.contains("for a restart; without one, the level is CRITICAL"), "{text}");
-        assert!(
-            shown(&HealthView { present: 19, ..health }, &view).starts_with("HEALTHY  19 of 20")
-        );
+        assert!(shown(&HealthView { present: 19, ..health }, &view).starts_with("HEALTHY  "));
     }
 }

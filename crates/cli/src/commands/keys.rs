@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use headcount::keys::{self, KeyIds, KeyList, Ticket};
 use headcount::text;
-use headcount::view::{KeyView, KeysView, View};
+use headcount::view::{KeyView, KeysView};
 
 use crate::api::{DEFAULT_CLUSTER, TICKET_VARIABLE};
 use crate::client::Agent;
+use crate::client::source::Source;
 use crate::failure::Failure;
 use crate::show::format::list_some;
 use crate::show::summary::doubt;
@@ -127,7 +128,7 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
 /// # Errors
 /// No agent answers, or the agent cannot speak for its cluster.
 pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
-    let cluster: View = args.agent.get("/v1/view").await?;
+    let cluster = Source::Agent(args.agent.clone()).view_for_text().await?;
     let doubt = doubt(&cluster, &Terminal::now());
     let view: KeysView = args.agent.get("/v1/keys").await?;
     match &doubt {

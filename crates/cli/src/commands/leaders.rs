@@ -6,6 +6,7 @@ use headcount::view::View;
 use crate::api::groups::{GroupView, nobody_leads};
 use crate::api::leaders::LeaderView;
 use crate::client::Agent;
+use crate::client::suggestions::Flags;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::moment;
@@ -53,7 +54,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let groups: Option<Vec<GroupView>> = args.agent.get_if_known("/v1/groups").await?;
         let groups = groups.unwrap_or_default();
         let warnings = doubt.into_iter().chain(warnings(&leaders, &groups, &view.problems));
-        print(&leaders, &groups, warnings)?;
+        let flags = args.agent.flags();
+        print(&leaders, &groups, warnings.map(|warning| Flags::Agent(&flags).add_to(&warning)))?;
     }
     if is_unsure { Err(Failure::Reported) } else { Ok(()) }
 }

@@ -1,9 +1,10 @@
 //! `headcount quorum`: whether an agent has quorum.
 
 use headcount::quorum::Basis;
-use headcount::view::{QuorumView, View};
+use headcount::view::QuorumView;
 
 use crate::client::Agent;
+use crate::client::source::Source;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::list;
@@ -60,7 +61,7 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
 /// No agent answers, or it has no quorum.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let quorum: QuorumView = args.agent.get("/v1/quorum").await?;
-    let view: View = args.agent.get("/v1/view").await?;
+    let view = Source::Agent(args.agent.clone()).view_for_text().await?;
     let terminal = Terminal::now();
     if args.json {
         output::json(&quorum)?;

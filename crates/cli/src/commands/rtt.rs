@@ -3,9 +3,10 @@
 use headcount::view::{LinkView, RemoteDocument};
 use serde::Serialize;
 
-use crate::client::Agent;
+use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
+use crate::show::link::LinkFault;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 
@@ -13,7 +14,7 @@ use crate::show::terminal::Terminal;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Name of a member
     one: String,
@@ -38,17 +39,24 @@ struct Direction {
 /// Prints the round trip, the jitter and the loss between two members, from both sides.
 ///
 /// # Errors
-/// No agent answers, one of the two does not answer it, or neither pings the other.
+/// The source or one of the two members does not answer, or neither pings the other.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let Args { agent, one, other, json } = args;
+    let Args { source, one, other, json } = args;
     if one == other {
         return Err(Failure::input(one, "is one member; name two"));
     }
-    let (one, other) = tokio::try_join!(agent.view_of(&one), agent.view_of(&other))?;
+    let source = source.open().await?;
+    let view = source.view().await?;
+    let (one, other) =
+        tokio::try_join!(source.view_of(&view, &one), source.view_of(&view, &other))?;
     let directions = [direction(&one, &other), direction(&other, &one)];
     match json {
         true => output::json(&directions)?,
-        false => output::line(&text(&directions, &Terminal::now()))?,
+        false => output::line(&text(
+            &directions,
+            LinkFault::between(&one, &other, &view),
+            &Terminal::now(),
+        ))?,
     }
     let measured = directions.iter().any(|direction| direction.link.is_some());
     if measured { Ok(()) } else { Err(Failure::Reported) }
@@ -61,7 +69,7 @@ fn direction(from: &RemoteDocument, to: &RemoteDocument) -> Direction {
     Direction { from: from.node.clone(), to: to.node.clone(), link }
 }
 
-fn text(directions: &[Direction], terminal: &Terminal) -> String {
+fn text(directions: &[Direction], fault: Option<LinkFault>, terminal: &Terminal) -> String {
     let unknown = || "-".to_owned();
     let row = |Direction { from, to, link }: &Direction| {
         let ms = |ms: Option<f64>| ms.map_or_else(unknown, |ms| format!("{ms:.2} ms"));
@@ -78,11 +86,13 @@ fn text(directions: &[Direction], terminal: &Terminal) -> String {
     };
     let titles = ["from", "to", "round trip", "jitter", "lost pings"];
     let table = table::fit(titles, directions.iter().map(row), terminal);
-    if directions.iter().all(|direction| direction.link.is_some()) {
-        return table;
-    }
-    let note = "-: not measured, because members of a large cluster ping only some of the others";
-    format!("{table}\n{}", terminal.wrap(note, 2))
+    let note = match fault {
+        Some(fault) => fault.text,
+        None if directions.iter().all(|direction| direction.link.is_some()) => return table,
+        None => "-: not measured, because members of a large cluster ping only some of the others"
+            .to_owned(),
+    };
+    format!("{table}\n{}", terminal.wrap(&note, 2))
 }
 
 #[cfg(test)]
@@ -98,8 +108,11 @@ mod tests {
             to: to.to_owned(),
             link,
         };
-        let text =
-            text(&[direction("a", "b", Some(link)), direction("b", "a", None)], &Terminal::PLAIN);
+        let text = text(
+            &[direction("a", "b", Some(link)), direction("b", "a", None)],
+            None,
+            &Terminal::PLAIN,
+        );
         let expected = "from  to  round trip  jitter   lost pings\n\
                         a     b   0.35 ms     0.02 ms  2 of 8\n\
                         b     a   -           -        -\n-: not measured";

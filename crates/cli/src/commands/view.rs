@@ -3,30 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use headcount::view::{CensusView, View};
 use hyper::Method;
 use serde::Serialize;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use crate::api::versions::{VersionedView, Versions};
-use crate::client::source::{Source, SourceArgs};
+use crate::api::versions::Versions;
+use crate::client::source::{Source, SourceArgs, complete_problems};
+use crate::client::survey::{Answer, Survey};
 use crate::commands::versions::{self, Comparison, VectorCensus};
 use crate::failure::Failure;
 use crate::output;
-use crate::show::convergence::Evidence;
 use crate::show::format::{list_some, plural};
-use crate::show::state::State;
 use crate::show::summary::{agreement, heading_with};
 use crate::show::terminal::Terminal;
-use crate::show::verdict::is_sure;
-use crate::show::views::{Seen, Views};
+use crate::show::verdict::{is_sure, partition};
+use crate::show::views::Views;
 
 /// Deadline for a census. Longer than the agent's own deadline for it.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(15);
-
-/// This many members are asked for their views at a time.
-const ASKED_AT_ONCE: usize = 16;
 
 /// Members that have not told their views after this time count as silent.
 const COLLECT_DEADLINE: Duration = Duration::from_secs(30);
@@ -41,7 +36,8 @@ pub(crate) struct Args {
     source: SourceArgs,
 
     /// Asks every live member for its view and shows who sees whom, instead of comparing only with recently
-    /// contacted peers. Exits with 1 if a live member is silent or lists other live members
+    /// contacted peers. With --node, also asks members that are listed as down, which reveals a partition. Exits with 1
+    /// if a live member is silent, or a member lists other live members
     #[arg(long)]
     census: bool,
 
@@ -63,9 +59,27 @@ struct Document<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     views: Option<&'a Views>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    down_members: Option<DownMembers>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     versions: Option<Versions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     vectors: Option<Comparison<'a>>,
+}
+
+/// What a census has done about the members that are listed as down.
+#[derive(Clone, Copy, Debug, Serialize)]
+struct DownMembers {
+    asked: usize,
+    not_asked: usize,
+}
+
+/// What the members have answered.
+struct Answers {
+    views: Views,
+    /// The agent's own census, or else a comparison of the view ids in the answers.
+    census: CensusView,
+    /// `None` if no such member was asked.
+    down: Option<DownMembers>,
 }
 
 /// Prints how many members hold the same view as a node.
@@ -76,42 +90,49 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
     let mut view = if args.census { with_census(&source).await? } else { source.view().await? };
     let versions = if args.versions { own_versions(&source, &view).await? } else { None };
-    let (mut views, mut vectors) = (None, None);
+    let (mut answers, mut vectors) = (None, None);
     if args.census {
         if let Some(own) = &versions {
             vectors.insert(VectorCensus::default()).add(&view.node, own.clone());
         }
-        let deadline = Instant::now() + COLLECT_DEADLINE;
-        let (all, census) = collect_with_vectors(&source, &view, deadline, vectors.as_mut()).await;
-        view.census.get_or_insert(census);
-        views = Some(all);
+        view.census =
+            Some(answers.insert(collect(&source, &view, vectors.as_mut()).await).census.clone());
     }
-    let census = views.as_ref().zip(view.census.as_ref());
-    let vectors = vectors.as_ref().map(VectorCensus::compare);
+    let (answers, vectors) = (answers.as_ref(), vectors.as_ref().map(VectorCensus::compare));
     if args.json {
-        output::json(&Document { view: &view, views: views.as_ref(), versions, vectors })?;
+        let (views, down_members) = (answers.map(|it| &it.views), answers.and_then(|it| it.down));
+        output::json(&Document { view: &view, views, down_members, versions, vectors })?;
     } else {
         let terminal = Terminal::now();
         let verdict = if args.census { String::new() } else { verdict(&source, &view).await };
+        source.suggest_in(&mut view);
         let heading = heading_with(&view, &verdict, &terminal);
         let id = format!("view {} of {}", view.view_id, view.node);
         let id = view.joined.then(|| terminal.wrap(&id, 2));
-        let table = census.map(|(views, census)| format!("\n{}", table(views, census, &terminal)));
+        let table = answers.map(|answers| format!("\n{}", answers.text(&terminal)));
         let versions = versions.map(|own| match vectors {
             Some(all) => format!("\n{}", all.text(&terminal)),
             None => format!("\n{}", versions::table(&own, &terminal)),
         });
-        output::line(
-            &[Some(heading), id, table, versions]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("\n"),
-        )?;
+        let next = next_step(&view, answers).map(|next| terminal.wrap(&format!("next: {next}"), 6));
+        let lines: Vec<String> =
+            [Some(heading), id, table, versions, next].into_iter().flatten().collect();
+        output::line(&lines.join("\n"))?;
     }
-    let is_wrong =
-        census.is_some_and(|(views, census)| census.differ > 0 || evidence(views, census).silent);
+    let is_wrong = answers.is_some_and(|it| it.census.differ > 0 || it.views.evidence().silent);
     if is_sure(&view) && !is_wrong { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// How to find out whether a likely partition is one. `None` without that problem, or if the answers show it.
+fn next_step<'a>(view: &'a View, answers: Option<&Answers>) -> Option<&'a str> {
+    let problem = partition(view).filter(|_| is_sure(view))?;
+    match answers {
+        Some(answers) if answers.down.is_some() && answers.views.distinct() == 1 => Some(
+            "check the machines of the silent members, and run `headcount doctor` on those that are up",
+        ),
+        Some(answers) if answers.down.is_some() || answers.views.is_partitioned() => None,
+        _ => problem.remedy.as_deref(),
+    }
 }
 
 /// The version vector of the node that holds `view`. An agent that is no live member tells none, and the heading says why.
@@ -129,7 +150,9 @@ async fn own_versions(source: &Source, view: &View) -> Result<Option<Versions>, 
 async fn with_census(source: &Source) -> Result<View, Failure> {
     match source {
         Source::Agent(agent) => {
-            agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await
+            let mut view = agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await?;
+            complete_problems(agent, &mut view).await;
+            Ok(view)
         }
         Source::Node(_) => source.view().await,
     }
@@ -148,86 +171,72 @@ async fn verdict(source: &Source, view: &View) -> String {
     agreement(view.agree, view.of, view)
 }
 
-/// What the tables of the members and the census of their view ids prove together.
-fn evidence(views: &Views, census: &CensusView) -> Evidence {
-    let tables = views.evidence();
-    // A member that fails while the census waits for it is in none of the census's counts.
-    let has_heard_all = census.silent == 0 && census.agree + census.differ >= views.live_len();
-    Evidence {
-        views: tables.views.max(1 + census.other_views),
-        // The tables prove no partition if the census has found a view that they lack.
-        separated: tables.separated && tables.views > census.other_views,
-        silent: tables.silent && !has_heard_all,
-        ..tables
+impl Answers {
+    /// The table, and what it does not show.
+    fn text(&self, terminal: &Terminal) -> String {
+        let Answers { views, census, down } = self;
+        let evidence = views.evidence();
+        let mut notes = if views.is_partitioned() { Vec::new() } else { views.cut_links() };
+        let has_heard_more = !evidence.silent && !views.unheard().is_empty();
+        if views.distinct() == 1 && (census.differ > 0 || has_heard_more) {
+            notes.push(describe(census));
+        }
+        notes.extend(down.filter(|_| views.distinct() == 1).map(
+            |DownMembers { asked, not_asked }| {
+                let rest = if not_asked > 0 {
+                    format!("; {not_asked} that failed earlier were not asked")
+                } else {
+                    String::new()
+                };
+                format!(
+                    "{} listed as down did not answer as part of the cluster: dead, waiting to rejoin, or cut off from this host too{rest}",
+                    plural(asked as u64, "member")
+                )
+            },
+        ));
+        let notes = notes.iter().map(|note| terminal.wrap(note, 2));
+        [views.text(terminal)].into_iter().chain(notes).collect::<Vec<_>>().join("\n")
     }
 }
 
-/// The table, and what only the census has found.
-fn table(views: &Views, census: &CensusView, terminal: &Terminal) -> String {
-    let evidence = evidence(views, census);
-    let table = views.text_with(evidence, terminal);
-    let has_heard_more = !evidence.silent && !views.unheard().is_empty();
-    if views.distinct() == 1 && (census.differ > 0 || has_heard_more) {
-        return format!("{table}\n{}", terminal.wrap(&describe(census), 2));
-    }
-    table
-}
-
-/// Asks every other member that is live in `view` for its view. The census compares their ids with that of `view`.
-pub(crate) async fn collect(
-    source: &Source,
-    view: &View,
-    deadline: Instant,
-) -> (Views, CensusView) {
-    collect_with_vectors(source, view, deadline, None).await
-}
-
-/// As [`collect`], and adds the version vectors of the other members to `vectors`.
-async fn collect_with_vectors(
-    source: &Source,
-    view: &View,
-    deadline: Instant,
-    mut vectors: Option<&mut VectorCensus>,
-) -> (Views, CensusView) {
-    let mut views = Views::default();
-    views.add(&view.node, view.members.iter().map(Seen::from));
-    let others = view.members.iter().filter(|it| it.name != view.node && State::of(it).is_live());
-    let asked = others.map(|member| async move {
-        (&member.name, timeout_at(deadline, source.versioned_view_of(view, &member.name)).await)
-    });
-    let mut answers = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
+/// Asks the other members for their views, and adds their version vectors to `vectors`.
+async fn collect(source: &Source, view: &View, mut vectors: Option<&mut VectorCensus>) -> Answers {
+    let mut survey = Survey::new(source, view, None, Instant::now() + COLLECT_DEADLINE);
+    let (asked, not_asked) = survey.ask_down_members();
     let (mut agree, mut other_ids) = (1, BTreeSet::new());
     let (mut differing, mut unheard) = (BTreeSet::new(), BTreeSet::new());
-    while let Some((name, answer)) = answers.next().await {
-        let Ok(Ok(VersionedView { view: other, versions })) = answer else {
+    while let Some(Answer { name, view: answer }) = survey.next().await {
+        let Some(answer) = answer else {
             if let Some(vectors) = &mut vectors {
-                vectors.add_silent(name);
+                vectors.add_silent(&name);
             }
-            views.add_silent(name, "no answer");
             unheard.insert(name);
             continue;
         };
         if let Some(vectors) = &mut vectors {
-            vectors.add(name, versions);
+            vectors.add(&name, answer.versions);
         }
-        views.add(name, other.members.iter().map(Seen::from));
-        if other.view_id == view.view_id {
+        if answer.view.view_id == view.view_id {
             agree += 1;
         } else {
-            other_ids.insert(other.view_id);
+            other_ids.insert(answer.view.view_id);
             differing.insert(name);
         }
     }
-    let some = |names: &BTreeSet<&String>| names.iter().take(NAMES_MAX).copied().cloned().collect();
-    let census = CensusView {
+    let some = |names: &BTreeSet<String>| names.iter().take(NAMES_MAX).cloned().collect();
+    let census = view.census.clone().unwrap_or_else(|| CensusView {
         agree,
         differ: differing.len(),
         other_views: other_ids.len(),
         silent: unheard.len(),
         differing: some(&differing),
         unheard: some(&unheard),
-    };
-    (views, census)
+    });
+    Answers {
+        views: survey.views,
+        census,
+        down: (asked > 0).then_some(DownMembers { asked, not_asked }),
+    }
 }
 
 /// The result of a census.
@@ -256,13 +265,11 @@ fn describe(census: &CensusView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::summary::tests::member;
+    use crate::show::summary::tests::{member, view};
 
     #[test]
     fn a_member_is_silent_only_if_it_answers_in_neither_way() {
-        let mut views = Views::default();
-        views.add("a", [member("a", "alive"), member("b", "alive")].iter().map(Seen::from));
-        views.add_silent("b", "no answer");
+        let view = view(vec![member("n1", "alive"), member("b", "alive")]);
         for (agree, differ, silent, verdict) in [
             (2, 0, 0, "1 view among 1 node: converged\n"),
             (1, 1, 0, "2 views among 1 node: still converging\n"),
@@ -272,7 +279,10 @@ mod tests {
             let (differing, unheard) = (Vec::new(), Vec::new());
             let census =
                 CensusView { agree, differ, other_views: differ, silent, differing, unheard };
-            let text = table(&views, &census, &Terminal::PLAIN);
+            let mut views = Views::of(&View { census: Some(census.clone()), ..view.clone() });
+            views.add_silent("b", "no answer");
+            assert_eq!(serde_json::json!(views)["summary"], verdict.trim_end());
+            let text = Answers { views, census, down: None }.text(&Terminal::PLAIN);
             assert!(text.starts_with(verdict), "{text}");
             assert_eq!(text.contains("\ncensus: "), agree + differ == 2, "{text}");
         }

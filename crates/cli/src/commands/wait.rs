@@ -8,13 +8,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
 use crate::client::source::{Source, SourceArgs};
-use crate::commands::view::collect;
+use crate::client::survey::Survey;
 use crate::failure::Failure;
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::state::State;
 use crate::show::summary::doubt;
 use crate::show::terminal::{Terminal, remark};
+use crate::show::verdict::partition;
 use crate::{input, output};
 
 /// The shortest pause between two attempts. After a slow attempt, the pause is as long as the attempt was.
@@ -47,7 +48,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "COUNT", value_parser = input::count)]
     members: Option<usize>,
 
-    /// Waits until every live member answers, and all see the same statuses, tags and serving states
+    /// Waits until every live member answers, and all see the same statuses, tags and serving states. With
+    /// --node, it also waits while a member that is listed as down still runs
     #[arg(long)]
     converged: bool,
 
@@ -100,7 +102,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 /// Says what was reached. [`Failure::Unmet`] and [`Failure::NoAnswer`] say what is missing.
 async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<String, Failure> {
     let silent = |_| Failure::Unmet("the agent or node has not answered".to_owned());
-    let view = timeout_at(deadline, source.view()).await.map_err(silent)??;
+    let view = timeout_at(deadline, source.view_for_text()).await.map_err(silent)??;
     if let Some(doubt) = doubt(&view, &Terminal::PLAIN) {
         return Err(Failure::Unmet(doubt));
     }
@@ -129,10 +131,17 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
     if !args.converged {
         return Ok(live);
     }
-    let (views, _) = collect(source, &view, deadline).await;
-    match views.is_converged() {
-        true => Ok(format!("{live}, converged")),
-        false => Err(Failure::Unmet(views.text(&Terminal::PLAIN))),
+    let mut survey = Survey::new(source, &view, None, deadline);
+    survey.finish().await;
+    // Dead members take the whole deadline, which only the last attempt should pay.
+    if survey.views.is_converged() {
+        survey.ask_down_members();
+        survey.finish().await;
+    }
+    match (survey.views.is_converged(), partition(&view)) {
+        (true, None) => Ok(format!("{live}, converged")),
+        (true, Some(problem)) => Ok(format!("{live}, converged on this side; {}", problem.message)),
+        (false, _) => Err(Failure::Unmet(survey.views.text(&Terminal::PLAIN))),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `headcount report`: the reliability of the members, as a running agent recorded it.
+//! `headcount report`: the reliability of the members, as a running node has recorded it.
 
 mod page;
 mod text;
@@ -6,10 +6,9 @@ mod text;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use headcount::view::{ReportView, View};
-use hyper::Method;
+use headcount::view::ReportView;
 
-use crate::client::{Agent, DEADLINE};
+use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::summary::doubt;
@@ -19,7 +18,7 @@ use crate::show::terminal::Terminal;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Prints only this member, with its last events
     #[arg(long, value_name = "NAME")]
@@ -41,28 +40,36 @@ pub struct Form {
     html: Option<PathBuf>,
 }
 
-/// Prints the agent's report.
+/// Prints the report of an agent or a node.
 ///
 /// # Errors
-/// No agent answers, it does not know the member, or the page cannot be written.
+/// The source does not answer, it does not know the member, or the page cannot be written.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let path = if args.member.is_some() { "/v1/report?events=true" } else { "/v1/report" };
-    let report: ReportView = args.agent.ask(Method::GET, path, DEADLINE).await?;
-    let report = match &args.member {
-        None => report,
-        Some(name) => report.of_member(name).ok_or_else(|| {
-            let flags = args.agent.flags();
-            let problem = format!(
-                "the agent has no history of this member; `headcount report --json{flags}` lists all members"
-            );
-            Failure::input(format!("--member {name}"), problem)
-        })?,
+    let source = args.source.open().await?;
+    let (view, flags, member) =
+        (source.view_for_text().await?, source.flags(), args.member.as_deref());
+    let mut report: ReportView = match &source {
+        Source::Agent(agent) => {
+            agent.get(&format!("/v1/report?events={}", member.is_some())).await?
+        }
+        Source::Node(node) => node.history(member).await?.report,
     };
+    match member {
+        None => report.members.iter_mut().for_each(|member| member.events.clear()),
+        Some(name) => {
+            report = report.of_member(name).ok_or_else(|| {
+                let problem = format!(
+                    "{} has no history of this member; `headcount report --json{flags}` lists all members",
+                    view.node
+                );
+                Failure::input(format!("--member {name}"), problem)
+            })?;
+        }
+    }
     if args.form.is_text() {
-        let view: View = args.agent.get("/v1/view").await?;
         doubt(&view, &Terminal::now()).map_or(Ok(()), |doubt| output::line(&doubt))?;
     }
-    args.form.show(&report)
+    args.form.show_with_flags(&report, &flags)
 }
 
 impl Form {
@@ -71,10 +78,15 @@ impl Form {
     /// # Errors
     /// The page cannot be written.
     pub fn show(&self, report: &ReportView) -> Result<(), Failure> {
+        self.show_with_flags(report, "")
+    }
+
+    /// `flags` select the source in a suggested command.
+    fn show_with_flags(&self, report: &ReportView, flags: &str) -> Result<(), Failure> {
         match &self.html {
             Some(file) => write_page(file, report),
             None if self.json => output::json(report),
-            None => output::line(&text::report(report, &Terminal::now())),
+            None => output::line(&text::report(report, flags, &Terminal::now())),
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) const TITLES: [&str; 8] =
     ["name", "now", "failures", "restarts", "max outage", "available", "MTBF", "MTTR"];
 
 /// Formats the headline, a table of the members, and the events of a requested member.
-pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
+pub(super) fn report(report: &ReportView, flags: &str, terminal: &Terminal) -> String {
     let (members, omitted) = listed(report);
     let rows = members.iter().map(|member| cells(member, report.at_ms));
     let mut lines: Vec<String> =
@@ -35,7 +35,7 @@ pub(super) fn report(report: &ReportView, terminal: &Terminal) -> String {
     if !report.members.is_empty() {
         lines.extend([String::new(), fit(TITLES, rows, terminal)]);
     }
-    lines.extend(omitted.map(|line| terminal.wrap(&line, 2)));
+    lines.extend(omitted.map(|line| terminal.wrap(&(line + flags), 2)));
     if lines.iter().any(|line| line.contains(ROUGH)) {
         lines.push(terminal.wrap(LEGEND, 2));
     }
@@ -199,7 +199,7 @@ pub(super) mod tests {
     }
 
     fn shown(report: &ReportView) -> Vec<String> {
-        super::report(report, &Terminal::PLAIN).lines().map(str::to_owned).collect()
+        super::report(report, "", &Terminal::PLAIN).lines().map(str::to_owned).collect()
     }
 
     #[test]

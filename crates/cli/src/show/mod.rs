@@ -3,6 +3,7 @@
 pub(crate) mod convergence;
 pub(crate) mod format;
 pub mod html;
+pub(crate) mod link;
 pub(crate) mod names;
 mod reflow;
 pub(crate) mod state;

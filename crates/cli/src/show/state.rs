@@ -174,6 +174,17 @@ pub(crate) fn remarks(member: &MemberView) -> String {
     conditions.chain(serving).chain(zone).collect::<Vec<_>>().join(", ")
 }
 
+/// The attributes of a member in words.
+pub(crate) fn attributes(member: &MemberView) -> [String; 4] {
+    let tags: Vec<String> = member.tags.iter().map(|(key, tag)| format!("{key}={tag}")).collect();
+    [
+        format!("at {}", member.address),
+        member.serving.replace('_', " "),
+        if member.zone.is_empty() { "no zone".to_owned() } else { format!("zone {}", member.zone) },
+        if tags.is_empty() { "no tags".to_owned() } else { format!("tags {}", tags.join(" ")) },
+    ]
+}
+
 /// The state, its reason and its witnesses in one sentence.
 pub(crate) fn sentence(member: &MemberView) -> String {
     let (state, MemberView { name, since_s, accusation, .. }) = (State::of(member), member);

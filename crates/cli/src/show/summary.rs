@@ -5,13 +5,17 @@ use headcount::Problem;
 use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
 
-use crate::api::OLD_RELEASE;
+use crate::api::{CUT_OFF, OLD_RELEASE};
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::format::plural;
+use crate::show::names::ranges;
 use crate::show::state::State;
 use crate::show::table::{Cell, flow};
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::{Counts, Doubt};
+use crate::show::verdict::{Counts, Doubt, partition};
+
+/// A list of names in a heading is at most this wide.
+const NAMES_WIDTH: usize = 48;
 
 /// The first lines of a screen: a summary of the cluster, or why this node's view cannot be trusted.
 pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
@@ -21,14 +25,25 @@ pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
 /// As [`heading`], with another verdict on the views. An empty one is left out.
 pub(crate) fn heading_with(view: &View, agreement: &str, terminal: &Terminal) -> String {
     let headline = headline(view, agreement, terminal);
-    doubt(view, terminal).unwrap_or_else(|| match old_release(view) {
-        Some(old) => format!("{headline}\n{}", terminal.wrap(&old.message, 2)),
-        None => headline,
+    doubt(view, terminal).unwrap_or_else(|| {
+        let findings = findings(view).into_iter().map(|finding| terminal.wrap(&finding, 2));
+        [headline].into_iter().chain(findings).collect::<Vec<_>>().join("\n")
     })
 }
 
+/// The problems that the states of the members do not show, a line each.
+pub(crate) fn findings(view: &View) -> Vec<String> {
+    let of_kind =
+        |kind: &'static str| view.problems.iter().filter(move |problem| problem.kind == kind);
+    let of_cluster = [CUT_OFF, "none_serving", OLD_RELEASE].into_iter().flat_map(of_kind);
+    let lossy =
+        ranges(of_kind("lossy_link").filter_map(|problem| problem.about.as_deref()), NAMES_WIDTH);
+    let lossy = (!lossy.is_empty()).then(|| format!("{} keeps losing pings to {lossy}", view.node));
+    of_cluster.map(|problem| problem.message.clone()).chain(lossy).collect()
+}
+
 /// The problem that says what is missing in the view of an inspected node, if anything is.
-pub(crate) fn old_release(view: &View) -> Option<&Problem> {
+fn old_release(view: &View) -> Option<&Problem> {
     view.problems.iter().find(|problem| problem.kind == OLD_RELEASE)
 }
 
@@ -69,6 +84,9 @@ pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
     let verdict = Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() });
     let peers = plural(of as u64, "peer");
     match verdict {
+        Convergence::Converged if partition(view).is_some() => {
+            format!("{verdict} on this side ({peers} compared)")
+        }
         Convergence::Converged => format!("{verdict} ({peers} compared)"),
         Convergence::Converging | Convergence::Partitioned(_) => {
             format!("{verdict} ({} of {peers} differed)", of - agree)

@@ -2,10 +2,12 @@
 //!
 //! It depends on nothing but the view, so that a command can judge the view of an older agent.
 
+use headcount::Problem;
 use headcount::text::{escape_controls, shell_operand};
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
+use crate::api::CUT_OFF;
 use crate::show::format::{list, plural};
 use crate::show::state::{State, replaced_count, successor};
 
@@ -62,6 +64,11 @@ impl Doubt {
 /// Whether a node's view of its cluster can be trusted.
 pub(crate) fn is_sure(view: &View) -> bool {
     Doubt::of(view).is_none()
+}
+
+/// The problem that reports a likely partition, if the node has it.
+pub(crate) fn partition(view: &View) -> Option<&Problem> {
+    view.problems.iter().find(|problem| problem.kind == CUT_OFF)
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
@@ -127,11 +134,19 @@ impl Verdict {
         let tone = if down > 0 { State::Down } else { State::Suspect };
         let parts = [(State::Down, down), (State::Suspect, suspect)].into_iter();
         let parts = parts.filter(|(_, count)| *count > 0);
+        let word = |state: State| match (state, partition(view)) {
+            (State::Down, Some(_)) => "listed as down",
+            _ => state.word(),
+        };
         let mut parts: Vec<_> =
-            parts.map(|(state, count)| who_is(having(view, state), state.word(), count)).collect();
+            parts.map(|(state, count)| who_is(having(view, state), word(state), count)).collect();
         parts.extend(
             (unreachable > 0).then(|| who_is(unreachable_in(view), "unreachable", unreachable)),
         );
+        if partition(view).is_some() {
+            let text = format!("Probably a network partition: {}", parts.join("; "));
+            return Verdict { tone: State::Down, text, next: Some("headcount doctor".to_owned()) };
+        }
         let next = match having(view, tone).chain(unreachable_in(view)).next() {
             Some(member) if down <= 1 => {
                 format!("headcount explain {}", shell_operand(&member.name))
@@ -236,6 +251,10 @@ mod tests {
         let mixed = with(&[("b", "suspect"), ("c", "failed")]);
         let zone = with(&["b", "c", "d", "e"].map(|name| (name, "failed")));
         let last = View { problems: troubled("isolated").problems, ..with(&[("b", "failed")]) };
+        let cut_off = View {
+            problems: troubled(CUT_OFF).problems,
+            ..with(&[("b", "failed"), ("c", "failed")])
+        };
         let split = View { agree: 1, ..well() };
         for (view, tone, end, next) in [
             (well(), Up, "Both members are up", None),
@@ -247,6 +266,12 @@ mod tests {
             (with(&[("--all", "failed")]), Down, "--all is down", Some("explain -- --all")),
             (mixed, Down, "c is down; b is suspect", Some("explain c")),
             (zone, Down, "4 members are down, all in zone eu-1", Some("health")),
+            (
+                cut_off,
+                Down,
+                "Probably a network partition: b and c are listed as down",
+                Some("doctor"),
+            ),
             (last, Down, "b is down", Some("explain b")),
             (View { failed_lately: 1, ..well() }, Down, "1 member is down", Some("health")),
         ] {

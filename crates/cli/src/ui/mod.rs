@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router, middleware};
-use headcount::view::{RemoteDocument, View};
+use headcount::view::RemoteDocument;
 use tokio::sync::watch;
 
 use crate::agent::handlers::error::Refusal;
@@ -18,8 +18,9 @@ use crate::agent::handlers::links::{self, LinksView};
 use crate::agent::page::view::PageView;
 use crate::agent::{hosts, http, page};
 use crate::api::error::{Code, ErrorView};
+use crate::client::changes::Polled;
 use crate::client::node::NodeArgs;
-use crate::client::source::Source;
+use crate::client::suggestions::Flags;
 use crate::failure::Failure;
 use crate::signals::Signals;
 use crate::{input, output};
@@ -51,14 +52,13 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             "is missing; give the gossip address of a node. An agent serves the web UI itself";
         return Err(Failure::input("--node", problem));
     };
-    let source = Source::Node(Box::new(node));
     // A wrong address or key shows here, and not only as an empty page.
-    let name = source.view().await?.node;
+    let name = Polled::of(&node).await?.view.node;
     let listener = http::bind("http", args.http)?;
     let address = listener.local_addr().map_err(|error| Failure::input("http", error))?;
     let mut signals = Signals::listen()?;
     let stop = watch::Sender::new(false);
-    let _server = http::serve(listener, routes(Poller::new(source)), &stop);
+    let _server = http::serve(listener, routes(Poller::new(node)), &stop);
     output::line(&format!("http://{address} shows the view of {name}; Ctrl-C stops it"))?;
     signals.next().await;
     Ok(())
@@ -76,14 +76,14 @@ fn routes(poller: Poller) -> Router {
 }
 
 async fn view(State(poller): State<Arc<Poller>>) -> Result<Json<PageView>, Refusal> {
-    let view = poller.view().await.map_err(no_answer)?;
-    Ok(Json(PageView::new(View::clone(&view), &[])))
+    let mut view = poller.view().await.map_err(no_answer)?.view.clone();
+    Flags::Node(&poller.node.flags).add_to_problems(&mut view.problems);
+    Ok(Json(PageView::new(view, &[])))
 }
 
 async fn links(State(poller): State<Arc<Poller>>) -> Result<Json<LinksView>, Refusal> {
-    let (source, view) = (&poller.source, &poller.view().await.map_err(no_answer)?);
-    let view_of = |name: String| async move { source.view_of(view, &name).await.ok() };
-    Ok(Json(poller.links.get(links::ask(view, view_of)).await))
+    let polled = poller.view().await.map_err(no_answer)?;
+    Ok(Json(poller.links.get(links::ask(&poller.node, &polled.view)).await))
 }
 
 async fn view_of(
@@ -91,7 +91,7 @@ async fn view_of(
     Path(name): Path<String>,
 ) -> Result<Json<RemoteDocument>, Refusal> {
     let view = poller.view().await.map_err(no_answer)?;
-    let other = poller.source.view_of(&view, &name).await;
+    let other = poller.node.view_of(&view.view, &name).await;
     other.map(Json).map_err(|failure| no_answer(failure.message().unwrap_or_default().to_owned()))
 }
 

@@ -3,29 +3,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use headcount::view::View;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::agent::handlers::links::Links;
-use crate::client::source::Source;
+use crate::client::changes::Polled;
+use crate::client::node::NodeClient;
 
 /// An answer serves all pages for this time.
 pub(super) const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The view of the node, or why there is none.
-type Answer = Result<Arc<View>, String>;
+type Answer = Result<Arc<Polled>, String>;
 
 pub(super) struct Poller {
-    pub(super) source: Source,
+    pub(super) node: NodeClient,
     pub(super) links: Links,
     /// The lock makes simultaneous requests share one answer.
     last: Mutex<Option<(Instant, Answer)>>,
 }
 
 impl Poller {
-    pub(super) fn new(source: Source) -> Poller {
-        Poller { source, links: Links::default(), last: Mutex::default() }
+    pub(super) fn new(node: NodeClient) -> Poller {
+        Poller { node, links: Links::default(), last: Mutex::default() }
     }
 
     pub(super) async fn view(&self) -> Answer {
@@ -33,7 +33,7 @@ impl Poller {
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return answer.clone();
         }
-        let answer = self.source.view().await.map(Arc::new);
+        let answer = Polled::of(&self.node).await.map(Arc::new);
         let answer = answer.map_err(|failure| failure.message().unwrap_or_default().to_owned());
         *last = Some((Instant::now(), answer.clone()));
         answer

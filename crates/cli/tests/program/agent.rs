@@ -151,7 +151,10 @@ fn a_failed_member_is_explained() {
         "{text}"
     );
     assert!(text.contains(" ago  answered its last ping\n"), "{text}");
-    assert!(text.ends_with("`headcount forget c` if it does not return\n"), "{text}");
+    assert!(
+        text.ends_with(&format!("`headcount forget c --agent {}` if it does not return\n", a.http)),
+        "{text}"
+    );
     let json = headcount(&["explain", "c", "--json", "--agent", &a.http]).json();
     let accusation = &json["accusation"];
     assert_eq!(keys(accusation), ["by", "confirmed_by", "last_ack_s", "reason"]);

@@ -1,6 +1,6 @@
 //! `--node`: commands that read from any node without joining its cluster.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use headcount_state::{
     Update, Version,
 };
 use headcount_tests::{
-    Agent, Finished, assert_refused, cluster_name, eventually, headcount, headcount_with,
+    Agent, Finished, assert_refused, cluster_name, eventually, headcount, headcount_with, spawn,
 };
 use headcount_wire::{ClusterId, Frame, FrameMessage, Heartbeat, Hello, PROTOCOL, Purpose, Target};
 use serde_json::{Value, json};
@@ -93,7 +93,7 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     let down = cluster.run(&["members", "--status", "down", "--json"]).json();
     assert_eq!(down["members"].as_array().map(Vec::len), Some(1));
     assert_says(&cluster.run(&["health"]), 1, "2 of 3 members are up");
-    assert_says(&cluster.run(&["doctor"]), 1, "\n  next: ");
+    assert_says(&cluster.run(&["doctor"]), 1, "(`forget` needs an agent)");
     assert_says(&cluster.run(&["explain", "c; d"]), 0, "declared down by");
     assert_says(&cluster.run(&["diff", "a", "b"]), 0, "a and b see the same members");
     assert_says(&cluster.run(&["view", "--census"]), 0, "1 view among 2 nodes: converged");
@@ -106,6 +106,30 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     assert!(remedy.contains("`headcount forget 'c; d'`"), "{failed}");
     assert_eq!(text, format!("{message}; {remedy}"));
     assert_eq!(tables(), before);
+}
+
+#[test]
+fn the_history_of_an_embedded_node_is_read_and_followed() {
+    let cluster = Embedded::start(&["a", "b", "c"], |node| node);
+    let (address, name) = (cluster.nodes[0].address().to_string(), cluster_name());
+    let mut follow =
+        spawn(&[], &["events", "--follow", "--json", "--node", &address, "--cluster", &name]);
+    let lines = BufReader::new(follow.0.stdout.take().expect("piped")).lines();
+    let mut events =
+        lines.map(|line| serde_json::from_str::<Value>(&line.expect("text")).expect("JSON"));
+    assert_eq!(events.next().expect("a snapshot")["view"]["live"], 3);
+    cluster.kill(2);
+    assert!(events.any(|it| it["event"] == "failed" && it["member"]["name"] == "c"));
+
+    let report = |args: &[&str]| {
+        cluster.run(&[&["report", "--json"], args].concat()).json()["members"].take()
+    };
+    eventually("the failure is recorded", || report(&["--member", "c"])[0]["failures"] == 1);
+    assert_eq!(report(&["--member", "c"])[0]["events"][0]["event"], "joined");
+    assert_eq!(report(&[]).as_array().map(Vec::len), Some(2));
+    assert_eq!(report(&[])[0]["events"], Value::Null);
+    assert_says(&cluster.run(&["report", "--member", "x"]), 2, "a has no history of this member");
+    assert_says(&cluster.run(&["events"]), 0, "failed: ");
 }
 
 #[test]
@@ -144,7 +168,8 @@ fn an_agent_and_its_node_give_the_same_documents() {
     }
     let [agent, node] = both(&["explain", "x"]);
     assert!(
-        node.stdout.starts_with("evicted until") && node.stdout == agent.stdout,
+        node.stdout.starts_with("evicted until")
+            && node.stdout.split('`').next() == agent.stdout.split('`').next(),
         "{}",
         node.stdout
     );

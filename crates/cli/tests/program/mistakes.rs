@@ -87,7 +87,11 @@ fn a_name_is_quoted_in_commands_and_never_taken_for_a_remedy() {
         text.split_whitespace().collect::<Vec<_>>().join(" ")
     };
     eventually("doctor names the member", || run("doctor").contains("it's; x has been down"));
-    assert!(run("doctor").contains(r"`headcount forget 'it'\''s; x'`"), "{}", run("doctor"));
+    assert!(
+        run("doctor").contains(r"`headcount forget 'it'\''s; x' --agent "),
+        "{}",
+        run("doctor")
+    );
     assert!(run("members").contains(r"headcount explain 'it'\''s; x'"), "{}", run("members"));
 }
 

@@ -23,7 +23,7 @@ fn a_replaced_member_is_listed_with_its_successor_in_a_healthy_cluster() {
             && health["missing"] == 1
     });
     for (command, text) in [
-        (&["health"][..], "HEALTHY  2 of 2 members are up (100 %); 1 failed member replaced"),
+        (&["health"][..], "HEALTHY  2 of 2 members are up; 1 failed member replaced"),
         (&["members"], "0 down  1 replaced"),
         (&["members"], "replaced by new"),
         (&["doctor"], "replaced by new"),

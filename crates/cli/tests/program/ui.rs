@@ -48,10 +48,12 @@ fn the_web_ui_follows_an_embedded_node_and_changes_nothing() {
     let mut events = BufReader::new(request(address, address, "GET /v1/events")).lines();
     let mut head = events.by_ref().map_while(Result::ok).take_while(|line| !line.is_empty());
     assert!(head.any(|line| line == "x-accel-buffering: no"));
-    let mut hears = |text: &str| events.any(|line| line.expect("in time").contains(text));
-    assert!(hears("event: snapshot"));
+    assert!(events.any(|line| line.expect("in time").contains("event: snapshot")));
+    // Three keep-alive comments take longer than an idle connection lasts.
+    #[cfg(feature = "system-tests")]
+    assert_eq!(events.by_ref().map_while(Result::ok).filter(|line| line == ":").take(3).count(), 3);
     cluster.kill(1);
-    assert!(hears("b is down"));
+    assert!(events.any(|line| line.expect("in time").contains("b is down")));
 
     cluster.runtime.block_on(cluster.nodes[0].shutdown());
     eventually("it shows no old view", || ask("GET /page/view").0 == "502");

@@ -1,15 +1,17 @@
 //! Writes the events of the engine to the log.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use headcount_health::{Basis, QuorumVerdict};
 use headcount_state::MemberId;
-use headcount_swim::Event;
+use headcount_swim::{Event, Member};
 use tokio::time::Instant;
 use tracing::Level;
 use tracing::field::display;
 
+use super::member_changes::MemberChanges;
 use crate::problem::diagnosis::no_datagrams_over_tcp;
 use crate::shared::restarts::Restarts;
 
@@ -45,7 +47,23 @@ struct Burst {
     /// The members of the events that wait.
     members: BTreeSet<MemberId>,
     /// One event each of the first [`LINES_MAX`] of them.
-    first: Vec<Event>,
+    first: Vec<Entry>,
+    /// The attributes that these members have changed.
+    attributes: BTreeSet<&'static str>,
+}
+
+/// An event to write.
+#[derive(Debug)]
+struct Entry {
+    event: Event,
+    /// Empty unless the event is an update.
+    changes: MemberChanges,
+}
+
+impl From<Event> for Entry {
+    fn from(event: Event) -> Entry {
+        Entry { event, changes: MemberChanges::default() }
+    }
 }
 
 /// Logs at a level that is known only when the program runs. A warning names its problem, if it has one: [`problem_kind`].
@@ -80,27 +98,39 @@ impl EventLog {
             _ => {}
         }
         self.log_due_failures(now);
-        self.restarts.filter(now, event.clone()).for_each(|event| self.add(now, &event));
+        self.restarts.filter(now, event.clone()).for_each(|event| self.add(now, event.into()));
+    }
+
+    /// Logs what has changed in a member since `before`. Logs nothing if users see no change.
+    pub(crate) fn log_update(&mut self, now: Instant, before: Option<&Member>, member: &Member) {
+        let event = Event::Updated(member.clone());
+        let Some(before) = before else { return self.log(now, &event) };
+        let changes = MemberChanges::between(before, member);
+        if !changes.phrases.is_empty() {
+            self.log_due_failures(now);
+            self.add(now, Entry { event, changes });
+        }
     }
 
     fn log_due_failures(&mut self, now: Instant) {
         while self.restarts.due().is_some_and(|due| due <= now)
             && let Some(failure) = self.restarts.pop()
         {
-            self.add(now, &failure);
+            self.add(now, failure.into());
         }
     }
 
-    fn add(&mut self, now: Instant, event: &Event) {
+    fn add(&mut self, now: Instant, entry: Entry) {
+        let event = &entry.event;
         let Some(member) = event.member().filter(|_| plural(event).is_some()) else {
             if level(event) <= Level::INFO {
                 // Keeps the order in which things happened.
                 self.bursts.iter_mut().for_each(Burst::write);
             }
-            return write(level(event), event);
+            return write(level(event), &entry);
         };
         if self.quiet {
-            return write(Level::DEBUG, event);
+            return write(Level::DEBUG, &entry);
         }
         let kind = event.name();
         // What happened to one member is logged in its order.
@@ -108,14 +138,21 @@ impl EventLog {
             |burst: &&mut Burst| burst.kind != kind && burst.members.contains(&member.id());
         self.bursts.iter_mut().filter(precedes).for_each(Burst::write);
         let Some(burst) = self.bursts.iter_mut().find(|burst| burst.kind == kind) else {
-            let (members, first) = (BTreeSet::new(), Vec::new());
-            self.bursts.push(Burst { kind, since: now, last: now, members, first });
-            return write(level(event), event);
+            let (members, first, attributes) = Default::default();
+            self.bursts.push(Burst { kind, since: now, last: now, members, first, attributes });
+            return write(level(event), &entry);
         };
         burst.last = now;
-        match burst.members.insert(member.id()) && burst.first.len() < LINES_MAX {
-            true => burst.first.push(event.clone()),
-            false => write(Level::DEBUG, event),
+        burst.attributes.extend(&entry.changes.attributes);
+        let is_new = burst.members.insert(member.id());
+        let is_same_member =
+            |earlier: &&mut Entry| earlier.event.member().map(Member::id) == Some(member.id());
+        if let Some(earlier) = burst.first.iter_mut().find(is_same_member) {
+            earlier.changes.extend(&entry.changes);
+        }
+        match is_new && burst.first.len() < LINES_MAX {
+            true => burst.first.push(entry),
+            false => write(Level::DEBUG, &entry),
         }
     }
 
@@ -139,7 +176,7 @@ impl EventLog {
     /// Writes all events that wait.
     pub(crate) fn flush(&mut self) {
         while let Some(failure) = self.restarts.pop() {
-            self.add(Instant::now(), &failure);
+            self.add(Instant::now(), failure.into());
         }
         self.bursts.iter_mut().for_each(Burst::write);
     }
@@ -154,17 +191,21 @@ impl Burst {
         let (members, first) =
             (std::mem::take(&mut self.members).len(), std::mem::take(&mut self.first));
         let shares_line = members > LINES_MAX;
-        for event in &first {
-            write(if shares_line { Level::DEBUG } else { level(event) }, event);
+        let attributes = Vec::from_iter(std::mem::take(&mut self.attributes));
+        for entry in &first {
+            write(if shares_line { Level::DEBUG } else { level(&entry.event) }, entry);
         }
-        let Some(event) = first.first().filter(|_| shares_line) else { return };
-        let names = first.iter().filter_map(Event::member).map(|member| member.name().as_str());
+        let Some(Entry { event, .. }) = first.first().filter(|_| shares_line) else { return };
+        let names = first.iter().filter_map(|entry| Some(entry.event.member()?.name().as_str()));
         let names = names.collect::<Vec<_>>().join(", ");
         let others = match members - first.len() {
             1 => "1 other".to_owned(),
             others => format!("{others} others"),
         };
-        let what = plural(event).unwrap_or_default();
+        let mut what = plural(event).unwrap_or_default().to_owned();
+        if !attributes.is_empty() {
+            what += &format!(" ({})", attributes.join(", "));
+        }
         log!(
             level(event),
             event = %self.kind,
@@ -175,8 +216,12 @@ impl Burst {
 }
 
 /// Writes one event: a sentence, and fields for programs.
-fn write(level: Level, event: &Event) {
+fn write(level: Level, Entry { event, changes }: &Entry) {
     let member = event.member();
+    let changes = member
+        .filter(|_| !changes.phrases.is_empty())
+        .map(|member| format!("{} {changes}", member.name()));
+    let text: &dyn Display = changes.as_ref().map_or(event, |changes| changes);
     let address = member.map(|member| display(member.address()));
     let evidence = match event {
         Event::Suspected(member) | Event::Failed(member) => member.evidence(),
@@ -186,13 +231,23 @@ fn write(level: Level, event: &Event) {
     let last_ack_age_ms = evidence.map(|evidence| evidence.last_ack_age.as_millis() as u64);
     let member = member.map(|member| display(member.name()));
     let problem = problem_kind(event).map(display);
-    log!(level, event = %event.name(), member, address, reason, last_ack_age_ms, problem, "{event}");
+    log!(level, event = %event.name(), member, address, reason, last_ack_age_ms, problem, "{text}");
+}
+
+/// No event reports this, because this node's own record stays alive throughout.
+pub(super) fn refuted_failure() {
+    tracing::info!(
+        target: LOG_TARGET,
+        refuted = %"failed",
+        "this node was declared failed, and has refuted that; its process was paused, or its network was cut"
+    );
 }
 
 /// The kind of the [`Problem`](crate::Problem) that begins with this event.
 fn problem_kind(event: &Event) -> Option<&'static str> {
     Some(match event {
-        Event::Failed(_) | Event::CutOff { .. } => "failed",
+        Event::Failed(_) => "failed",
+        Event::CutOff { .. } => "cut_off",
         Event::NameWanted { .. } => "name_conflict",
         Event::StillHeard { .. } => "failed_but_heard",
         Event::Displaced(_) => "displaced",
@@ -240,7 +295,7 @@ fn level(event: &Event) -> Level {
 fn plural(event: &Event) -> Option<&'static str> {
     Some(match event {
         Event::Joined(_) => "joined",
-        Event::Updated(_) => "changed their address, tags, zone or serving state",
+        Event::Updated(_) => "were updated",
         Event::Suspected(_) => "are suspect",
         Event::Refuted(_) => "refuted the suspicion",
         Event::Failed(_) => "failed",
@@ -266,8 +321,8 @@ pub(super) mod tests {
     use std::sync::{Arc, Mutex};
 
     use headcount_health::QuorumCount;
-    use headcount_state::{Reason, Time};
-    use headcount_swim::{ClusterHealth, HealthLevel, Member};
+    use headcount_state::{OwnAttributes, Reason, Serving, Time};
+    use headcount_swim::{ClusterHealth, HealthLevel};
 
     use super::*;
     use crate::driver::publisher::tests::engine_of;
@@ -393,6 +448,68 @@ pub(super) mod tests {
         }
     }
 
+    /// A member before these changes, and after each of them.
+    fn states(name: &str, changes: impl IntoIterator<Item = OwnAttributes>) -> Vec<Member> {
+        let mut engine = engine_of(name);
+        let changed = changes.into_iter().map(|change| {
+            engine.set_own(Time::ZERO, change).unwrap();
+            engine.own_member().unwrap()
+        });
+        [member(name)].into_iter().chain(changed).collect()
+    }
+
+    #[test]
+    fn an_update_names_what_has_changed_and_an_invisible_one_is_not_logged() {
+        let tags = |key: &str| OwnAttributes::Tags([(key.to_owned(), "1".to_owned())].into());
+        let states = states(
+            "a",
+            [
+                OwnAttributes::Serving(Serving::Draining),
+                OwnAttributes::Unreachable(vec![MemberId::of("b")]),
+                tags("x"),
+                tags("y"),
+                OwnAttributes::Address(([127, 0, 0, 2], 8).into()),
+            ],
+        );
+        let lines = logged(|log, now| {
+            for pair in states.windows(2) {
+                log.log_update(now, Some(&pair[0]), &pair[1]);
+                log.flush();
+            }
+        });
+        let expected = [
+            "INFO a is draining",
+            "INFO a set the tag x=1",
+            "INFO a set the tag y=1, removed the tag x",
+            "INFO a moved from 127.0.0.1:7 to 127.0.0.2:8",
+        ];
+        assert_eq!(
+            Vec::from_iter(lines.iter().filter_map(|it| it.split(" event=").next())),
+            expected
+        );
+    }
+
+    #[test]
+    fn a_line_that_waits_has_the_later_changes_and_a_shared_line_names_the_attributes() {
+        let lines = |members| {
+            logged(|log, now| {
+                for number in 0..members {
+                    let changes = [Serving::Draining, Serving::Serving].map(OwnAttributes::Serving);
+                    for pair in states(&format!("m{number}"), changes).windows(2) {
+                        log.log_update(now, Some(&pair[0]), &pair[1]);
+                    }
+                }
+                log.flush();
+            })
+        };
+        assert!(lines(2)[2].starts_with("INFO m1 is draining, is serving "), "{:?}", lines(2));
+        assert!(
+            lines(9)[1].starts_with("INFO 9 more members were updated (serving): "),
+            "{:?}",
+            lines(9)
+        );
+    }
+
     #[test]
     fn the_events_of_one_member_keep_their_order() {
         let lines = logged(|log, now| {
@@ -431,7 +548,7 @@ pub(super) mod tests {
     fn an_event_that_begins_a_problem_is_a_warning_that_names_it() {
         let address = member("a").address();
         for (event, kind) in [
-            (Event::CutOff { lost: 2, of: 5 }, "failed"),
+            (Event::CutOff { lost: 2, of: 5 }, "cut_off"),
             (Event::NameWanted { member: member("a"), by: address.ip() }, "name_conflict"),
             (Event::StillHeard { member: member("a"), from: address.ip() }, "failed_but_heard"),
             (Event::Displaced(member("a")), "displaced"),

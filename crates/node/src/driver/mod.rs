@@ -8,6 +8,7 @@ pub(crate) mod encryption;
 pub(crate) mod endpoint;
 pub(crate) mod event_log;
 pub(crate) mod join_attempts;
+mod member_changes;
 pub(crate) mod publisher;
 mod seed_search;
 pub(crate) mod wills;
@@ -488,11 +489,16 @@ impl<T: Transport> Driver<T> {
                 "the cluster was running already, so this node drops from its state file: {dropped}"
             );
         }
+        if self.engine.take_refuted_failure() {
+            event_log::refuted_failure();
+        }
         while let Some(event) = self.engine.poll_event() {
             match event {
                 Event::QuorumChanged { .. } => self.publisher.publish_quorum(&self.engine, now),
                 // A reader of these events must find what they say in the report, so publish it now.
-                Event::HealthChanged { .. } | Event::ParametersChanged { .. } => {
+                Event::HealthChanged { .. }
+                | Event::ParametersChanged { .. }
+                | Event::CutOff { .. } => {
                     self.next_report = instant;
                 }
                 _ => {}
@@ -578,7 +584,16 @@ impl<T: Transport> Driver<T> {
     }
 
     fn handle_event(&mut self, event: Event) {
-        self.event_log.log(Instant::now(), &event);
+        match &event {
+            // Events are handled before their effects are published, so readers still see the earlier state.
+            Event::Updated(member) => {
+                let is_own = member.id() == self.engine.table().own_id();
+                let before = self.answers.shared.member(member.name().as_str());
+                let before = before.filter(|before| is_own || before.is_live());
+                self.event_log.log_update(Instant::now(), before.as_ref(), member);
+            }
+            _ => self.event_log.log(Instant::now(), &event),
+        }
         match &event {
             Event::Seed { address, result: Err(SeedError::Myself) }
                 if self.join_attempts.retries_after_reaching_self(*address) =>
@@ -649,6 +664,7 @@ pub(crate) fn report(
         loses_large_datagrams: engine.loses_large_datagrams(),
         clock_difference_ms: engine.clock_difference_ms(),
         health: engine.cluster_health(),
+        lost_together: engine.lost_together(),
         parameters: Parameters::of(engine.config()),
     }
 }

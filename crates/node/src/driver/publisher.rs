@@ -136,6 +136,7 @@ impl Publisher {
         if time >= self.next_contacts {
             self.next_contacts = time + engine.config().period;
             self.shared.contacts.store(Arc::new(contact::collect(engine, time)));
+            self.shared.lossy_links.store(Arc::new(engine.lossy_links().collect()));
             self.shared.parts.store(Arc::new(engine.occupancy()));
         }
         self.publish_quorum(engine, time);
@@ -148,8 +149,13 @@ impl Publisher {
         let health = engine.cluster_health();
         let by_numbers = engine.current_health_level(time);
         let health = ClusterHealth { level: health.level.max(by_numbers), ..health };
-        let isolated = engine.is_isolated();
-        self.shared.report.store(Arc::new(DriverReport { health, isolated, ..report }));
+        let (isolated, lost_together) = (engine.is_isolated(), engine.lost_together());
+        self.shared.report.store(Arc::new(DriverReport {
+            health,
+            isolated,
+            lost_together,
+            ..report
+        }));
     }
 
     /// Publishes the quorum: with each report, and when the verdict changes.
@@ -157,9 +163,19 @@ impl Publisher {
         self.shared.quorum.store(Arc::new(QuorumSnapshot::of(engine, time)));
     }
 
-    fn publish_members(&self, engine: &Engine, time: Time, changed: &[MemberId]) {
+    fn publish_members(&mut self, engine: &Engine, time: Time, changed: &[MemberId]) {
         let (members, shown) = (self.snapshots.latest(), self.shared.snapshot.load());
-        let missing = self.shared.missing.load().updated(engine, changed);
+        let missing_before = self.shared.missing.load();
+        let missing = missing_before.updated(engine, changed);
+        let missing_now = missing.as_ref().unwrap_or(&missing_before);
+        for &id in changed.iter().filter(|id| members.shared(**id).is_none()) {
+            let before = shown.shared(id).map(|member| member.name());
+            match (before.or_else(|| missing_before.name_of(id)), missing_now.name_of(id)) {
+                (Some(name), None) => self.pending_events.push(Event::Removed(name.clone())),
+                (None, Some(name)) => self.pending_events.push(Event::Missing(name.clone())),
+                _ => {}
+            }
+        }
         let has_list_changed = !members.shares_list_with(&shown);
         if has_list_changed {
             for &id in changed {
@@ -255,6 +271,7 @@ pub(crate) mod tests {
             loses_large_datagrams: false,
             clock_difference_ms: 0,
             health: engine.cluster_health(),
+            lost_together: 0,
             parameters: Parameters::of(engine.config()),
         };
         let snapshots = Snapshots::new(engine, Time::ZERO);

@@ -272,6 +272,7 @@ impl Node {
     pub(crate) fn problems_of(&self, listing: &Listing) -> Vec<Problem> {
         let Inner { name, shared, .. } = &*self.inner;
         let ban = self.bans().into_iter().find(|ban| ban.name == *name);
+        let report = shared.report.load();
         let diagnosis = Diagnosis {
             name,
             tcp_only: self.inner.tcp_only,
@@ -283,7 +284,12 @@ impl Node {
             quorum: shared.settled_quorum(),
             ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason)),
             listing,
-            rejoins_at: shared.report.load().rejoins_at,
+            rejoins_at: report.rejoins_at,
+            address: report.address,
+            health: report.health,
+            lost_together: report.lost_together,
+            lossy_links: &shared.lossy_links.load(),
+            detection_time: report.parameters.detection_time,
             now: self.now(),
         };
         diagnosis.problems()

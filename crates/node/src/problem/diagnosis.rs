@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::{Name, Reason, Standing, Status, Time, rough_duration};
-use headcount_swim::{Member, Members};
+use headcount_heartbeat::LinkCondition;
+use headcount_state::{MemberId, Name, Reason, Standing, Status, Time, rough_duration};
+use headcount_swim::{ClusterHealth, Member, Members};
 
 use crate::listing::Listing;
-use crate::problem::Problem;
 use crate::problem::seeds::SeedProblems;
+use crate::problem::{Problem, cluster};
 use crate::quorum::{Basis, Quorum};
 use crate::sort::{map_of, sort_by_key};
 use crate::stats::{Condition, Part};
@@ -55,6 +56,13 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) listing: &'a Listing,
     /// When the rejoin back-off of this node ends, if its link stays as it is.
     pub(crate) rejoins_at: Option<Time>,
+    pub(crate) address: SocketAddr,
+    pub(crate) health: ClusterHealth,
+    /// How many of the missing members fell silent together, if they are enough for a partition.
+    pub(crate) lost_together: usize,
+    /// Sorted by id.
+    pub(crate) lossy_links: &'a [(MemberId, LinkCondition)],
+    pub(crate) detection_time: Duration,
     pub(crate) now: Time,
 }
 
@@ -66,6 +74,11 @@ impl Diagnosis<'_> {
         let is_joining = !self.condition.ready && self.condition.standing == Standing::Member;
         problems.extend(self.seeds.list(is_joining, self.reported));
         problems.extend(self.of_host());
+        if self.condition.ready {
+            let Diagnosis { health, lost_together, listing, address, .. } = *self;
+            problems.extend(cluster::of_partition(&health, lost_together, listing, address));
+            problems.extend(cluster::of_serving(self.members));
+        }
         problems.extend_from_slice(self.reported);
         problems.extend(self.parts.iter().filter_map(of_table));
         if let Some(quorum) = self.quorum.as_ref().filter(|_| self.condition.ready) {
@@ -82,6 +95,7 @@ impl Diagnosis<'_> {
                 .map(|it| it.about(member.name()))
                 .or_else(|| self.of_member(member, &at))
                 .or_else(|| self.of_flapping(member))
+                .or_else(|| self.of_lossy_link(member))
         });
         let listed: Vec<Problem> = listed.collect();
         let more = (listed.len() + self.listing.expired_len()).saturating_sub(MEMBERS_MAX);
@@ -193,12 +207,7 @@ impl Diagnosis<'_> {
     /// Some members report that they cannot reach this node.
     fn of_own_address(&self) -> Option<Problem> {
         let own = self.members.get(self.name.as_str())?;
-        let reporters = own.unreachable_from();
-        let first = self.members.iter().find(|member| reporters.contains(&member.id()))?.name();
-        let who = match reporters.len() {
-            1 => format!("the member {first} does"),
-            count => format!("{count} members, such as {first}, do"),
-        };
+        let who = reporters(own, self.members)?;
         let message =
             format!("{who} not reach this node at its advertised address {}", own.address());
         let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
@@ -248,13 +257,26 @@ impl Diagnosis<'_> {
             .then(|| Problem::public("flapping", message, remedy).about(member.name()))
     }
 
+    fn of_lossy_link(&self, member: &Member) -> Option<Problem> {
+        let place = self.lossy_links.binary_search_by_key(&member.id(), |(id, _)| *id).ok()?;
+        let LinkCondition { loss, samples, .. } = self.lossy_links[place].1;
+        let lost = loss * samples as f32;
+        let message = format!(
+            "the link to it keeps losing packets: {lost:.0} of the last {samples} pings were lost or late"
+        );
+        let remedy = "check the network and the load of both hosts, starting with the host that has the most lossy links";
+        member
+            .is_live()
+            .then(|| Problem::public("lossy_link", message, remedy).about(member.name()))
+    }
+
     fn of_member(&self, member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
         if member.name() == self.name {
             return None;
         }
         let problem = match member.status() {
             Status::Failed => self.of_failed(member, at),
-            Status::Alive | Status::Suspect => of_live(member, self.tcp_only)?,
+            Status::Alive | Status::Suspect => of_live(member, self.members, self.tcp_only)?,
             _ => return None,
         };
         Some(problem.about(member.name()))
@@ -308,11 +330,12 @@ impl Diagnosis<'_> {
             Some(Reason::Link) => ("its link loses too much".to_owned(), "check its network"),
             _ => (format!("nothing answers at {address}"), "check its machine and its network"),
         };
-        Problem::public(
-            "failed",
-            format!("failed {ago} ago: {why}"),
-            format!("{remedy}, or {forget} if it does not return"),
-        )
+        let remedy =
+            match cluster::fell_silent_with_others(member, self.listing, self.detection_time) {
+                true => cluster::SILENT_TOGETHER.to_owned(),
+                false => format!("{remedy}, or {forget} if it does not return"),
+            };
+        Problem::public("failed", format!("failed {ago} ago: {why}"), remedy)
     }
 }
 
@@ -370,7 +393,7 @@ pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
     Problem::public("no_datagrams", message, remedy).about(member.name())
 }
 
-fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
+fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem> {
     let port = member.address().port();
     if let Some(host) = member.namesake() {
         let message = format!("a process at {host} has the same name and waits for it");
@@ -390,10 +413,18 @@ fn of_live(member: &Member, tcp_only: bool) -> Option<Problem> {
             format!("open port {port} for UDP in both directions, and use one family of addresses");
         return Some(Problem::public("no_datagrams", message, remedy));
     }
-    let reporters = member.unreachable_from().len();
-    (reporters > 0).then(|| {
-        let message = format!("{reporters} members do not reach it, though others do");
-        Problem::public("partially_reachable", message, "`headcount explain` names them")
+    let message = format!("{} not reach it, though others do", reporters(member, members)?);
+    let remedy = "check the routes and firewalls between these hosts";
+    Some(Problem::public("partially_reachable", message, remedy))
+}
+
+/// The members that cannot reach `member`, as the subject of a sentence. `None` if there are none.
+fn reporters(member: &Member, members: &Members) -> Option<String> {
+    let reporters = member.unreachable_from();
+    let first = reporters.iter().filter_map(|id| Some(members.shared(*id)?.name())).min()?;
+    Some(match reporters.len() {
+        1 => format!("the member {first} does"),
+        count => format!("{count} members, such as {first}, do"),
     })
 }
 
@@ -442,6 +473,11 @@ mod tests {
             ban,
             listing,
             rejoins_at: None,
+            address: ([127, 0, 0, 1], 7).into(),
+            health: engine().cluster_health(),
+            lost_together: 0,
+            lossy_links: &[],
+            detection_time: Duration::from_secs(5),
             now,
         }
         .problems()

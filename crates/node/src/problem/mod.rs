@@ -1,6 +1,7 @@
 //! Problems, and how the parts of a node report them: to the log and to [`Node::problems`](crate::Node::problems) in
 //! one step.
 
+pub(crate) mod cluster;
 pub(crate) mod diagnosis;
 pub(crate) mod seeds;
 
@@ -28,7 +29,8 @@ const QUIET: Duration = Duration::from_secs(30);
 pub struct Problem {
     /// A stable identifier for the kind of problem, in snake case, such as `maps_full`.
     pub kind: String,
-    /// The member or seed that the problem concerns. `None` if the problem concerns the node itself.
+    /// The member or seed that the problem concerns. `None` if the problem concerns the node itself, or the
+    /// whole cluster.
     pub about: Option<String>,
     /// The full description in one sentence: what is wrong, followed by the remedy if a remedy is known.
     pub text: String,
@@ -140,6 +142,9 @@ impl Problem {
         "check_failing",
         "persistent_drain",
         "too_few_members",
+        "cut_off",
+        "lossy_link",
+        "none_serving",
     ];
 
     /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The `kind` argument is an

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use dashmap::DashMap;
+use headcount_heartbeat::LinkCondition;
 use headcount_state::{Life, MemberId, Name, Standing, Status, Time};
 use headcount_swim::{Ban, ClusterHealth, Event, Member, Members, Part, StoredFacts};
 use headcount_wire::Vitals;
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) snapshot: ArcSwap<Members>,
     pub(crate) report: ArcSwap<DriverReport>,
     pub(crate) contacts: ArcSwap<Vec<(MemberId, Contact)>>,
+    pub(crate) lossy_links: ArcSwap<Vec<(MemberId, LinkCondition)>>,
     pub(crate) quorum: ArcSwap<QuorumSnapshot>,
     pub(crate) bans: ArcSwap<Vec<Ban>>,
     /// Published on request and when the node stops. The task of the state file takes it.
@@ -108,6 +110,7 @@ pub(crate) struct DriverReport {
     pub(crate) loses_large_datagrams: bool,
     pub(crate) clock_difference_ms: i64,
     pub(crate) health: ClusterHealth,
+    pub(crate) lost_together: usize,
     pub(crate) parameters: Parameters,
 }
 
@@ -128,6 +131,7 @@ impl Shared {
             snapshot: ArcSwap::from_pointee(members),
             report: ArcSwap::from_pointee(report),
             contacts: ArcSwap::default(),
+            lossy_links: ArcSwap::default(),
             quorum: ArcSwap::from_pointee(quorum),
             bans: ArcSwap::default(),
             persistent: ArcSwapOption::empty(),

@@ -119,8 +119,11 @@ impl StreamFaults {
         });
         let span = engine.config().period * LASTING_PERIODS;
         // A member that is heard but answers no ping has a larger problem, which `unreachable` reports.
-        let answers =
-            |fault: &Fault| engine.member(fault.member).is_some_and(|it| !it.is_unreachable());
+        // Connections over a lossy link fail too, and opening a port would not help.
+        let answers = |fault: &Fault| {
+            engine.member(fault.member).is_some_and(|it| !it.is_unreachable())
+                && engine.lossy_links().all(|(id, _)| id != fault.member)
+        };
         let lasts =
             |fault: &Fault| fault.count > 1 && fault.last - fault.since >= span && answers(fault);
         let lasting = || self.faults.iter().filter(|(_, fault)| lasts(fault));

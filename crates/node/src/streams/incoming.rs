@@ -159,7 +159,7 @@ impl Answers {
         });
         if header.is_inspection {
             drop(reading);
-            return self.answer_inspector(connection).await;
+            return self.answer_inspector(connection, header.history).await;
         }
 
         let (class, lane) = self.classify(&header, &request);
@@ -205,6 +205,7 @@ impl Answers {
     async fn answer_inspector<S>(
         &self,
         connection: &mut Connection<S>,
+        history: Option<String>,
     ) -> Result<Next<'_>, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -214,7 +215,7 @@ impl Answers {
             return refuse(connection).await;
         };
         let members = self.shared.members().len() + self.shared.missing.load().len();
-        if let Some(reply) = self.inspections.reply(&self.name, members).await {
+        if let Some(reply) = self.inspections.reply(&self.name, members, history).await {
             request::write_reply(connection, 0, &reply).await?;
         }
         Ok(Next::Close)

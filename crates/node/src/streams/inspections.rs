@@ -11,7 +11,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
 use crate::node::WeakNode;
+use crate::task::spawn_blocking;
 use crate::view::details;
+use crate::view::history::HistoryDocument;
 
 /// At most this many inspectors wait for their turn or read their reply. Further ones are refused.
 const INSPECTORS_MAX: usize = 16;
@@ -20,6 +22,9 @@ const INSPECTORS_MAX: usize = 16;
 /// 1,000 members.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_micros(20);
+
+/// A reply with the history takes as long as one with this many more members.
+const HISTORY_WEIGHT: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) struct Inspections {
@@ -47,10 +52,20 @@ impl Inspections {
         self.room.try_acquire().ok()
     }
 
-    /// Waits for the next turn, and returns the encoded reply. `None` if the node is gone.
-    pub(crate) async fn reply(&self, name: &Name, members: usize) -> Option<Vec<u8>> {
-        sleep_until(self.take_turn(members)).await;
-        Some(details::reply(&self.node.get()?.upgrade()?, name))
+    /// Waits for the next turn, and returns the encoded reply. `None` if the node is gone. `history` is the name of
+    /// the member whose history is wanted, or empty for all members.
+    pub(crate) async fn reply(
+        &self,
+        name: &Name,
+        members: usize,
+        history: Option<String>,
+    ) -> Option<Vec<u8>> {
+        sleep_until(self.take_turn(members + history.as_ref().map_or(0, |_| HISTORY_WEIGHT))).await;
+        let (node, name) = (self.node.get()?.upgrade()?, name.clone());
+        let Some(member) = history else { return Some(details::reply(&node, &name, None)) };
+        // This task may share its thread with the protocol.
+        let reply = move || details::reply(&node, &name, Some(HistoryDocument::of(&node, &member)));
+        spawn_blocking(reply).await.ok()
     }
 
     fn take_turn(&self, members: usize) -> Instant {

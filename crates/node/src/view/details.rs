@@ -10,6 +10,7 @@ use headcount_swim::{Ban, Member};
 use headcount_wire::ViewMessage;
 use serde::{Deserialize, Serialize};
 
+use super::history::HistoryDocument;
 use super::vitals::VitalsView;
 use super::{HealthView, View};
 use crate::node::Node;
@@ -28,6 +29,9 @@ pub(crate) struct Details {
     release: String,
     #[serde(default)]
     pub(crate) vitals: BTreeMap<String, VitalsView>,
+    /// Only on request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<HistoryDocument>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,7 +42,7 @@ pub(crate) struct BanDocument {
 }
 
 /// The encoded reply of `node` to an inspector.
-pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
+pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) -> Vec<u8> {
     let listing = node.listing();
     let mut view = View::listing(node, &listing, has_observations);
     view.problems = view.problems.into_iter().map(for_inspector).collect();
@@ -47,7 +51,7 @@ pub(crate) fn reply(node: &Node, name: &Name) -> Vec<u8> {
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
     let bans = node.bans().into_iter().map(ban).collect();
     let release = remote_view::RELEASE.to_owned();
-    let details = Details { view, health, bans, release, vitals: VitalsView::all(node) };
+    let details = Details { view, health, bans, release, vitals: VitalsView::all(node), history };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();

@@ -13,6 +13,7 @@
 
 pub(crate) mod details;
 mod health;
+pub(crate) mod history;
 mod keys;
 mod quorum;
 mod remote;

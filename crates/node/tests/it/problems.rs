@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
+use headcount::config::Detector;
 use headcount::discovery::SeedFile;
 use headcount::testing::{Cluster, Network};
-use headcount::{Node, Problem, keys};
+use headcount::{Node, Problem, Serving, keys};
 use tokio::time::sleep;
 
 /// The kinds of a node's problems, after every part of it has looked.
@@ -128,4 +129,137 @@ async fn a_missing_ttl_beyond_49_days_is_reported() {
         let node = cluster.add("a", |it| it.missing_ttl(Duration::from_secs(days * 86_400))).await;
         assert_eq!(kinds(&node).await, expected);
     }
+}
+
+const FIVE: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Fails if a node reports a problem of the whole cluster, or a lossy link, during this time.
+async fn assert_no_alarm(cluster: &Cluster, time: Duration) {
+    for _ in 0..time.as_secs() {
+        for node in cluster.nodes() {
+            let is_alarm = |it: &&Problem| {
+                ["cut_off", "lossy_link", "none_serving"].contains(&it.kind.as_str())
+            };
+            assert_eq!(node.problems().iter().find(is_alarm), None, "at {}", node.name());
+        }
+        sleep(SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_a_rolling_restart_and_an_hour_of_slight_loss_raise_no_alarm() {
+    for detector in [Detector::Observers, Detector::Swim, Detector::Lifeguard] {
+        let mut cluster = Cluster::new(0);
+        for name in FIVE {
+            cluster.add(name, |it| it.detector(detector).serving(Serving::Starting)).await;
+            assert_no_alarm(&cluster, 2 * SECOND).await;
+        }
+        for (name, is_graceful) in FIVE.into_iter().zip([true, false].into_iter().cycle()) {
+            if is_graceful {
+                cluster.node(name).set_serving(Serving::Draining).await.unwrap();
+                cluster.node(name).leave(SECOND).await;
+            }
+            cluster.kill(name).await;
+            assert_no_alarm(&cluster, 8 * SECOND).await;
+            cluster.add(name, |it| it.detector(detector)).await;
+            assert_no_alarm(&cluster, 5 * SECOND).await;
+        }
+        cluster.lose(0.02, FIVE, FIVE);
+        assert_no_alarm(&cluster, headcount_tiers::runs(300, 3_600) as u32 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lossy_link_is_reported_at_both_ends_until_it_has_healed() {
+    let cluster = Cluster::start(5).await;
+    let lossy = |name| {
+        let problems = cluster.node(name).problems().into_iter();
+        Vec::from_iter(problems.filter(|it| it.kind == "lossy_link").filter_map(|it| it.about))
+    };
+    cluster.lose(0.4, ["n0"], ["n4"]);
+    cluster.until(|| lossy("n0") == ["n4"] && lossy("n4") == ["n0"]).await;
+    assert_eq!(lossy("n1"), NONE);
+    cluster.heal();
+    // Each node pings each other node every four seconds.
+    sleep(50 * SECOND).await;
+    assert_eq!((lossy("n0"), lossy("n4")), Default::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_is_reported_after_earlier_crashes_and_no_silent_member_is_to_be_forgotten() {
+    let mut cluster = Cluster::start(10).await;
+    for name in ["n5", "n6", "n7", "n8", "n9"] {
+        cluster.kill(name).await;
+        sleep(30 * SECOND).await;
+    }
+    cluster.cut(["n0", "n1", "n2"], ["n3", "n4"]);
+    sleep(20 * SECOND).await;
+    let forgettable = |node: &Node| {
+        let is_named = |it: &Problem| {
+            it.text.contains(&format!("forget {}", it.about.as_deref().unwrap_or("?")))
+        };
+        let mut names =
+            Vec::from_iter(node.problems().into_iter().filter(is_named).filter_map(|it| it.about));
+        names.sort();
+        names
+    };
+    for (name, lost) in [("n0", 2), ("n4", 3)] {
+        let message = format!("{lost} members fell silent together: probably a network partition");
+        assert_eq!(cluster.node(name).problems()[0].message, message);
+        assert_eq!(forgettable(cluster.node(name)), ["n5", "n6", "n7", "n8", "n9"]);
+    }
+    // Otherwise the newcomer would connect the two sides.
+    cluster.freeze("n3").await;
+    cluster.freeze("n4").await;
+    let newcomer = cluster.add("new", |it| it).await;
+    cluster.until(|| newcomer.health().missing == 7).await;
+    assert_eq!(forgettable(&newcomer), ["n5", "n6", "n7", "n8", "n9"]);
+    cluster.heal();
+    ["n3", "n4"].into_iter().for_each(|name| cluster.thaw(name));
+    sleep(30 * SECOND).await;
+    assert_no_alarm(&cluster, SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_names_the_zone_that_is_gone() {
+    let mut cluster = Cluster::new(0);
+    for (name, zone) in FIVE.into_iter().zip(["west", "west", "west", "east", "east"]) {
+        cluster.add(name, |it| it.zone(zone)).await;
+    }
+    cluster.agreement().await;
+    cluster.cut(["n0", "n1", "n2"], ["n3", "n4"]);
+    sleep(20 * SECOND).await;
+    let problem = cluster.node("n0").problems().remove(0);
+    assert!(problem.message.contains("together, and zone east is gone or cut off:"), "{problem}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_serves_unless_all_members_drain_or_do_not_serve() {
+    use Serving::{Draining, NotServing, Starting};
+    let (cluster, states) =
+        (Cluster::start(2).await, [Serving::Serving, Starting, Draining, NotServing]);
+    for pair in states.into_iter().flat_map(|one| states.map(|other| [one, other])) {
+        for (node, state) in cluster.nodes().zip(pair) {
+            node.set_serving(state).await.unwrap();
+        }
+        let is_idle = pair.iter().all(|state| [Draining, NotServing].contains(state));
+        assert_eq!(
+            kinds(cluster.node("n0")).await,
+            Vec::from_iter(is_idle.then_some("none_serving")),
+            "{pair:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_host_with_sessions_is_no_partition() {
+    let mut cluster = Cluster::start(3).await;
+    for name in ["s1", "s2"] {
+        cluster.add(name, |it| it.tag("session", "n2")).await;
+    }
+    cluster.agreement().await;
+    cluster.cut(["n0", "n1"], ["n2", "s1", "s2"]);
+    assert_eq!(kinds(cluster.node("n0")).await, ["failed"; 3]);
+    assert!(cluster.node("n0").problems().iter().all(|it| !it.text.contains("partition")));
 }

@@ -6,6 +6,7 @@ use headcount_health::Trend;
 use headcount_heartbeat::{LinkCondition, LinkMeter, Phi, PhiSettings};
 use headcount_state::{MemberId, Time};
 
+use super::loss::LossScore;
 use super::observers::timing::{DATAGRAMS_LOST, LOSS_DOUBTFUL, Timing};
 use super::port::Port;
 use super::record::Records;
@@ -36,6 +37,7 @@ pub(crate) struct LinkRecord {
     /// When frames of the peer arrived.
     arrivals: Phi,
     meter: LinkMeter,
+    pub(super) loss: LossScore,
     /// Since when all acks have been far faster than the mean.
     fast_since: Option<Time>,
     /// When the latest ping was sent that the peer answered. Other frames do not count, because a member
@@ -66,6 +68,7 @@ impl LinkRecord {
         let settings = PhiSettings { expected, samples: ARRIVALS, deviation_floor, pause };
         LinkRecord {
             meter: LinkMeter::default(),
+            loss: LossScore::default(),
             fast_since: None,
             trend: Trend::default(),
             arrivals: Phi::new(settings),
@@ -97,6 +100,7 @@ impl LinkRecord {
         self.lost = 0;
         if answer.took <= answer.timeout {
             self.trend.in_time(true);
+            self.loss.acked();
         }
         self.trend.answered(answer.took);
         answer.count(&mut self.meter);
@@ -118,6 +122,7 @@ impl LinkRecord {
         self.failed = self.failed.saturating_add(1);
         self.lost = self.lost.saturating_add(1);
         self.meter.unanswered();
+        self.loss.lost();
         self.trend.in_time(false);
     }
 

@@ -26,6 +26,7 @@ mod condition;
 mod inputs;
 pub(crate) mod link;
 mod local_health;
+mod loss;
 mod name_conflict;
 pub(crate) mod observers;
 pub(crate) mod outputs;

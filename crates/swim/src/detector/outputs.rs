@@ -114,6 +114,11 @@ impl FailureDetector {
         self.records.iter().take(HEARD_MAX).map(move |(peer, it)| Link::of(peer, &it.link, now))
     }
 
+    pub(crate) fn lossy_links(&self) -> impl Iterator<Item = (MemberId, LinkCondition)> {
+        let lossy = self.records.iter().filter(|(_, record)| record.link.loss.is_lossy());
+        lossy.map(|(peer, record)| (peer, record.link.condition()))
+    }
+
     pub(crate) fn link(&self, peer: MemberId, now: Time) -> Option<Link> {
         self.records.known(peer).map(|record| Link::of(peer, &record.link, now))
     }

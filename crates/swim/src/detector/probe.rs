@@ -96,7 +96,7 @@ impl FailureDetector {
     }
 
     /// The length of the current period.
-    fn interval(&self, config: &Config) -> Duration {
+    pub(super) fn interval(&self, config: &Config) -> Duration {
         heartbeat_interval(config.period, config.period_max, &self.records.pooled())
     }
 

@@ -197,6 +197,14 @@ impl Engine {
             Outcome::Buried => self.leases.unknown_member_died(&mut self.shared.at(now), update),
             Outcome::Answer | Outcome::Outdated | Outcome::NeedsAttributes => {}
         }
+        // The verdict may be outdated already, if this node has refuted the suspicion before it.
+        if update.claim.life() == own_life
+            && !update.claim.is_live()
+            && id == self.shared.own.id
+            && self.shared.table.is_member()
+        {
+            self.refuted_verdicts.add(update.claim.version);
+        }
         let changed = matches!(merged.outcome, Outcome::Changed(_) | Outcome::Own(_));
         if merged.attributes_changed && !changed {
             self.attributes_changed(now, id);

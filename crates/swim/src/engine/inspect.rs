@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, QuorumCount};
+use headcount_heartbeat::LinkCondition;
 use headcount_state::{MemberId, Name, Reason, Record, Standing, Table, Time};
 
 use crate::config::Config;
@@ -101,6 +102,18 @@ impl Engine {
     /// these are the subjects of this node and a few others.
     pub fn link(&self, peer: MemberId, now: Time) -> Option<Link> {
         self.detector.link(peer, now)
+    }
+
+    /// The links that keep losing pings, in id order.
+    #[doc(hidden)]
+    pub fn lossy_links(&self) -> impl Iterator<Item = (MemberId, LinkCondition)> {
+        self.detector.lossy_links()
+    }
+
+    /// How many of the missing members fell silent together. 0 if they are too few for a partition.
+    #[doc(hidden)]
+    pub fn lost_together(&self) -> usize {
+        self.view.losses.together()
     }
 
     /// The early warning of a member: how strained it is, in percent, and 0 if all is well. The

@@ -51,6 +51,7 @@ use crate::config::{self, Config, MISSING_TTL_MAX};
 use crate::detector::FailureDetector;
 use crate::engine::isolation::Isolation;
 use crate::engine::own::{Error, Identity, check_size};
+use crate::engine::report::RefutedVerdicts;
 use crate::event::Event;
 use crate::facts::ClusterFacts;
 use crate::leave::Leaving;
@@ -105,6 +106,7 @@ pub struct Engine {
     /// Whether this process has known another live member since it started, or started over.
     met_others: bool,
     isolation: Isolation,
+    refuted_verdicts: RefutedVerdicts,
     #[cfg(feature = "calibration")]
     calibration: Calibration,
 }
@@ -170,6 +172,7 @@ impl Engine {
             reconnect: Reconnect::default(),
             met_others: false,
             isolation: Isolation::default(),
+            refuted_verdicts: RefutedVerdicts::default(),
             leaving: Leaving::default(),
             stream_handlers: StreamHandlers::default(),
             spread: Spread::new(&config, now),

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use headcount_health::Agreement;
-use headcount_state::{Attributes, Change, ChangeKind, MemberId, Status, Time};
+use headcount_state::{Attributes, Change, ChangeKind, Life, MemberId, Status, Time, Version};
 use headcount_wire::{Hello, Target};
 
 use crate::detector::link::DatagramPath;
@@ -15,12 +15,34 @@ use crate::member::Member;
 use crate::shared::hosts::is_other_host;
 use crate::view::partition::IsolationEnd;
 
+/// The verdicts against this node that it has refuted. Gossip repeats each of them.
+#[derive(Debug, Default)]
+pub(super) struct RefutedVerdicts {
+    /// The life and the incarnation of the latest verdict.
+    latest: Option<(Life, u32)>,
+    is_new: bool,
+}
+
+impl RefutedVerdicts {
+    pub(super) fn add(&mut self, verdict: Version) {
+        let verdict = Some((verdict.life(), verdict.incarnation()));
+        self.is_new |= verdict > self.latest;
+        self.latest = self.latest.max(verdict);
+    }
+}
+
 impl Engine {
     /// Asks every live member for its view id. [`Event::Census`] reports the answers. Does nothing
     /// if a census is under way.
     pub fn take_census(&mut self, now: Time) {
         self.wake(now);
         self.view.census.begin(&mut self.shared.at(now));
+    }
+
+    /// Whether this node has refuted a verdict that it has failed, since the last call.
+    #[doc(hidden)]
+    pub fn take_refuted_failure(&mut self) -> bool {
+        std::mem::take(&mut self.refuted_verdicts.is_new)
     }
 
     /// Reports each partition when it begins and when it heals.

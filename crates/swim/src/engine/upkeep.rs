@@ -108,6 +108,7 @@ impl Engine {
         self.report_agreement(now);
         self.report_health(now);
         self.report_datagrams(now);
+        self.detect(now, |detector, cx| detector.expire_loss_scores(cx));
         self.detect(now, FailureDetector::follow_reach);
         self.detect(now, |detector, cx| detector.follow_damping(cx));
         for id in self.view.recovery.end_due(now) {

@@ -65,8 +65,15 @@ pub enum Event {
     ReachabilityChanged(Member),
     /// A member left, or was evicted by an operator. May follow [`Event::Failed`].
     Left(Member),
-    /// A dead member's record was dropped, so the member no longer appears in the member list.
+    /// A dead member's record was dropped, so the member no longer appears in [`Members`]. A failed member still counts
+    /// as missing, until [`Event::Removed`].
     Forgotten(MemberId),
+    /// A peer or the state file has reported a failed member that has no record at this node. The member counts as
+    /// missing, and the node's `View` lists it. The node reports this event, not the engine.
+    Missing(Name),
+    /// A member has neither a record nor counts as missing any more, so the node's `View` no longer lists it. The node
+    /// reports this event, not the engine.
+    Removed(Name),
     /// This node is isolated: it knows of other members, but receives no packets from any of them.
     Isolated,
     /// This node is no longer isolated: it receives packets from other members again.
@@ -81,7 +88,8 @@ pub enum Event {
         of: usize,
     },
     /// A network partition has healed: members that were cut off are reachable again, and have not restarted. Also
-    /// reported when this node regains contact with the cluster after being isolated.
+    /// reported when this node regains contact with the cluster after being isolated. If only one member has returned,
+    /// its process may have been paused instead.
     Healed {
         /// Number of members that are reachable again.
         returned: usize,
@@ -272,6 +280,8 @@ event_names! {
     Event::ReachabilityChanged(_) => "reachability_changed",
     Event::Left(_) => "left",
     Event::Forgotten(_) => "forgotten",
+    Event::Missing(_) => "missing",
+    Event::Removed(_) => "removed",
     Event::Isolated => "isolated",
     Event::Reconnected => "reconnected",
     Event::CutOff { .. } => "cut_off",

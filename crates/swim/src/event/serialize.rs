@@ -92,6 +92,7 @@ impl Event {
             Event::NameTaken { from, .. } => map.serialize_entry("from", from)?,
             Event::NameWanted { by, .. } => map.serialize_entry("by", by)?,
             Event::Forgotten(id) => map.serialize_entry("id", id)?,
+            Event::Missing(name) | Event::Removed(name) => map.serialize_entry("name", name)?,
             Event::Degrading { warning, .. } => map.serialize_entry("warning", warning)?,
             Event::DatagramsLost { outgoing, .. } => map.serialize_entry("outgoing", outgoing)?,
             Event::StillHeard { from, .. } => map.serialize_entry("from", from)?,

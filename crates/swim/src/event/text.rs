@@ -27,7 +27,13 @@ impl Event {
                 write!(f, "{name} lists itself as {}", member.status())
             }
             Event::Updated(_) => {
-                write!(f, "{name} changed its status, address, tags, zone or serving state")
+                let serving = member.serving().as_str().replace('_', " ");
+                write!(f, "{name} was updated: {serving}, at {address}")?;
+                if !member.zone().is_empty() {
+                    write!(f, ", zone {}", member.zone())?;
+                }
+                let mut tags = member.tags().iter();
+                tags.try_for_each(|(key, value)| write!(f, ", {key}={value}"))
             }
             Event::Suspected(_) => write!(f, "{name} is suspect{}", Cause(member)),
             Event::Refuted(_) => write!(f, "{name} refuted the suspicion"),
@@ -92,8 +98,14 @@ impl Event {
                 write!(f, "{missed} events missed; {} members are live", members.live_len())
             }
             Event::Forgotten(id) => write!(f, "the record of the dead member {id} was dropped"),
+            Event::Missing(name) => write!(f, "{name} is missing after an earlier failure"),
+            Event::Removed(name) => write!(f, "{name} is no longer listed"),
             Event::CutOff { lost, of } => {
                 write!(f, "{lost} of {of} members were lost at once: probably a network partition")
+            }
+            // One member may have been paused.
+            Event::Healed { returned: 1, .. } => {
+                f.write_str("a lost member is back, and has not restarted")
             }
             Event::Healed { returned, missing } => {
                 let lost = returned + missing;

@@ -75,6 +75,11 @@ impl SessionCount {
         self.counted = None;
     }
 
+    /// Whether a live or missing member names an agent.
+    pub(crate) fn contains(&self, id: MemberId) -> bool {
+        self.agents.contains_key(&id)
+    }
+
     pub(crate) fn update(&mut self, table: &Table, lost: &LostMembers) {
         let state = (table.summary(), lost.len());
         if self.counted.replace(state) == Some(state) {

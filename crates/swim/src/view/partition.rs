@@ -33,6 +33,14 @@ struct Group {
 }
 
 impl Group {
+    /// The number of members for which `counts` holds. 0 if they may be on one host, because the sessions of an agent fall
+    /// silent with it.
+    fn count(&self, shared: &SharedState, counts: impl Fn(MemberId) -> bool) -> usize {
+        let members = || self.members.iter().copied().filter(|id| counts(*id));
+        let mut hosts = members().filter(|id| !shared.session_count.contains(*id));
+        hosts.nth(TOGETHER_MIN - 1).map_or(0, |_| members().count())
+    }
+
     /// Whether the member may have fallen silent together with the first one. That one had been
     /// silent for about a detection time when it was failed.
     fn admits(&self, change: &MemberChange) -> bool {
@@ -77,13 +85,13 @@ impl Losses {
         let missing = shared.lost.len();
         if self.reviewed.replace(missing) != Some(missing) {
             self.drop_explained(shared);
-            let largest = self.latest.members.len().max(self.earlier.members.len());
+            let largest =
+                self.latest.count(shared, |_| true).max(self.earlier.count(shared, |_| true));
             self.together = Some(largest).filter(is_many).unwrap_or(0);
         }
         let burst = self.burst.take_if(|burst| burst.last + shared.config.period <= now)?;
-        let is_new = |id: &&MemberId| shared.lost.lost_at(**id) >= Some(burst.first);
-        let new = |group: &Group| group.members.iter().filter(is_new).count();
-        let lost = new(&self.latest).max(new(&self.earlier));
+        let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
+        let lost = self.latest.count(shared, is_new).max(self.earlier.count(shared, is_new));
         (is_many(&lost) && lost * 2 >= burst.count).then_some(lost)
     }
 

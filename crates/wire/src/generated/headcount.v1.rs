@@ -936,11 +936,15 @@ pub struct StoreMessage {
     pub entries: ::prost::alloc::vec::Vec<SharedEntry>,
 }
 /// Asks for the view of the receiver. The reply is a ViewReply.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ViewRequest {
     /// True: the caller is an inspector, not a member, and asks for ViewReply.details. It understands refusals.
     #[prost(bool, tag = "1")]
     pub details: bool,
+    /// With `details`: the details shall include the history of the member with this name, or of all members if it is
+    /// empty. Releases up to 0.1.7 ignore this field.
+    #[prost(string, optional, tag = "2")]
+    pub history: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A call to a service that is built on the cluster. The reply is the service's.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

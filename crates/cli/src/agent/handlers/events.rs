@@ -102,7 +102,10 @@ async fn record_events(node: &Node, mut events: Events, changes: &watch::Sender<
         let at_ms = unix_ms();
         let documents: Vec<_> = batch
             .iter()
-            .map(|event| (event, event.member().and_then(|_| members.next())))
+            .map(|event| match event {
+                Event::Missing(name) => (event, MemberView::of(node, name.as_str())),
+                _ => (event, event.member().and_then(|_| members.next())),
+            })
             .filter(|(event, _)| !NOT_SENT.contains(&event.name()))
             .map(|(event, member)| (event, document(event, member, at_ms)))
             .collect();

@@ -17,7 +17,7 @@ use super::error::Refusal;
 pub(super) const CHANGES_KEPT: usize = 1_024;
 
 /// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is still running.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Turns off nginx's response buffering, which would delay events.
 pub(crate) const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];

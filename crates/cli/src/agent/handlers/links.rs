@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use futures_util::future::join_all;
-use headcount::view::{LinkView, RemoteDocument, View};
+use futures_util::future::BoxFuture;
+use headcount::Node;
+use headcount::view::{LinkView, MemberView, RemoteDocument, View};
 use serde::Serialize;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::App;
 use super::read::VIEW_DEADLINE;
+use crate::api::versions::VersionedView;
+use crate::client::node::document;
+use crate::client::survey::{Answer, Asker, DOWN_DEADLINE, Survey};
 use crate::show::state;
 use crate::show::verdict::is_unreachable;
-use crate::show::views::{Seen, Views};
 
 /// At most this many members appear. A larger matrix is too large to read.
 const MEMBERS_MAX: usize = 64;
@@ -80,11 +83,24 @@ struct SeenView {
 #[utoipa::path(get, path = "/v1/links", responses((status = 200, body = LinksView)))]
 pub(super) async fn links(State(app): State<Arc<App>>) -> Json<LinksView> {
     let node = &app.node;
-    let view_of = |name: String| async move {
-        let view = timeout(VIEW_DEADLINE, node.view_of(&name)).await.ok()?.ok()?;
-        Some(RemoteDocument::new(&view, node))
-    };
-    Json(app.links.get(async { ask(&View::of(node), view_of).await }).await)
+    Json(app.links.get(async { ask(node, &View::of(node)).await }).await)
+}
+
+impl Asker for Node {
+    fn ask<'a>(
+        &'a self,
+        _: &'a View,
+        member: &'a MemberView,
+    ) -> BoxFuture<'a, Option<VersionedView>> {
+        Box::pin(async move {
+            let view = self.view_of(&member.name).await.ok()?;
+            Some(VersionedView::new(RemoteDocument::new(&view, self), &[]))
+        })
+    }
+
+    fn reaches_down_members(&self) -> bool {
+        false
+    }
 }
 
 impl Links {
@@ -100,46 +116,58 @@ impl Links {
     }
 }
 
-/// Asks the live members of `view` for theirs. `view_of` gives `None` for a member that does not answer.
-pub(crate) async fn ask<F>(view: &View, view_of: impl Fn(String) -> F) -> LinksView
-where
-    F: Future<Output = Option<RemoteDocument>>,
-{
-    let mut shown: Vec<_> =
-        view.members.iter().map(|it| (state::State::of(it), &*it.name)).collect();
-    shown.retain(|(state, _)| *state != state::State::Left);
-    shown.sort_unstable();
-    // Members that are down cannot answer, so up to half of the matrix is reserved for live members.
-    let down = shown.iter().filter(|(state, _)| !state.is_live()).count();
-    let down_max = MEMBERS_MAX - view.live.min(MEMBERS_MAX / 2);
-    shown.drain(down.min(down_max)..down);
-    shown.truncate(MEMBERS_MAX);
-    let names: Vec<&str> = shown.iter().map(|(_, name)| *name).collect();
-    let live = shown.iter().filter(|(state, _)| state.is_live()).map(|(_, name)| *name);
-    let live: Vec<&str> = live.collect();
-    let asked: Vec<F> = live.iter().map(|name| view_of((*name).to_owned())).collect();
-    let answers = join_all(asked).await;
-    let (mut reports, mut silent) = (Vec::new(), Vec::new());
-    let mut views = Views::default();
-    for (name, answer) in live.into_iter().zip(answers) {
-        if let Some(answer) = answer {
-            views.add(name, answer.members.iter().map(Seen::from));
-            reports.push(report(&answer, &names, &unreachable_from(name, view)));
-        } else {
-            views.add_silent(name, "no answer");
-            silent.push(name.to_owned());
+/// Asks the members of `view` for their views, those in trouble first.
+pub(crate) async fn ask(asker: &dyn Asker, view: &View) -> LinksView {
+    let names = shown(view);
+    let sample = BTreeSet::from_iter(names.iter().copied());
+    // The other side of a partition may be asked only after the first answers.
+    let second_round = if asker.reaches_down_members() { DOWN_DEADLINE } else { Duration::ZERO };
+    let mut survey =
+        Survey::new(asker, view, Some(&sample), Instant::now() + VIEW_DEADLINE + second_round);
+    survey.ask_down_members();
+    let report_of =
+        |answer: &RemoteDocument| report(answer, &names, &unreachable_from(answer, view));
+    let (mut reports, mut silent) = (vec![report_of(&document(view.clone()))], Vec::new());
+    while let Some(Answer { name, view }) = survey.next().await {
+        match view {
+            Some(answer) => reports.push(report_of(&answer.view)),
+            None => silent.push(name),
         }
     }
-    let summary = views.summary(views.evidence_of_sample());
+    let place = |name: &String| names.iter().position(|shown| shown == name);
+    reports.sort_by_key(|report| place(&report.node));
+    silent.sort_by_key(place);
+    let summary = survey.views.summary(survey.views.evidence_of_sample());
     LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent, summary }
 }
 
-/// The members that `reporter` cannot reach. Its answer omits this, but it gossips some of their names.
-fn unreachable_from<'a>(reporter: &str, view: &'a View) -> BTreeSet<&'a str> {
-    let members = view.members.iter().filter(|member| match reporter == view.node {
+/// The names of the members in the matrix: first those that are down, beginning with the latest failure.
+fn shown(view: &View) -> Vec<&str> {
+    let key = |member: &MemberView| {
+        let state = state::State::of(member);
+        (state, if state.is_live() { 0 } else { member.since_s as u64 })
+    };
+    let mut shown: Vec<_> = view.members.iter().map(|it| (key(it), &*it.name)).collect();
+    shown.retain(|((state, _), _)| *state != state::State::Left);
+    shown.sort_unstable();
+    // Members that are down rarely answer, so up to half of the matrix is reserved for live members.
+    let down = shown.iter().filter(|((state, _), _)| !state.is_live()).count();
+    let down_max = MEMBERS_MAX - view.live.min(MEMBERS_MAX / 2);
+    shown.drain(down.min(down_max)..down);
+    // The node itself always reports, so it needs a place.
+    if let Some(own) = shown.iter().skip(MEMBERS_MAX).position(|(_, name)| *name == view.node) {
+        shown.swap(MEMBERS_MAX - 1, MEMBERS_MAX + own);
+    }
+    shown.into_iter().take(MEMBERS_MAX).map(|(_, name)| name).collect()
+}
+
+/// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but gossip has some of them.
+fn unreachable_from<'a>(answer: &'a RemoteDocument, view: &'a View) -> BTreeSet<&'a str> {
+    let reported = view.members.iter().filter(|member| match answer.node == view.node {
         true => is_unreachable(member, view),
-        false => member.unreachable_from.iter().any(|name| name == reporter),
+        false => member.unreachable_from.contains(&answer.node),
     });
+    let members = reported.chain(answer.members.iter().filter(|member| member.unreachable));
     members.map(|member| member.name.as_str()).collect()
 }
 

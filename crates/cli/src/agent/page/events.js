@@ -6,12 +6,12 @@ import { capitalised, memberLink, time } from "./words.js";
 /** The class that colours each kind of event. The page listens to these kinds. */
 export const TONES = {};
 for (const [tone, kinds] of Object.entries({
-  failed: "failed isolated cut_off displaced evicted backing_off not_reached",
+  failed: "failed missing isolated cut_off displaced evicted backing_off not_reached",
   suspect: `suspected unreachable degrading diverged name_wanted name_taken datagrams_lost nearly_full still_heard
     clock_differs large_datagrams_lost reachability_changed will_used`,
   alive: `joined recovered refuted restarted recovery_ended reachable steady reconnected healed returned agreed
     datagrams_pass`,
-  left: "left forgotten",
+  left: "left forgotten removed",
   plain: "updated parameters_changed health_changed quorum_changed",
 })) {
   for (const kind of kinds.split(/\s+/)) TONES[kind] = tone;

@@ -21,10 +21,12 @@ const LINKS_FRESH = 15_000;
 
 const isStale = () => state.lost || Date.now() - state.at > FRESH;
 
-function problem({ about, text }) {
+/** A remedy that the previous problem has too is shown only there. */
+function problem({ about, text, message, remedy }, index, all) {
+  const isRepeated = remedy && remedy === all[index - 1]?.remedy;
   const known = state.view.members.some(({ name }) => name === about);
   const title = about && h("strong", null, known ? memberLink(about) : about);
-  return h("li", null, title, h("div", null, sentence(text)));
+  return h("li", null, title, h("div", null, sentence(isRepeated ? message : text)));
 }
 
 function drawProblems({ problems }) {

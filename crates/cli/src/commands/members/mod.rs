@@ -79,13 +79,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         found.view.members.retain(|member| args.filter.matches(member));
         output::json(&found)?;
     } else {
-        output::line(&text(&args, &source, &found, &Terminal::now()))?;
+        output::line(&text(&args, &source, &mut found, &Terminal::now()))?;
     }
     if is_sure(&found.view) { Ok(()) } else { Err(Failure::Reported) }
 }
 
-fn text(args: &Args, source: &Source, found: &ViewWithVitals, terminal: &Terminal) -> String {
-    let ViewWithVitals { view, vitals } = found;
+fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Terminal) -> String {
+    source.suggest_in(&mut found.view);
+    let ViewWithVitals { view, vitals } = &*found;
     let selection = match (args.filter.is_empty(), args.all) {
         (true, false) => Selection::Troubled,
         (true, true) => Selection::All,
@@ -120,7 +121,7 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     let pictures = async {
         loop {
             let picture = match source.view_with_vitals().await {
-                Ok(view) => text(args, source, &view, &Terminal::now()),
+                Ok(mut view) => text(args, source, &mut view, &Terminal::now()),
                 // The process may be restarting.
                 Err(Failure::NoAnswer(problem)) => Terminal::now().wrap(&problem, 2),
                 Err(failure) => return Err(failure),

@@ -10,11 +10,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount::Member;
-use headcount::view::MemberView;
+use headcount::view::{CensusView, MemberView, View};
 use serde::{Serialize, Serializer};
 
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::names::natural;
+use crate::show::verdict::partition;
 
 type Tags = BTreeMap<String, String>;
 
@@ -119,9 +120,27 @@ pub(crate) struct Views {
     sides: BTreeMap<String, usize>,
     /// For each member, the observers that list it as alive and cannot reach it.
     unreachable_from: BTreeMap<String, BTreeSet<String>>,
+    /// An agent's comparison of view ids. It uses datagrams, so it also counts members that TCP does not reach.
+    census: Option<CensusView>,
+    /// Whether the first observer reports a likely partition.
+    may_be_one_side: bool,
 }
 
 impl Views {
+    /// Begins with the view of the node that is inspected, and with the cut links that this node knows from gossip.
+    pub(crate) fn of(view: &View) -> Views {
+        let (census, may_be_one_side) = (view.census.clone(), partition(view).is_some());
+        let mut views = Views { census, may_be_one_side, ..Views::default() };
+        views.add(&view.node, view.members.iter().map(Seen::from));
+        for member in
+            view.members.iter().filter(|it| it.status == "alive" && !it.unreachable_from.is_empty())
+        {
+            let reporters = member.unreachable_from.iter().cloned();
+            views.unreachable_from.entry(member.name.clone()).or_default().extend(reporters);
+        }
+        views
+    }
+
     /// Adds the view of one node.
     pub(crate) fn add<'a>(&mut self, observer: &str, members: impl IntoIterator<Item = Seen<'a>>) {
         self.add_shared([observer], members);
@@ -176,7 +195,7 @@ impl Views {
     }
 
     /// The number of members that have a view, or are live in one.
-    pub(crate) fn live_len(&self) -> usize {
+    fn live_len(&self) -> usize {
         self.observers().count() + self.unheard().len()
     }
 
@@ -192,12 +211,26 @@ impl Views {
         let is_apart_from_later =
             |(number, row)| rows[number + 1..].iter().all(|other| self.are_apart(row, other));
         let is_cut = self.sides.values().min() != self.sides.values().max();
+        let other_views = self.census.as_ref().map(|census| census.other_views);
         Evidence {
-            views: rows.len(),
-            separated: rows.iter().enumerate().all(is_apart_from_later),
+            views: rows.len().max(other_views.map_or(0, |others| others + 1)),
+            // The tables prove no partition if the census has found a view that they lack.
+            separated: rows.iter().enumerate().all(is_apart_from_later)
+                && Some(rows.len()) > other_views,
             outdated: is_cut || !self.listed_as_gone().is_empty(),
-            silent: !self.unheard().is_empty(),
+            silent: !self.unheard().is_empty() && !self.has_census_heard_all(),
         }
+    }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        matches!(Convergence::of(self.evidence()), Convergence::Partitioned(_))
+    }
+
+    fn has_census_heard_all(&self) -> bool {
+        // A member that fails while the census waits for it is in none of the census's counts.
+        self.census
+            .as_ref()
+            .is_some_and(|it| it.silent == 0 && it.agree + it.differ >= self.live_len())
     }
 
     /// What these views prove, if only some members were asked.
@@ -205,17 +238,22 @@ impl Views {
         Evidence { silent: !self.silent.is_empty(), ..self.evidence() }
     }
 
-    /// Whether the network separates the holders of two views, or each has declared all holders of the other failed.
+    /// Whether the network separates the holders of two views, or the holders of each have lost all holders of the other.
+    /// An isolated node declares nobody failed, so members that it cannot reach count as lost too.
     fn are_apart(&self, one: &Row<'_>, other: &Row<'_>) -> bool {
         let sides = |row: &Row<'_>| -> Option<BTreeSet<usize>> {
             row.observers.iter().map(|name| self.sides.get(*name).copied()).collect()
         };
-        let has_failed = |row: &Row<'_>, other: &Row<'_>| {
-            let mut entries = other.observers.iter().map(|name| self.entry(row, name));
-            entries.all(|number| number.is_some_and(|it| self.entries[it].status == "failed"))
+        let has_lost = |row: &Row<'_>, name: &str| {
+            let cut = self.unreachable_from.get(name);
+            self.entry(row, name).is_some_and(|it| self.entries[it].status == "failed")
+                || cut
+                    .is_some_and(|cut| row.observers.iter().all(|observer| cut.contains(*observer)))
         };
+        let has_lost_all =
+            |row: &Row<'_>, other: &Row<'_>| other.observers.iter().all(|name| has_lost(row, name));
         sides(one).zip(sides(other)).is_some_and(|(one, other)| one.is_disjoint(&other))
-            || (has_failed(one, other) && has_failed(other, one))
+            || (has_lost_all(one, other) && has_lost_all(other, one))
     }
 
     /// The nodes that their own view lists as failed or left.

@@ -1,6 +1,6 @@
 //! The views as text. What is wrong is never cut off.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use unicode_width::UnicodeWidthStr;
 
@@ -24,11 +24,7 @@ type Status = (State, String);
 impl Views {
     /// The summary, the table, and the nodes without a view.
     pub(crate) fn text(&self, terminal: &Terminal) -> String {
-        self.text_with(self.evidence(), terminal)
-    }
-
-    /// As [`Views::text`], for a caller that has more evidence than these views.
-    pub(crate) fn text_with(&self, evidence: Evidence, terminal: &Terminal) -> String {
+        let evidence = self.evidence();
         let rows = self.rows();
         let (shown, hidden) = rows.split_at(rows.len().min(ROWS_MAX));
         let summary = terminal.wrap(&self.summary(evidence), 2);
@@ -47,6 +43,18 @@ impl Views {
             lines.push(terminal.wrap(&format!("{reason}: {}", ranges(names, usize::MAX)), 2));
         }
         lines.join("\n")
+    }
+
+    /// The cut links, a line for each member that others do not reach.
+    pub(crate) fn cut_links(&self) -> Vec<String> {
+        let line = |(name, reporters): (&String, &BTreeSet<String>)| {
+            let reporters = ranges(reporters.iter().map(String::as_str), SUMMARY_NAMES_WIDTH);
+            format!("{name} is not reached from {reporters}")
+        };
+        let more = self.unreachable_from.len().saturating_sub(ROWS_MAX);
+        let more = (more > 0)
+            .then(|| format!("and {} with cut links", plural(more as u64, "more member")));
+        self.unreachable_from.iter().take(ROWS_MAX).map(line).chain(more).collect()
     }
 
     /// The verdict in one line, with its reason.
@@ -72,6 +80,9 @@ impl Views {
                 running if running.is_empty() => ", the network was cut".to_owned(),
                 running => format!(", running but not listed as up: {}", names(running)),
             },
+            Convergence::Converged if self.may_be_one_side => {
+                " on this side of a possible partition".to_owned()
+            }
             Convergence::Converging | Convergence::Converged => String::new(),
         };
         format!("{} among {nodes}: {verdict}{reason}", plural(evidence.views as u64, "view"))

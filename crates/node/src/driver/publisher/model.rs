@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use headcount_state::{Instance, KeyIds, Life, Name, OwnAttributes, Serving, Tags, Time};
 use headcount_swim::{
-    Config, Engine, Identity, Member, Members, StreamEnd, StreamOpen, StreamStep,
+    Config, Engine, Event, Identity, Member, Members, StreamEnd, StreamOpen, StreamStep,
 };
 use headcount_wire::ClusterId;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+use tokio::sync::broadcast;
 
 use super::Publisher;
 use super::tests::publisher;
+use crate::shared::SharedEvent;
 use crate::shared::key_holders::takes_keys;
 
 const NODES: usize = 5;
@@ -33,6 +35,9 @@ struct Process {
     next_review: Time,
     /// An earlier snapshot, and the members that it had then.
     earlier: (Members, Vec<Member>),
+    events: broadcast::Receiver<SharedEvent>,
+    /// The members that a reader of the events lists.
+    listed: BTreeSet<Name>,
 }
 
 struct World {
@@ -88,7 +93,11 @@ impl World {
         engine.set_seeds(vec![seed]);
         engine.join(self.now, seed);
         let earlier = (publisher.shared.members(), engine.members().collect());
-        Process { engine, publisher, next_review: self.now, earlier }
+        // The channel of the other tests is too small for a burst.
+        let (sender, events) = broadcast::channel(1_024);
+        let (publisher, listed) =
+            (Publisher { events: sender, ..publisher }, BTreeSet::from([name(node)]));
+        Process { engine, publisher, next_review: self.now, earlier, events, listed }
     }
 
     fn add_fault(&mut self) {
@@ -189,7 +198,7 @@ impl World {
     }
 
     fn publish(&mut self, node: usize) {
-        let (now, Process { engine, publisher, next_review, earlier }) =
+        let (now, Process { engine, publisher, next_review, earlier, events, listed }) =
             (self.now, &mut self.processes[node]);
         let mut named = Vec::new();
         while let Some(event) = engine.poll_event() {
@@ -206,6 +215,18 @@ impl World {
             "{shown:#?} {rebuilt:#?}"
         );
         assert!(named.iter().all(|id| shown.shared(*id) == rebuilt.shared(*id)));
+        while let Ok(event) = events.try_recv() {
+            self.seen.insert(event.name());
+            match &*event {
+                Event::Missing(name) => assert!(listed.insert(name.clone())),
+                Event::Removed(name) => assert!(listed.remove(name)),
+                event => listed.extend(event.member().map(|member| member.name().clone())),
+            }
+        }
+        assert_eq!(
+            *listed,
+            publisher.shared.listing().iter().map(|it| it.name().clone()).collect()
+        );
         if now < *next_review {
             return;
         }
@@ -263,6 +284,7 @@ async fn the_published_state_equals_a_full_rebuild() {
         "failed",
         "left",
         "forgotten",
+        "removed",
         "evicted",
         "recovered",
         "recovery_ended",
@@ -271,4 +293,15 @@ async fn the_published_state_equals_a_full_rebuild() {
     let cases = ["a change without an event", "a missing member without a record"];
     let absent: Vec<_> = events.iter().chain(&cases).filter(|it| !seen.contains(*it)).collect();
     assert!(absent.is_empty(), "the faults never caused {absent:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_node_reports_a_member_that_had_failed_before() {
+    let mut world = World::new(0);
+    world.run(Duration::from_secs(10));
+    world.cuts.extend((0..NODES).flat_map(|other| [(4, other), (other, 4)]));
+    world.run(Duration::from_secs(22));
+    world.processes[0] = world.start(0);
+    world.run(Duration::from_secs(3));
+    assert!(world.seen.contains("missing") && world.processes[0].listed.contains(&name(4)));
 }

@@ -1,0 +1,140 @@
+//! Events, made from the differences between successive views of a node. A change that is undone between two views is
+//! not seen.
+
+use std::collections::BTreeMap;
+
+use headcount::inspector::Inspection;
+use headcount::member::Instance;
+use headcount::view::{MemberView, View};
+use serde_json::{Value, json};
+
+use crate::api::CUT_OFF;
+use crate::client::node::NodeClient;
+use crate::failure::Failure;
+use crate::show::state::{attributes, reason_of};
+use crate::show::verdict::partition;
+
+/// A node's view at one moment.
+pub(crate) struct Polled {
+    pub(crate) view: View,
+    /// The process of each member. A generation does not tell a restart from a refuted failure.
+    instances: BTreeMap<String, Instance>,
+}
+
+impl Polled {
+    /// # Errors
+    /// The node does not answer.
+    pub(crate) async fn of(node: &NodeClient) -> Result<Polled, Failure> {
+        let Inspection { view, records, .. } = node.inspect().await?;
+        let instances =
+            records.iter().map(|member| (member.name().to_string(), member.life().instance));
+        Ok(Polled { view, instances: instances.collect() })
+    }
+
+    /// The events since an earlier view, as the documents of `GET /v1/events`.
+    pub(crate) fn events_since(&self, earlier: &Polled, at_ms: u64) -> Vec<Value> {
+        let (before, after) = (&earlier.view, &self.view);
+        let document = |event: &str, text: String, member: Option<&MemberView>| json!({"event": event, "at_ms": at_ms, "text": text, "member": member});
+        let mut listed: BTreeMap<&str, &MemberView> =
+            before.members.iter().map(|it| (&*it.name, it)).collect();
+        let mut events = Vec::new();
+        for member in &after.members {
+            let name = member.name.as_str();
+            let has_restarted = earlier.instances.get(name) != self.instances.get(name);
+            let Some((event, what)) = change(listed.remove(name), member, has_restarted) else {
+                continue;
+            };
+            events.push(document(event, format!("{name} {what}"), Some(member)));
+        }
+        for name in listed.into_keys() {
+            let mut removed = document("removed", format!("{name} is no longer listed"), None);
+            removed["name"] = name.into();
+            events.push(removed);
+        }
+        let cut_off = partition(after).filter(|_| partition(before).is_none());
+        events.extend(cut_off.map(|problem| document(CUT_OFF, problem.message.clone(), None)));
+        events
+    }
+}
+
+/// The name of the event that leads from one record of a member to the next, and its words.
+fn change(
+    before: Option<&MemberView>,
+    after: &MemberView,
+    has_restarted: bool,
+) -> Option<(&'static str, String)> {
+    let was_unreachable = before.is_some_and(|before| before.unreachable);
+    let (event, words) = match (before.map(|it| it.status.as_str()), after.status.as_str()) {
+        (None | Some("left"), "alive" | "suspect") => ("joined", "joined"),
+        (_, "alive" | "suspect") if has_restarted => ("restarted", "restarted"),
+        (Some("failed"), "alive") => ("recovered", "returned"),
+        (Some("suspect"), "alive") => ("refuted", "refuted the suspicion"),
+        (_, "alive") if after.unreachable && !was_unreachable => ("unreachable", "is unreachable"),
+        (_, "alive") if was_unreachable && !after.unreachable => {
+            ("reachable", "is reachable again")
+        }
+        (Some(was), is) if was == is => return update(before?, after),
+        (_, "suspect") => ("suspected", "is suspect"),
+        (_, "failed") => ("failed", "is down"),
+        (_, "left") => ("left", "left"),
+        _ => return None,
+    };
+    let why = after.accusation.as_ref().map(|it| format!(": {}", reason_of(after, it)));
+    Some((event, format!("{words}{}", why.unwrap_or_default())))
+}
+
+fn update(before: &MemberView, after: &MemberView) -> Option<(&'static str, String)> {
+    let pairs = attributes(before).into_iter().zip(attributes(after));
+    let changed: Vec<String> = pairs.filter(|(old, new)| old != new).map(|(_, new)| new).collect();
+    (!changed.is_empty()).then(|| ("updated", format!("was updated: {}", changed.join(", "))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, problem, view};
+
+    #[test]
+    fn each_change_of_a_member_has_its_event() {
+        let kind = |before: Option<&str>, after: &MemberView| {
+            change(before.map(|status| member("a", status)).as_ref(), after, false)
+                .map(|(kind, _)| kind)
+        };
+        for (before, after, expected) in [
+            (None, "alive", Some("joined")),
+            (Some("alive"), "alive", None),
+            (Some("alive"), "suspect", Some("suspected")),
+            (Some("suspect"), "alive", Some("refuted")),
+            (Some("alive"), "failed", Some("failed")),
+            (Some("failed"), "failed", None),
+            (Some("failed"), "alive", Some("recovered")),
+            (Some("alive"), "left", Some("left")),
+        ] {
+            assert_eq!(kind(before, &member("a", after)), expected, "{before:?} to {after}");
+        }
+        let renewed = MemberView { generation: 8, ..member("a", "alive") };
+        assert_eq!(kind(Some("alive"), &renewed), None);
+        assert_eq!(change(Some(&member("a", "alive")), &renewed, true).unwrap().0, "restarted");
+        let draining = MemberView { serving: "draining".to_owned(), ..member("a", "alive") };
+        assert_eq!(kind(Some("alive"), &draining), Some("updated"));
+    }
+
+    #[test]
+    fn removed_and_unreachable_members_and_a_partition_are_reported_once() {
+        let before = view(vec![member("a", "alive"), member("b", "left")]);
+        let problems = vec![problem(CUT_OFF, None, ["a partition", "check it"])];
+        let after = View {
+            problems,
+            ..view(vec![MemberView { unreachable: true, ..member("a", "alive") }])
+        };
+        let [before, after] =
+            [before, after].map(|view| Polled { view, instances: BTreeMap::new() });
+        let events = after.events_since(&before, 0);
+        assert_eq!(
+            Vec::from_iter(events.iter().map(|it| &it["event"])),
+            ["unreachable", "removed", "cut_off"]
+        );
+        assert_eq!(events[1]["name"], "b");
+        assert_eq!(after.events_since(&after, 0), [Value::Null; 0]);
+    }
+}

@@ -36,7 +36,7 @@ pub struct Builder {
     pub(crate) takeover_note: Option<String>,
     pub(crate) keys: KeySettings,
     pub(crate) tcp_only: bool,
-    pub(crate) will: bool,
+    pub(crate) will: Option<bool>,
     pub(crate) quiet: bool,
     pub(crate) dedicated_thread: bool,
     pub(crate) config: Config,
@@ -78,7 +78,7 @@ impl Builder {
             takeover_note: None,
             keys: KeySettings::default(),
             tcp_only: false,
-            will: true,
+            will: None,
             quiet: false,
             dedicated_thread: false,
         }
@@ -110,8 +110,10 @@ impl Builder {
     /// Three peers each keep a connection open to this process. A crash closes the connections, so the cluster learns
     /// of the crash within milliseconds. This node also watches other members in the same way. If a proxy carries all
     /// traffic between members, turn the feature off: a restart of the proxy looks like a crash.
+    ///
+    /// The feature needs [`Detector::Observers`]. With another detector, turning it on is a [problem](Node::problems).
     pub fn will(mut self, will: bool) -> Builder {
-        self.will = will;
+        self.will = Some(will);
         self
     }
 
@@ -280,7 +282,7 @@ impl Builder {
     }
 
     /// Sets how long a member may be silent before [`Detector::Observers`] declares it failed: 1 s to 60 s, default 5
-    /// s. Use the same value on all members.
+    /// s. The other detectors add what exceeds five periods to their suspicion timeout. Use the same value on all members.
     ///
     /// This method also sets the protocol period to a fifth of the detection time. The resulting period is at least
     /// 200 ms and at most 5 s. Intervals that depend on the period are rescaled.

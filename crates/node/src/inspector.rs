@@ -65,6 +65,8 @@ pub struct Inspection {
     pub release: Option<String>,
     /// The load and uptime of members, by name. Empty if the node runs 0.1.5 or older.
     pub vitals: BTreeMap<String, VitalsView>,
+    /// The current time between two probes, in seconds. `None` if the node runs 0.1.7 or older.
+    pub period_s: Option<f64>,
     /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
     pub history: Option<HistoryDocument>,
 }
@@ -317,12 +319,13 @@ impl Inspector {
                 bans,
                 release,
                 vitals,
+                period_s: None,
                 history: None,
             });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, vitals, history, .. } =
+        let Details { mut view, health, bans, vitals, period_s, history, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -345,6 +348,7 @@ impl Inspector {
             bans,
             release,
             vitals,
+            period_s,
             history,
         })
     }

@@ -127,6 +127,9 @@ pub struct Condition {
     /// Local health score (Lifeguard): 0 is healthy. If the failure detector is set to `lifeguard`, a node with a
     /// higher score is slower to suspect other members.
     pub local_health: u8,
+    /// The current time between two probes of this node. With the detectors `swim` and `lifeguard`, it can exceed
+    /// [`Parameters::period`]: it grows towards `Config::period_max`, and `lifeguard` stretches it by `local_health`.
+    pub period: Duration,
     /// Whether this node knows of other members but receives nothing from any of them.
     pub isolated: bool,
     /// This node's early-warning score, from 0 (healthy) to 100. Poor network links, timers that fire late and high

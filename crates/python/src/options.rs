@@ -67,11 +67,12 @@ impl Options {
             .seeds(with_ports(&self.seeds)?)
             .tags(&self.tags)
             .zone(&self.zone)
-            .will(self.will)
             .gossip(gossip(&self.gossip)?)
             .serving(serving(&self.serving)?)
             .bootstrap_expect(self.bootstrap_expect)
             .event_buffer(self.event_buffer);
+        // The argument defaults to true, which is no explicit request.
+        it = set(it, Builder::will, (!self.will).then_some(false));
         it = set(it, Builder::ticket, self.ticket.as_deref());
         it = set(it, Builder::key_file, self.key_file.as_ref());
         it = set(it, Builder::advertise, self.advertise.as_ref());

@@ -377,6 +377,13 @@ impl Table {
         self.tombstones.due_by(now)
     }
 
+    /// Takes the lifetimes of later tombstones and graves from `limits`.
+    #[doc(hidden)]
+    pub fn set_lifetimes(&mut self, limits: Limits) {
+        self.limits.tombstone_ttl = limits.tombstone_ttl;
+        self.limits.grave_ttl = limits.grave_ttl;
+    }
+
     /// Drops all expired entries: tombstones, graves and roster addresses.
     pub fn expire(&mut self, now: Time) -> Expired {
         let mut expired = Expired::default();

@@ -79,6 +79,8 @@ pub(crate) struct MemberChange {
     /// How many members are live.
     pub(crate) live: usize,
     pub(crate) detection_time: Duration,
+    /// By how much the period may have grown.
+    pub(crate) period_growth: Duration,
 }
 
 impl MemberChange {

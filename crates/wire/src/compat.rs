@@ -73,7 +73,7 @@ pub fn decode_datagram_with_facts_hash(
     bytes: &[u8],
     pool: &AttributesPool,
 ) -> Result<(Datagram, Vec<Will>, u32), DecodeError> {
-    let DatagramMessage { heartbeat, body, updates, proofs, facts_hash } =
+    let DatagramMessage { heartbeat, body, updates, proofs, facts_hash, .. } =
         DatagramMessage::decode(cluster, bytes, Some(pool))?;
     Ok((Datagram { heartbeat, body, updates }, proofs, facts_hash))
 }

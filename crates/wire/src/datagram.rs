@@ -151,6 +151,9 @@ pub struct DatagramMessage {
     /// The hash of the sender's facts, or 0.
     #[doc(hidden)]
     pub facts_hash: u32,
+    /// The hash of the sender's parameters, or 0.
+    #[doc(hidden)]
+    pub parameters_hash: u32,
 }
 
 /// Builds a datagram within a budget of bytes. Encodes each update once.
@@ -186,6 +189,12 @@ impl DatagramBuilder {
     #[doc(hidden)]
     pub fn add_facts_hash(&mut self, hash: u32) {
         self.writer.append(&proto::Datagram { facts_hash: hash, ..Default::default() });
+    }
+
+    /// Adds the hash of the sender's parameters to an ack. Call it before any update is added.
+    #[doc(hidden)]
+    pub fn add_parameters_hash(&mut self, hash: u32) {
+        self.writer.append(&proto::Datagram { parameters_hash: hash, ..Default::default() });
     }
 
     /// Adds as much padding as fits within `bytes` and the budget.
@@ -273,7 +282,8 @@ fn read(payload: &[u8], pool: Option<&AttributesPool>) -> Result<DatagramMessage
         proofs.extend(secret.map(|secret| Will::new(update.claim.id, secret)));
         updates.push(update);
     }
-    Ok(DatagramMessage { heartbeat, body, updates, proofs, facts_hash: datagram.facts_hash })
+    let (facts_hash, parameters_hash) = (datagram.facts_hash, datagram.parameters_hash);
+    Ok(DatagramMessage { heartbeat, body, updates, proofs, facts_hash, parameters_hash })
 }
 
 impl Body {

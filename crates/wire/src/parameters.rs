@@ -1,6 +1,8 @@
 use std::time::Duration;
 
 use headcount_state::MemberId;
+use prost::Message;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{proto, whole_millis};
 
@@ -21,6 +23,13 @@ pub struct Parameters {
 }
 
 impl Parameters {
+    /// A hash of detector, detection time and period. Never 0.
+    #[doc(hidden)]
+    pub fn digest(self) -> u32 {
+        let values = Parameters { epoch: 0, changed_by: None, ..self };
+        (xxh3_64(&values.to_proto().encode_to_vec()) as u32).max(1)
+    }
+
     pub(crate) fn to_proto(self) -> proto::Parameters {
         proto::Parameters {
             epoch: self.epoch,

@@ -1,15 +1,16 @@
-//! The layout of a scenario file. It differs from [`Scenario`] in the table `[engine]`, which fills several fields.
+//! The layout of a scenario file. It differs from [`Scenario`] in the tables `[engine]` and `[expect]`, which fill several
+//! fields each.
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use headcount_swim::GossipMode;
+use serde::{Deserialize, Deserializer, Serialize};
 
-use super::engine_table::EngineTable;
 use super::write::is_default;
 use super::written::Written;
 use super::{
-    Class, Expect, ExtraFault, Fault, NetworkSettings, Regression, Scenario, Start, WillSettings,
-    fault,
+    Class, EngineSettings, Expect, ExtraFault, Fault, NetworkSettings, Regression, Scenario, Start,
+    WillSettings, extended_table, fault, gossip,
 };
 use crate::util::duration;
 
@@ -50,9 +51,45 @@ pub(super) struct ScenarioFile {
     #[serde(default, skip_serializing_if = "is_default")]
     wills: WillSettings,
     #[serde(default, skip_serializing_if = "is_default")]
-    expect: Expect,
+    expect: ExpectTable,
     #[serde(default, skip_serializing_if = "is_default")]
     regression: Option<Regression>,
+}
+
+#[derive(Default, PartialEq, Serialize)]
+struct EngineTable {
+    #[serde(flatten)]
+    settings: EngineSettings,
+    #[serde(with = "gossip", skip_serializing_if = "Option::is_none")]
+    gossip: Option<GossipMode>,
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct GossipValue(#[serde(with = "gossip")] Option<GossipMode>);
+
+impl<'de> Deserialize<'de> for EngineTable {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<EngineTable, D::Error> {
+        let (settings, gossip) =
+            extended_table::read(input, "gossip", "a table of engine settings")?;
+        Ok(EngineTable { settings, gossip: gossip.and_then(|GossipValue(mode)| mode) })
+    }
+}
+
+#[derive(Default, PartialEq, Serialize)]
+struct ExpectTable {
+    #[serde(skip_serializing_if = "is_default")]
+    no_alarms: bool,
+    #[serde(flatten)]
+    rules: Expect,
+}
+
+impl<'de> Deserialize<'de> for ExpectTable {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<ExpectTable, D::Error> {
+        let (rules, no_alarms) =
+            extended_table::read(input, "no_alarms", "a table of expectations")?;
+        Ok(ExpectTable { rules, no_alarms: no_alarms.unwrap_or_default() })
+    }
 }
 
 impl From<ScenarioFile> for Scenario {
@@ -76,7 +113,8 @@ impl From<ScenarioFile> for Scenario {
             faults: file.faults,
             extra_faults: file.extra_faults,
             wills: file.wills,
-            expect: file.expect,
+            expect: file.expect.rules,
+            no_alarms: file.expect.no_alarms,
             regression: file.regression,
             file: None,
             settings: Vec::new(),
@@ -106,7 +144,7 @@ impl From<Scenario> for ScenarioFile {
             faults: scenario.faults,
             extra_faults: scenario.extra_faults,
             wills: scenario.wills,
-            expect: scenario.expect,
+            expect: ExpectTable { rules: scenario.expect, no_alarms: scenario.no_alarms },
             regression: scenario.regression,
         }
     }

@@ -2,9 +2,9 @@
 
 mod check;
 mod check_expect;
-mod engine_table;
 mod error;
 mod expect;
+mod extended_table;
 mod fault;
 mod hint;
 mod labels;
@@ -84,6 +84,8 @@ pub struct Scenario {
     pub wills: WillSettings,
     /// What is expected.
     pub expect: Expect,
+    /// Whether the run checks that no node raises an alarm before the first fault. In a file, this is `expect.no_alarms`.
+    pub(crate) no_alarms: bool,
     /// The bug that it once found, if any.
     pub regression: Option<Regression>,
     pub(crate) file: Option<String>,
@@ -312,6 +314,7 @@ impl Scenario {
             completeness: false,
             probe_phase: None,
             calm_from: None,
+            no_alarms: false,
             engine: EngineSettings::default(),
             gossip: GossipMode::default(),
             network: NetworkSettings::default(),

@@ -14,6 +14,7 @@ mod faults;
 mod generator;
 mod liveness;
 mod outages;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -109,6 +110,11 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     // Only `observers` gives these guarantees.
     let needs_observers = has_liveness || tests_rejoining;
     choose_detector(&mut scenario, if needs_observers { usize::MAX } else { detector });
+    // A limited link has the rate and the queue for the default settings.
+    if !bandwidth::is_drawn_by(seed) {
+        settings::vary(&mut scenario, seed);
+    }
+    scenario.no_alarms = scenario.network.loss == 0.0;
     scenario.completeness = scenario.promises_completeness();
     let electorate = generator.below(5);
     // A node that finds nobody has no majority.

@@ -96,10 +96,8 @@ async fn serve(
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
-    tokio::spawn(ignored_settings::watch(node.clone(), options.detection_time, options.detector));
-    if options.period_max.is_some() {
-        tokio::spawn(ignored_settings::watch_period_max(node.clone()));
-    }
+    let Options { detection_time, period, detector, .. } = options;
+    tokio::spawn(ignored_settings::watch(node.clone(), detection_time, period, detector));
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
     let mut endpoint =

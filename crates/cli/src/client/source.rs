@@ -82,7 +82,10 @@ impl Source {
             Source::Node(node) => {
                 let found = node.inspect().await?;
                 let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
-                (found.view, AgentHealth { cluster, warnings: Vec::new() })
+                (
+                    found.view,
+                    AgentHealth { cluster, warnings: Vec::new(), period_s: found.period_s },
+                )
             }
         };
         health.cluster.problems.clone_from(&view.problems);

@@ -54,7 +54,7 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
     } else {
         let terminal = Terminal::now();
         source.suggest_in(&mut view);
-        output::line(&text(&health.cluster, &view, &source.flags(), &terminal))?;
+        output::line(&text(&health.cluster, health.period_s, &view, &source.flags(), &terminal))?;
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
         let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
@@ -106,7 +106,13 @@ fn pending_level(health: &HealthView) -> Option<HealthLevel> {
     (rank(&counted.to_string())? > rank(&health.level)?).then_some(counted)
 }
 
-pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
+pub(crate) fn text(
+    health: &HealthView,
+    period_s: Option<f64>,
+    view: &View,
+    flags: &str,
+    terminal: &Terminal,
+) -> String {
     if let Some(doubt) = doubt(view, terminal) {
         return doubt;
     }
@@ -178,6 +184,7 @@ pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Ter
     if !all_agree {
         lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }
+    lines.extend(period_s.map(|seconds| format!("current period: {:.0} ms", seconds * 1e3)));
     lines.extend(links(&health.contacts).map(|links| terminal.wrap(&links, 2)));
     lines.join("\n")
 }
@@ -270,7 +277,7 @@ mod tests {
     }
 
     fn shown(health: &HealthView, view: &View) -> String {
-        text(health, view, "", &Terminal::PLAIN)
+        text(health, None, view, "", &Terminal::PLAIN)
     }
 
     #[test]

@@ -119,7 +119,7 @@ fn reserve_port(address: SocketAddr) -> Option<TcpSocket> {
 }
 
 impl Cluster {
-    /// Creates slots for `len` nodes without starting them.
+    /// Creates slots for `len` nodes without starting them. `builder` already has the period.
     pub(crate) fn new(
         len: usize,
         period: Duration,
@@ -149,7 +149,7 @@ impl Cluster {
 
     /// Options for a node of this cluster. Name and address are still missing.
     pub(crate) fn template(&self) -> Builder {
-        self.builder.clone().period(self.period).detector(self.detector)
+        self.builder.clone().detector(self.detector)
     }
 
     pub(crate) fn period(&self) -> Duration {
@@ -215,7 +215,7 @@ impl Cluster {
         let builder = self.template().name(&self.slots[host].name).seeds(self.seeds(host, seeds));
         // Enabled whatever the detector, because `headcount set` may switch to a detector that uses it.
         let will = self.slots.len() as u64 * FILES_PER_NODE <= self.files_max;
-        let node = builder.will(will).start_on(transport).await?;
+        let node = if will { builder } else { builder.will(false) }.start_on(transport).await?;
         // As an agent does, the node answers when `headcount explain` asks for its checks.
         ServingControl::without_checks(&node);
         let slot = &mut self.slots[host];

@@ -82,8 +82,10 @@ impl Pace {
 impl Demo {
     pub(crate) fn new(args: &Args, pace: Pace, screen: Screen) -> Demo {
         let period = args.period.unwrap_or(pace.period());
-        let builder =
-            Node::builder(CLUSTER).gossip(args.gossip).fanout(args.fanout).exchange(args.exchange);
+        let builder = Node::builder(CLUSTER)
+            .period(period)
+            .config(|config| config.period_max = args.period_max.unwrap_or(period));
+        let builder = builder.gossip(args.gossip).fanout(args.fanout).exchange(args.exchange);
         let outcome = Outcome {
             nodes: args.nodes,
             period_ms: millis(period),

@@ -55,7 +55,13 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
             let cluster = cluster.lock().await;
             let node = observer_of(&cluster, observer.as_deref())?;
             let view = View::of(node);
-            health::text(&HealthView::of(node), &view, "", &terminal)
+            health::text(
+                &HealthView::of(node),
+                Some(node.condition().period.as_secs_f64()),
+                &view,
+                "",
+                &terminal,
+            )
         }
         Command::Members { observer } => {
             members::overview(&view_of(&*cluster.lock().await, observer.as_deref())?, &terminal)

@@ -52,6 +52,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     period: Option<Duration>,
 
+    /// Longest period while links are healthy, for the detectors lifeguard and swim. Default: the period
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    period_max: Option<Duration>,
+
     /// Failure detector: observers, lifeguard or swim
     #[arg(long, value_name = "DETECTOR", default_value = "observers", value_parser = input::detector)]
     detector: Detector,
@@ -101,6 +105,11 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.nodes < nodes_min {
         let problem = format!("these steps need at least {nodes_min} nodes; raise --nodes");
         return Err(Failure::input(format!("--nodes {}", args.nodes), problem));
+    }
+    if args.period_max.is_some() && args.detector == Detector::Observers {
+        let problem =
+            "has no effect with the detector observers; add --detector lifeguard, or remove it";
+        return Err(Failure::input("--period-max", problem));
     }
     // A port in use is reported before the demo.
     let address = args.http.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());

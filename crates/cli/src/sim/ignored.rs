@@ -14,6 +14,9 @@ pub(super) fn warn(scenario: &Scenario) {
     let memberlist = (engine.spreads_as_memberlist == Some(true), "spreads_as_memberlist is true");
     for (key, is_set, (applies, condition)) in [
         ("period_max", engine.period_max.is_some(), adaptive),
+        ("probe_timeout", engine.probe_timeout.is_some(), adaptive),
+        ("indirect_probes", engine.indirect_probes.is_some(), adaptive),
+        ("suspicion_alpha", engine.suspicion_alpha.is_some(), adaptive),
         ("suspicion_beta", engine.suspicion_beta.is_some(), lifeguard),
         ("suspicion_confirmations", engine.suspicion_confirmations.is_some(), lifeguard),
         ("retransmit", engine.retransmit.is_some(), memberlist),

@@ -57,8 +57,8 @@ fn tags_serving_and_parameters_change_in_place() {
     eventually("it drains", || get(&a, "/v1/serving") == json!({"serving": "draining"}));
 
     let detector = get(&a, "/v1/parameters")["detector"].clone();
-    let (_, set) = json(a.send("PUT", "/v1/parameters", r#"{"detection_time": "3s"}"#));
-    assert_eq!(set, json!({"detector": detector, "detection_time_s": 3.0, "period_s": 0.6}));
+    let (_, set) = json(a.send("PUT", "/v1/parameters", r#"{"detection_time": "4s"}"#));
+    assert_eq!(set, json!({"detector": detector, "detection_time_s": 4.0, "period_s": 0.8}));
     eventually("all clients see it", || get(&a, "/v1/parameters") == set);
 }
 

@@ -1,6 +1,6 @@
 //! The settings of the protocol, and the commands that show what it spreads: versions, load and uptime.
 
-use headcount_tests::{Agent, assert_refused, eventually, headcount};
+use headcount_tests::{Agent, assert_refused, cluster_name, eventually, headcount};
 use serde_json::json;
 
 use crate::doctor::problem;
@@ -56,6 +56,47 @@ fn an_agent_warns_while_its_detector_ignores_period_max() {
     eventually("it is solved", || {
         !agent.view()["problems"].to_string().contains("setting_ignored")
     });
+}
+
+#[test]
+fn a_period_that_has_grown_shows_in_the_health_and_the_metrics() {
+    let flags = ["--detector", "lifeguard", "--period-max", "300ms"];
+    let a = Agent::start("a", &flags);
+    let _b = Agent::start("b", &[&flags[..], &["--seed", &a.gossip]].concat());
+    let cluster = cluster_name();
+    let node = ["health", "--json", "--node", &a.gossip, "--cluster", &cluster];
+    eventually("the period has grown", || {
+        a.get("/v1/health")["period_s"] == 0.3
+            && headcount(&node).json()["period_s"] == 0.3
+            && a.request("GET", "/metrics", "").1.contains("\nheadcount_period_seconds 0.3")
+            && headcount(&["health", "--agent", &a.http])
+                .stdout
+                .contains("\ncurrent period: 300 ms\n")
+    });
+}
+
+#[test]
+fn an_overridden_period_and_fast_crash_detection_without_its_detector_are_reported() {
+    let a = Agent::start("a", &["--detector", "swim", "--will", "on"]);
+    assert!(
+        problem(&a, "setting_ignored").contains("--will on has no effect with the detector swim")
+    );
+    let b = Agent::start("b", &["--period", "200ms", "--seed", &a.gossip]);
+    assert!(
+        problem(&b, "setting_ignored")
+            .contains("with --period 200ms, but its cluster uses --period 100ms")
+    );
+}
+
+#[test]
+fn a_local_cluster_takes_a_longest_period_if_its_detector_has_one() {
+    let local = ["local", "--nodes", "2", "--steps", "converge", "--period-max"];
+    assert_refused(&[&local[..], &["1s"]].concat(), &["--detector lifeguard"]);
+    assert_refused(
+        &[&local[..], &["1h", "--detector", "swim"]].concat(),
+        &["period_max", "out of range"],
+    );
+    assert_eq!(headcount(&[&local[..], &["1s", "--detector", "swim"]].concat()).code, Some(0));
 }
 
 #[test]

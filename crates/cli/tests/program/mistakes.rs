@@ -72,6 +72,22 @@ fn a_detection_time_that_the_cluster_overrides_is_a_problem_until_it_is_set() {
 }
 
 #[test]
+fn a_first_agent_that_adopts_other_settings_after_its_restart_reports_that() {
+    let mut a = Agent::start("a", &["--detection-time", "2s"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b has joined", || b.get("/v1/parameters")["detection_time_s"] == 2.0);
+    assert_eq!(headcount(&["set", "--detection-time", "1s", "--agent", &b.http]).code, Some(0));
+    eventually("an established cluster", || {
+        headcount(&["explain", "b", "--json", "--agent", &b.http]).json()["uptime_s"].as_u64()
+            > Some(5)
+    });
+    a.signal("KILL");
+    a.process.wait();
+    let a = Agent::start("a", &["--detection-time", "3s", "--bind", &a.gossip]);
+    assert!(problem(&a, "setting_ignored").contains("uses --detection-time 1s"));
+}
+
+#[test]
 fn a_name_is_quoted_in_commands_and_never_taken_for_a_remedy() {
     let agent = Agent::start("a", &[]);
     let session = "/v1/sessions/it's;%20x";

@@ -234,6 +234,11 @@ fn write(level: Level, Entry { event, changes }: &Entry) {
     log!(level, event = %event.name(), member, address, reason, last_ack_age_ms, problem, "{text}");
 }
 
+/// Logs a minority that is normal at the start.
+pub(super) fn awaits_votes(event: &Event) {
+    tracing::info!(target: LOG_TARGET, event = %event.name(), "{event}; members that have just started have no vote yet");
+}
+
 /// No event reports this, because this node's own record stays alive throughout.
 pub(super) fn refuted_failure() {
     tracing::info!(

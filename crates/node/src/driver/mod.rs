@@ -7,10 +7,12 @@ pub(crate) mod congestion;
 pub(crate) mod encryption;
 pub(crate) mod endpoint;
 pub(crate) mod event_log;
+pub(crate) mod first_quorum;
 pub(crate) mod join_attempts;
 mod member_changes;
 pub(crate) mod publisher;
 mod seed_search;
+pub(crate) mod settings;
 pub(crate) mod wills;
 
 use std::io;
@@ -28,8 +30,10 @@ use self::congestion::CongestionWatch;
 use self::encryption::Sealing;
 use self::endpoint::{Endpoint, lacks_descriptors};
 use self::event_log::EventLog;
+use self::first_quorum::FirstQuorum;
 use self::join_attempts::JoinAttempts;
 use self::publisher::Publisher;
+use self::settings::SettingsWatch;
 use self::wills::{WillInput, Wills};
 use crate::clock::{Clock, WallSteps};
 use crate::discovery::address_watch::AddressWatch;
@@ -83,6 +87,8 @@ pub(crate) struct Driver<T: Transport> {
     /// Callers waiting for the census result.
     pub(crate) census_replies: Vec<oneshot::Sender<Census>>,
     pub(crate) event_log: EventLog,
+    pub(crate) first_quorum: FirstQuorum,
+    pub(crate) settings: SettingsWatch,
     pub(crate) next_report: Instant,
     pub(crate) answers: Arc<Answers>,
     /// To the task that spreads keys. What does not fit is dropped, and found by later comparisons.
@@ -514,6 +520,10 @@ impl<T: Transport> Driver<T> {
             }
             self.join_attempts.expire(instant);
             self.join_attempts.begin_alone(instant);
+            self.settings.report(&self.engine, self.publisher.is_ready());
+            if let Some(minority) = self.first_quorum.take_overdue(&self.engine, now) {
+                self.event_log.log(instant, &minority);
+            }
             self.stream_faults.report(instant, &self.engine);
             let withheld = self.engine.stats().congestion_withheld;
             self.congestion.report(now, self.engine.config().period, withheld);
@@ -592,6 +602,9 @@ impl<T: Transport> Driver<T> {
                 let before = before.filter(|before| is_own || before.is_live());
                 self.event_log.log_update(Instant::now(), before.as_ref(), member);
             }
+            _ if self.first_quorum.excuses(&event, &self.engine, self.clock.now()) => {
+                event_log::awaits_votes(&event)
+            }
             _ => self.event_log.log(Instant::now(), &event),
         }
         match &event {
@@ -656,6 +669,7 @@ pub(crate) fn report(
         standing: engine.standing(),
         rejoins_at: engine.rejoin_backoff().map(|(_, at)| at),
         local_health: engine.local_health(),
+        period: Duration::from_millis(engine.current_period().as_millis() as u64),
         isolated: engine.is_isolated(),
         warning: engine.warning(engine.table().own_id(), now),
         vitals: engine.vitals(now),
@@ -666,6 +680,7 @@ pub(crate) fn report(
         health: engine.cluster_health(),
         lost_together: engine.lost_together(),
         parameters: Parameters::of(engine.config()),
+        set_at_ms: engine.parameters_set_at_ms(),
     }
 }
 

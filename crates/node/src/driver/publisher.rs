@@ -258,11 +258,13 @@ pub(crate) mod tests {
 
     pub(super) fn publisher(engine: &mut Engine) -> (Publisher, Events) {
         let report = DriverReport {
+            set_at_ms: None,
             address: engine.table().own_attributes().address,
             stats: NodeStats::default(),
             standing: engine.standing(),
             rejoins_at: None,
             local_health: 0,
+            period: engine.current_period(),
             isolated: false,
             warning: 0,
             vitals: engine.vitals(Time::ZERO),

@@ -105,6 +105,8 @@ fn condition(encoder: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt:
     }
     let help = "Lifeguard's local health of this node: 0 is healthy, higher is worse";
     gauge(encoder, "local_health", help, u32::from(condition.local_health))?;
+    let help = "Current time between two probes of this node, in seconds";
+    gauge(encoder, "period_seconds", help, condition.period.as_secs_f64())?;
     let help = "Seconds since the protocol task last ran";
     gauge(encoder, "last_tick_age_seconds", help, condition.last_tick.as_secs_f64())
 }

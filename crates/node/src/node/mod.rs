@@ -289,7 +289,8 @@ impl Node {
             health: report.health,
             lost_together: report.lost_together,
             lossy_links: &shared.lossy_links.load(),
-            detection_time: report.parameters.detection_time,
+            detection_time: report.parameters.detection_time
+                + report.period.saturating_sub(report.parameters.period),
             now: self.now(),
         };
         diagnosis.problems()
@@ -469,10 +470,17 @@ impl Node {
         self.inner.shared.report.load().parameters
     }
 
+    /// The parameters, and when an operator has set them, in Unix milliseconds.
+    #[doc(hidden)]
+    pub fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
+        let report = self.inner.shared.report.load();
+        (report.parameters, report.set_at_ms)
+    }
+
     /// Changes the failure detector and the detection time of the whole cluster.
     ///
-    /// The detection time is how long a member may be silent before it is declared failed: 1 s to 60 s. The protocol
-    /// period becomes a fifth of that time, limited to between 200 ms and 5 s.
+    /// The detection time is how long a member may be silent before it is declared failed: 1 s to 60 s. If that time
+    /// changes, the protocol period becomes a fifth of it, limited to between 200 ms and 5 s.
     ///
     /// The change applies to this node at once, and to other members within a few protocol periods. Members that join
     /// later adopt it too. Suspicion timers restart. After a restart of the whole cluster, the configured settings

@@ -62,6 +62,7 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) lost_together: usize,
     /// Sorted by id.
     pub(crate) lossy_links: &'a [(MemberId, LinkCondition)],
+    /// Includes the growth of an adaptive period.
     pub(crate) detection_time: Duration,
     pub(crate) now: Time,
 }
@@ -445,6 +446,7 @@ mod tests {
             ready: true,
             standing: Standing::Member,
             local_health: 0,
+            period: Duration::from_secs(1),
             isolated: false,
             warning: 0,
             not_reached: false,

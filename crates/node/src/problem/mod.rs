@@ -145,6 +145,7 @@ impl Problem {
         "cut_off",
         "lossy_link",
         "none_serving",
+        "parameters_differ",
     ];
 
     /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The `kind` argument is an

@@ -102,6 +102,8 @@ pub(crate) struct DriverReport {
     pub(crate) stats: NodeStats,
     pub(crate) standing: Standing,
     pub(crate) local_health: u8,
+    /// The current time between two probes, in whole milliseconds.
+    pub(crate) period: Duration,
     pub(crate) isolated: bool,
     pub(crate) warning: u8,
     pub(crate) vitals: Vitals,
@@ -112,6 +114,8 @@ pub(crate) struct DriverReport {
     pub(crate) health: ClusterHealth,
     pub(crate) lost_together: usize,
     pub(crate) parameters: Parameters,
+    /// When an operator has set the parameters, in Unix milliseconds.
+    pub(crate) set_at_ms: Option<u64>,
 }
 
 impl Shared {
@@ -248,6 +252,7 @@ impl Shared {
             ready: self.is_ready(),
             standing: report.standing,
             local_health: report.local_health,
+            period: report.period,
             isolated: report.isolated,
             warning: report.warning,
             not_reached: report.not_reached,

@@ -21,8 +21,10 @@ use crate::driver::congestion::CongestionWatch;
 use crate::driver::encryption::Sealing;
 use crate::driver::endpoint::Endpoint;
 use crate::driver::event_log::EventLog;
+use crate::driver::first_quorum::FirstQuorum;
 use crate::driver::join_attempts::JoinAttempts;
 use crate::driver::publisher::Publisher;
+use crate::driver::settings::SettingsWatch;
 use crate::driver::wills::Wills;
 use crate::driver::{Departure, Driver, report, report_interval};
 use crate::history::Recorder;
@@ -131,6 +133,8 @@ impl Prepared {
             departure: Departure::default(),
             census_replies: Vec::new(),
             event_log: EventLog::new(settings.quiet, tcp_only),
+            first_quorum: FirstQuorum::default(),
+            settings: SettingsWatch::new(&settings, &shared.problems),
             next_report: Instant::now() + report_interval(period),
             publisher,
         };

@@ -169,7 +169,7 @@ impl Builder {
         let (config, settings) = (self.config.clone(), self.engine_settings.clone());
         let mut engine = Box::new(Engine::with_settings(config, settings, identity, seed, now)?);
         engine.set_load(self.load);
-        if self.will {
+        if self.will != Some(false) {
             engine.enable_wills(will);
         }
         Ok(engine)

@@ -89,7 +89,7 @@ impl StreamFaults {
             return;
         }
         // The streams to a silent member fail too. That is for the failure detector to judge.
-        let lately = clock.at(began) - engine.config().period;
+        let lately = clock.at(began) - engine.config().longest_period();
         let mut heard = engine.contacts().filter(|(_, heard)| heard.at >= lately).map(|(id, _)| id);
         let Some(member) = heard.find(|id| engine.table().peer_address(*id) == Some(to)) else {
             return;

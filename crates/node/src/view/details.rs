@@ -29,6 +29,8 @@ pub(crate) struct Details {
     release: String,
     #[serde(default)]
     pub(crate) vitals: BTreeMap<String, VitalsView>,
+    #[serde(default)]
+    pub(crate) period_s: Option<f64>,
     /// Only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<HistoryDocument>,
@@ -50,8 +52,10 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
     let ban =
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
     let bans = node.bans().into_iter().map(ban).collect();
+    let period_s = Some(node.condition().period.as_secs_f64());
     let release = remote_view::RELEASE.to_owned();
-    let details = Details { view, health, bans, release, vitals: VitalsView::all(node), history };
+    let details =
+        Details { view, health, bans, release, vitals: VitalsView::all(node), period_s, history };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();

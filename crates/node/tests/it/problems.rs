@@ -263,3 +263,18 @@ async fn a_dead_host_with_sessions_is_no_partition() {
     assert_eq!(kinds(cluster.node("n0")).await, ["failed"; 3]);
     assert!(cluster.node("n0").problems().iter().all(|it| !it.text.contains("partition")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_adopts_the_detection_time_and_says_which_of_its_settings_that_overrides() {
+    let mut cluster = Cluster::new(0);
+    cluster.add("a", |it| it.detection_time(20 * SECOND)).await;
+    let node = cluster.add("b", |it| it.missing_ttl(10 * SECOND)).await;
+    assert_eq!(kinds(&node).await, ["setting_ignored"]);
+    assert_eq!(
+        node.problems()[0].message,
+        "--missing-ttl is raised to the cluster's detection time of 20s"
+    );
+    assert_eq!(node.parameters(), cluster.node("a").parameters());
+    node.set_parameters(Detector::Observers, 5 * SECOND).await.unwrap();
+    assert_eq!(kinds(&node).await, NONE);
+}

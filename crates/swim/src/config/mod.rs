@@ -17,6 +17,9 @@ pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// age, and hand an expired failure back to its peers.
 pub(crate) const MISSING_TTL_MAX: Duration = Duration::from_secs(49 * 24 * 60 * 60);
 
+/// The default detection time, in periods.
+pub(crate) const DEFAULT_DETECTION_PERIODS: u32 = 5;
+
 /// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
 pub(crate) const OUTAGES_ALLOWED: usize = 3;
 
@@ -120,8 +123,8 @@ pub struct Config {
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
     /// How long a member may be silent before [`Detector::Observers`] declares it failed. A member's process can safely
-    /// pause for at most `detection_time` minus one protocol period. Range: 4 to 30 protocol periods. Default: 5
-    /// protocol periods.
+    /// pause for at most `detection_time` minus one protocol period. The other detectors add what exceeds five periods to
+    /// their suspicion timeout. Range: 4 to 30 protocol periods. Default: 5 protocol periods.
     pub detection_time: Duration,
     /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member per period. Range:
     /// 10 ms to 60 s. Default: 1 s.
@@ -129,7 +132,8 @@ pub struct Config {
     /// The upper limit of the adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
     /// [`Config::period`]. By default the limit equals [`Config::period`], so the period is fixed. With a higher limit,
     /// the period grows towards the limit while links are healthy. A higher limit also makes the node adapt
-    /// [`Config::probe_timeout`] to the round-trip time and send pings twice on lossy links.
+    /// [`Config::probe_timeout`] to the round-trip time and send pings twice on lossy links. The limit stays if the
+    /// cluster's period changes.
     pub period_max: Duration,
     /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range: 1 ms to three
     /// quarters of the protocol period, which leaves time for the indirect probes. Default: half a protocol period.
@@ -249,7 +253,7 @@ impl Config {
         Config {
             period,
             period_max: period,
-            detection_time: period.saturating_mul(5),
+            detection_time: period.saturating_mul(DEFAULT_DETECTION_PERIODS),
             probe_timeout: period / 2,
             gossip_interval: period / 5,
             exchange_interval: period.saturating_mul(4),
@@ -269,6 +273,16 @@ impl Config {
     /// Whether period and probe timeout adapt to the links (`swim` and `lifeguard`).
     pub(crate) fn adapts(&self) -> bool {
         self.period_max > self.period
+    }
+
+    /// The longest time between two probes of a healthy node. A timeout that waits for probes or acks must count this
+    /// period. Lifeguard's local health may stretch it further.
+    #[doc(hidden)]
+    pub fn longest_period(&self) -> Duration {
+        match self.detector {
+            Detector::Observers => self.period,
+            Detector::Swim | Detector::Lifeguard => self.period_max,
+        }
     }
 
     /// Whether claims and tables spread as with memberlist.
@@ -332,7 +346,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(5);
 
 /// The period for a detection time that was set alone.
 fn period_for(detection_time: Duration) -> Duration {
-    (detection_time / 5).clamp(PERIOD_MIN, PERIOD_MAX)
+    (detection_time / DEFAULT_DETECTION_PERIODS).clamp(PERIOD_MIN, PERIOD_MAX)
 }
 
 pub(crate) fn within<T>(field: &'static str, value: T, least: T, most: T) -> Result<(), ConfigError>

@@ -62,8 +62,8 @@ impl LinkRecord {
     /// A link without any measurement.
     pub(super) fn new(config: &Config) -> LinkRecord {
         // This node pings one of its subjects in each period, and each subject pings others.
-        let expected = config.period * OBSERVERS as u32 / 2;
-        let deviation_floor = config.period;
+        let expected = config.longest_period() * OBSERVERS as u32 / 2;
+        let deviation_floor = config.longest_period();
         let pause = Duration::ZERO;
         let settings = PhiSettings { expected, samples: ARRIVALS, deviation_floor, pause };
         LinkRecord {

@@ -58,7 +58,7 @@ impl LossScore {
 impl FailureDetector {
     /// Once per period. If this node no longer pings a member, no ack would show that the link has healed.
     pub(crate) fn expire_loss_scores(&mut self, cx: &Context<'_>) {
-        let lately = cx.now - self.interval(cx.config) * EXPIRY_PERIODS;
+        let lately = cx.now - cx.config.longest_period() * EXPIRY_PERIODS;
         for (_, record) in self.records.iter_mut().filter(|(_, it)| it.link.acked < Some(lately)) {
             record.link.loss = LossScore::default();
         }

@@ -116,6 +116,8 @@ pub(crate) struct FailureDetector {
     backoff: Option<Backoff>,
     inbound: Inbound,
     probe: Option<Probe>,
+    /// When the latest probe was sent that ended without an answer.
+    last_failed_probe: Option<Time>,
     suspicions: Suspicions,
     local_health: LocalHealth,
     reach: Reach,
@@ -141,6 +143,7 @@ impl FailureDetector {
             backoff: None,
             inbound: Inbound::new(now),
             probe: None,
+            last_failed_probe: None,
             suspicions: Suspicions::default(),
             local_health: LocalHealth::for_detector(config),
             reach: Reach::default(),

@@ -60,6 +60,7 @@ impl FailureDetector {
     pub(crate) fn end_period(&mut self, cx: &mut Context<'_>) {
         let Some(probe) = self.probe.take() else { return };
         cx.stats.probes_failed += 1;
+        self.last_failed_probe = Some(probe.ping.sent);
         // Relays that are silent too point to a fault of this node. If all relays sent a nack, the
         // failed probe says nothing against it (memberlist counts the same way).
         let missing = probe.relays.saturating_sub(probe.nacks);
@@ -73,8 +74,21 @@ impl FailureDetector {
     /// A protocol period begins: pings the next member of the shuffled round.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) {
         self.begin_probe(cx);
-        let period = self.local_health.stretch(self.interval(cx.config));
-        cx.timers.set(Timer::Period, Some(cx.now + period));
+        cx.timers.set(Timer::Period, Some(cx.now + self.current_period(cx.config)));
+    }
+
+    /// The time between two probes, as the links and local health set it now.
+    pub(crate) fn current_period(&self, config: &Config) -> Duration {
+        match config.detector {
+            config::Detector::Observers => config.period,
+            _ => self.local_health.stretch(self.interval(config)),
+        }
+    }
+
+    /// Whether this node has tried to end its present silence. While local health stretches the periods of all nodes,
+    /// a healthy network is silent for a long time. The detector `observers` sends contact probes early in a silence.
+    pub(crate) fn has_probed_in_vain(&self, cx: &Context<'_>) -> bool {
+        cx.has_observers() || cx.peers.is_empty() || self.last_failed_probe >= Some(cx.last_heard)
     }
 
     fn begin_probe(&mut self, cx: &mut Context<'_>) {
@@ -86,7 +100,7 @@ impl FailureDetector {
         let again = cx.config.adapts() && self.records.pooled().loss > LOSS_REPEATED;
         let first_timeout = if again { timeout / 2 } else { timeout };
         // An ack in the next period still tells how long the link takes.
-        let patience = self.local_health.stretch(self.interval(cx.config)) * 2;
+        let patience = self.current_period(cx.config) * 2;
         let ping = cx.prepare_ping(id, Purpose::Probe, first_timeout, patience);
         let Some(ping) = ping else { return };
         let Some(nonce) = cx.send_ping(ping, Vec::new()) else { return };
@@ -95,8 +109,8 @@ impl FailureDetector {
         self.probe = Some(Probe { nonce, ping, relays: 0, nacks: 0, again });
     }
 
-    /// The length of the current period.
-    pub(super) fn interval(&self, config: &Config) -> Duration {
+    /// The period that the links call for.
+    fn interval(&self, config: &Config) -> Duration {
         heartbeat_interval(config.period, config.period_max, &self.records.pooled())
     }
 

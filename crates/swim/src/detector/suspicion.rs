@@ -8,7 +8,8 @@
 //! ```
 //! The timeout of a suspicion with C confirmations (Lifeguard, section IV.B):
 //! `max(Min, Max - (Max - Min) * log(C + 1) / log(K + 1))`, with `Min = alpha * max(1, log10 N) * T`
-//! and `Max = beta * Min`. With `beta = 1` this is SWIM's fixed timeout.
+//! and `Max = beta * Min`. With `beta = 1` this is SWIM's fixed timeout. A detection time above its default of five
+//! periods adds its excess to both, unscaled.
 //!
 //! With the detector `observers` a suspicion has no timeout: `observers/lost_ping.rs` reaches the verdict.
 
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use headcount_state::{Claim, DelayMap, MemberId, Status, Time, Version};
 
-use crate::config::{self, Config};
+use crate::config::{self, Config, DEFAULT_DETECTION_PERIODS};
 use crate::detector::FailureDetector;
 use crate::lifecycle::{LifeCycle, Size};
 use crate::shared::context::Context;
@@ -37,15 +38,16 @@ impl SuspicionTimeout {
     pub(crate) fn new(config: &Config, live: usize) -> SuspicionTimeout {
         let scale = (live.max(1) as f64).log10().max(1.0);
         let min = config.period.mul_f64(config.suspicion_alpha * scale);
+        let extra = config.detection_time.saturating_sub(config.period * DEFAULT_DETECTION_PERIODS);
         // A cluster without enough further accusers does not wait for them.
         let reachable = config.suspicion_confirmations + 2 <= live;
         match config.detector {
             config::Detector::Lifeguard if reachable => SuspicionTimeout {
-                min,
-                max: min.mul_f64(config.suspicion_beta),
+                min: min + extra,
+                max: min.mul_f64(config.suspicion_beta) + extra,
                 confirmations: config.suspicion_confirmations,
             },
-            _ => SuspicionTimeout { min, max: min, confirmations: 0 },
+            _ => SuspicionTimeout { min: min + extra, max: min + extra, confirmations: 0 },
         }
     }
 

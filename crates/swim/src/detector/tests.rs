@@ -109,6 +109,7 @@ impl Cluster {
             heard: None,
             live: self.shared.table.live_len(),
             detection_time: self.shared.config.detection_time,
+            period_growth: Duration::ZERO,
         };
         self.detector.member_changed(&change);
         self.detect(|detector, cx| detector.follow_change(cx, &change));

@@ -286,6 +286,7 @@ impl Engine {
             heard,
             live: self.shared.table.live_len(),
             detection_time: self.shared.config.detection_time,
+            period_growth: self.shared.config.longest_period() - self.shared.config.period,
         };
         self.member_changed(&change);
         let was_verified = self.detect(now, |detector, cx| detector.follow_change(cx, &change));

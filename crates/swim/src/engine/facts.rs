@@ -233,8 +233,12 @@ impl Engine {
         is_joining: bool,
     ) -> Result<(), String> {
         let Some(theirs) = hello.parameters else { return Ok(()) };
-        let usable = self.shared.config.with_parameters(theirs).map(drop);
+        let usable = self.own_config.with_parameters(theirs).map(drop);
         if is_joining {
+            if let Err(reason) = &usable {
+                // The peer has accepted this node already, so gossip makes it a member nevertheless.
+                self.facts.conflict = Some((self.epoch(), reason.clone()));
+            }
             usable.clone()?;
             self.facts.settings.drop_stored_ban_of(self.shared.own.id);
         }
@@ -298,7 +302,7 @@ impl Engine {
         let Some(theirs) = page.parameters else { return };
         self.meet(now, peer, None, page.is_established);
         self.shared.stats.parameters_refused +=
-            u64::from(self.shared.config.with_parameters(theirs).is_err());
+            u64::from(self.own_config.with_parameters(theirs).is_err());
         self.merge_facts(now, theirs, theirs.epoch > self.epoch(), page);
         if page.cursor > cursor {
             self.shared.streams.connect(Role::Fetch { peer, cursor: page.cursor }, address);
@@ -316,14 +320,18 @@ impl Engine {
         let is_admissible = theirs.epoch <= self.epoch_max(now);
         let is_awaited =
             message.is_established && std::mem::take(&mut self.facts.fetches.needs_parameters);
-        if (adopts || is_awaited)
-            && is_admissible
-            && self.shared.config.with_parameters(theirs).is_ok()
-        {
+        let usable = self.own_config.with_parameters(theirs);
+        if (adopts || is_awaited) && is_admissible && usable.is_ok() {
             self.facts.settings.agree_on(theirs);
         }
         self.facts.settings.merge(clocks, if is_admissible { theirs.epoch } else { 0 }, message);
         self.enforce_settings(now);
+        if let Err(reason) = usable
+            && is_admissible
+            && theirs.epoch >= before.1
+        {
+            self.facts.conflict = Some((self.epoch(), reason));
+        }
         message.facts.members.iter().for_each(|update| self.merge_member_fact(now, update));
         if (self.facts.hash(), self.epoch()) != before {
             self.facts.fetches.end_backoff();
@@ -347,7 +355,7 @@ impl Engine {
         }
     }
 
-    fn is_on_other_host(&self, id: MemberId) -> bool {
+    pub(super) fn is_on_other_host(&self, id: MemberId) -> bool {
         let table = &self.shared.table;
         table.get(id).is_some_and(|record| is_other_host(table, record.attributes))
     }

@@ -1,10 +1,11 @@
 //! What users read. Each answer is put together from the table and the parts, and changes nothing.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, QuorumCount};
 use headcount_heartbeat::LinkCondition;
-use headcount_state::{MemberId, Name, Reason, Record, Standing, Table, Time};
+use headcount_state::{MemberId, Name, Reason, Record, Standing, Status, Table, Time};
 
 use crate::config::Config;
 use crate::detector::outputs::Link;
@@ -44,9 +45,19 @@ impl Engine {
         self.shared.table.records().map(|record| self.to_member(record))
     }
 
-    /// A snapshot of all members. Copies the view.
+    /// A snapshot of all members, except for those that failed longer than
+    /// [`Config::missing_ttl`](crate::Config::missing_ttl) ago. Copies the view.
     pub fn snapshot(&self, now: Time) -> Members {
-        Members::new(self.members(), &self.shared.table, self.agreement(now))
+        let listed = self.members().filter(|member| self.is_listed(member, now));
+        Members::new(listed, &self.shared.table, self.agreement(now))
+    }
+
+    /// The record of a failed member may outlast the time for which it is listed. Dropping the record early would close
+    /// it at all peers.
+    pub(super) fn is_listed(&self, member: &Member, now: Time) -> bool {
+        !matches!(member.status(), Status::Failed | Status::Closed)
+            || now.since(member.since()) < self.shared.config.missing_ttl
+            || self.shared.lost.lost_at(member.id()).is_some()
     }
 
     /// An earlier snapshot with the present agreement. Takes constant time.
@@ -151,6 +162,12 @@ impl Engine {
     /// Number of peers that have acknowledged that this node leaves.
     pub fn departed_acks(&self) -> usize {
         self.leaving.acknowledged()
+    }
+
+    /// The time between two probes of this node. With `swim` and `lifeguard`, it grows towards
+    /// [`Config::period_max`], and `lifeguard` stretches it by [`Engine::local_health`].
+    pub fn current_period(&self) -> Duration {
+        self.detector.current_period(&self.shared.config)
     }
 
     /// The local health score (Lifeguard). 0 is healthy. `lifeguard` multiplies timeouts by the score + 1.

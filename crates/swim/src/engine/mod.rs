@@ -27,6 +27,7 @@ mod missing;
 mod newcomer;
 mod operate;
 pub(crate) mod own;
+mod parameters;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod receive;
@@ -83,6 +84,8 @@ const OVERHEAD_BYTES_MAX: usize = 160;
 #[derive(Debug)]
 pub struct Engine {
     shared: SharedState,
+    /// The configuration at the start. The one in `shared` has the parameters of the cluster.
+    own_config: Arc<Config>,
 
     detector: FailureDetector,
     spread: Spread,
@@ -179,6 +182,7 @@ impl Engine {
             store_news: StoreNews::default(),
             wills: Wills::default(),
             view: View::new(table.summary().view_id, now),
+            own_config: Arc::clone(&config),
             shared: SharedState::new(config, settings, table, seed, now),
         };
         engine.begin(now);

@@ -24,8 +24,7 @@ impl Engine {
     }
 
     /// Changes the parameters of the cluster: at this node now, and at the other members within a
-    /// few periods. The period becomes a fifth of the detection time, but at least 200 ms and at
-    /// most 5 s.
+    /// few periods. If the detection time changes, the period becomes a fifth of it, but at least 200 ms and at most 5 s.
     ///
     /// # Errors
     /// [`ConfigError`] if the detection time is out of range, or shorter than five round trips on
@@ -38,7 +37,12 @@ impl Engine {
     ) -> Result<(), ConfigError> {
         self.wake(now);
         let round_trip = self.detector.round_trip_max();
-        let parameters = self.shared.config.new_parameters(detector, detection_time, round_trip)?;
+        let parameters = self.own_config.new_parameters(
+            &self.shared.config,
+            detector,
+            detection_time,
+            round_trip,
+        )?;
         let (clocks, step, changed_by) =
             (self.clocks(now), self.epoch_step(), Some(self.shared.own.id));
         self.facts.settings.set(clocks, step, Parameters { changed_by, ..parameters });
@@ -131,7 +135,7 @@ impl Engine {
     pub(super) fn enforce_settings(&mut self, now: Time) {
         let wanted = self.facts.settings.parameters();
         if wanted != self.parameters()
-            && let Ok(config) = self.shared.config.with_parameters(wanted)
+            && let Ok(config) = self.own_config.with_parameters(wanted)
         {
             self.adopt(now, config);
         }
@@ -141,6 +145,7 @@ impl Engine {
     /// Continues with another configuration, as if this node had started with it. The member table
     /// stays.
     fn adopt(&mut self, now: Time, config: Config) {
+        self.shared.table.set_lifetimes(config.limits);
         self.shared.config = Arc::new(config);
         self.detect(now, |detector, cx| {
             detector.stop_judging(cx);

@@ -67,7 +67,9 @@ impl Engine {
         source: Source,
         datagram: DatagramMessage,
     ) {
-        let DatagramMessage { heartbeat, body, updates, proofs, facts_hash, .. } = datagram;
+        let DatagramMessage {
+            heartbeat, body, updates, proofs, facts_hash, parameters_hash, ..
+        } = datagram;
         let (sender, from) = (heartbeat.sender.id, source.address());
         let reached_at = self.reconnect.acked_seed(&body).unwrap_or(from);
         self.reconnect.heard(reached_at, heartbeat.sender, self.shared.own);
@@ -106,7 +108,12 @@ impl Engine {
                 return self.answer_ping(now, source, &heartbeat, nonce, target, outdated);
             }
             Body::Store(_) => return,
-            body => self.pass_on(now, source, &heartbeat, body, facts_hash),
+            body => {
+                if let Body::Ack { nonce, responder: None, .. } = body {
+                    self.compare_parameters(now, &heartbeat, nonce, parameters_hash);
+                }
+                self.pass_on(now, source, &heartbeat, body, facts_hash);
+            }
         }
         let dead = answers
             && self.is_dead_here(&heartbeat)

@@ -76,7 +76,7 @@ impl Snapshots {
         let ids = self.take_stale(engine);
         let mut changes = Vec::new();
         for &id in &ids {
-            let member = engine.member(id);
+            let member = engine.member(id).filter(|member| engine.is_listed(member, now));
             set(&mut self.volatile, id, member.as_ref().is_some_and(Member::is_volatile));
             set(
                 &mut self.accused,

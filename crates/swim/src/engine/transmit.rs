@@ -141,6 +141,7 @@ impl Engine {
             && !self.shared.config.as_memberlist()
         {
             datagram.add_facts_hash(self.facts_hash_for(outgoing.peer));
+            datagram.add_parameters_hash(self.parameters_hash(now));
         }
         let proofs = &self.wills.proofs;
         let accusation = outgoing.peer.and_then(|peer| self.claim_about_recipient(now, peer));

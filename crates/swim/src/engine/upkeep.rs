@@ -18,7 +18,7 @@ use crate::spread::dissemination::Priority;
 use crate::timers::Timer;
 use crate::view::agreement::AGREEMENT_PERIODS;
 
-/// A node that knows other members is isolated if it hears none of them for this many periods.
+/// A node that knows other members is isolated if it hears none of them for this many of its longest periods.
 const ISOLATED_PERIODS: u32 = 3;
 
 /// A node that was out of contact yields its name for this many periods. It learns of a successor from its first table
@@ -37,7 +37,7 @@ impl Engine {
             }
         }
         let silence = now.since(self.shared.last_heard);
-        if silence > self.shared.config.period * ISOLATED_PERIODS {
+        if silence > self.shared.config.longest_period() * ISOLATED_PERIODS {
             self.expect_successor(now);
         }
         if silence >= self.shared.config.limits.grave_ttl && !self.shared.peers.is_empty() {
@@ -81,7 +81,7 @@ impl Engine {
     /// Once per period: checks whether this node is isolated, and reports what has changed in its
     /// view.
     pub(super) fn check_view(&mut self, now: Time) {
-        let patience = self.shared.config.period * ISOLATED_PERIODS;
+        let patience = self.shared.config.longest_period() * ISOLATED_PERIODS;
         let period = self.shared.config.period;
         self.shared.at(now).repeat_after(Timer::ViewCheck, period);
         // An isolation is reported as soon as it begins, not up to a period later.
@@ -89,20 +89,23 @@ impl Engine {
         if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::ViewCheck) {
             self.shared.timers.set(Timer::ViewCheck, Some(isolated_at));
         }
-        self.check_isolation(now, self.shared.last_heard + patience < now);
+        let is_silent = self.shared.last_heard + patience < now
+            && self.detector.has_probed_in_vain(&self.shared.at(now));
+        self.check_isolation(now, is_silent);
         let (live, missing) = self.shared.independent_members();
         if missing >= live {
             self.expect_successor(now);
         }
         self.follow_doubts(now);
+        self.expire_parameter_difference(now);
         self.facts.members.expire(now, self.shared.config.missing_ttl);
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);
         }
         // Older heartbeats are of no use: claims older than `check_age` are verified in any case.
-        let lately =
-            (self.shared.config.period * AGREEMENT_PERIODS).max(self.shared.config.check_age);
+        let lately = (self.shared.config.longest_period() * AGREEMENT_PERIODS)
+            .max(self.shared.config.check_age);
         self.shared.heartbeats.forget_before(now - lately);
         self.view.strangers.expire(now, self.shared.config.exchange_interval);
         self.report_agreement(now);

@@ -71,8 +71,8 @@ pub enum Event {
     /// A peer or the state file has reported a failed member that has no record at this node. The member counts as
     /// missing, and the node's `View` lists it. The node reports this event, not the engine.
     Missing(Name),
-    /// A member has neither a record nor counts as missing any more, so the node's `View` no longer lists it. The node
-    /// reports this event, not the engine.
+    /// The node's `View` no longer lists a member: the member does not count as missing, and its record is gone or older
+    /// than `Config::missing_ttl`. The node reports this event, not the engine.
     Removed(Name),
     /// This node is isolated: it knows of other members, but receives no packets from any of them.
     Isolated,

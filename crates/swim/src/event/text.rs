@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use headcount_health::{ClusterHealth, HealthLevel};
+use headcount_health::{Basis, ClusterHealth, HealthLevel};
 use headcount_state::{Evidence, Reason, rough_duration};
 
 use super::Event;
@@ -141,7 +141,12 @@ impl Event {
             }
             Event::QuorumChanged { verdict, quorum } => {
                 let (heard, of) = (quorum.heard, quorum.of);
-                write!(f, "quorum: {}, {heard} of {of} voters heard", verdict.as_str())?;
+                let counted = match quorum.basis {
+                    Basis::Voters => "voters heard",
+                    Basis::ExpectedSize => "expected members heard",
+                    Basis::Learned => "known members are up",
+                };
+                write!(f, "quorum: {}, {heard} of {of} {counted}", verdict.as_str())?;
                 match quorum.excess {
                     0 => Ok(()),
                     excess => write!(
@@ -236,6 +241,16 @@ impl fmt::Display for Cause<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quorum_has_voters_only_if_they_are_configured() {
+        for basis in [Basis::Voters, Basis::ExpectedSize, Basis::Learned] {
+            let quorum = headcount_health::QuorumCount::lost(basis, 3);
+            let text = Event::QuorumChanged { verdict: quorum.verdict(Default::default()), quorum }
+                .to_string();
+            assert_eq!(text.contains("voters"), basis == Basis::Voters, "{text}");
+        }
+    }
 
     #[test]
     fn a_wrong_clock_is_told_in_a_fitting_unit() {

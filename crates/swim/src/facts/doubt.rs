@@ -60,7 +60,11 @@ impl Doubts {
     }
 
     pub(crate) fn is_established(&self, now: Time) -> bool {
-        self.has_met_established || self.has_had_peer_for(now, ESTABLISHED_AFTER)
+        self.has_met_established || self.has_long_had_peer(now)
+    }
+
+    pub(crate) fn has_long_had_peer(&self, now: Time) -> bool {
+        self.has_had_peer_for(now, ESTABLISHED_AFTER)
     }
 
     fn has_had_peer_for(&self, now: Time, time: Duration) -> bool {

@@ -45,10 +45,15 @@ pub(crate) struct Fetches {
     announces_until: Time,
 }
 
+/// Whether the ack with this random nonce carries the hash of the facts, whatever the state of its sender.
+pub(crate) fn always_carries_hash(nonce: u32) -> bool {
+    nonce.is_multiple_of(ACKS_PER_HASH)
+}
+
 impl Fetches {
     /// Whether the ack with this random nonce carries the hash of the facts.
     pub(crate) fn carries_hash(&self, now: Time, nonce: u32) -> bool {
-        now < self.announces_until || nonce.is_multiple_of(ACKS_PER_HASH)
+        now < self.announces_until || always_carries_hash(nonce)
     }
 
     /// A state file has added facts, which no gossip carries. A new epoch would spread them sooner, but an older member

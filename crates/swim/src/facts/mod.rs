@@ -24,7 +24,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use headcount_state::{MemberId, Time};
-use headcount_wire::{Ban, Facts, FactsMessage, update_bytes};
+use headcount_wire::{Ban, Facts, FactsMessage, Parameters, Target, update_bytes};
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
@@ -50,6 +50,11 @@ pub(crate) struct ClusterFacts {
     pub(crate) fetches: Fetches,
     /// Counts the changes of missing members that the member table does not show.
     pub(crate) changes: u64,
+    /// Why this node cannot use the parameters of its cluster, and the epoch in which that holds.
+    pub(crate) conflict: Option<(u32, String)>,
+    /// A process that has other parameters, those of this node, and when an ack last showed a difference.
+    pub(crate) differing: Option<(Target, Parameters, Time)>,
+    pub(crate) default_parameters: Parameters,
 }
 
 impl ClusterFacts {
@@ -61,6 +66,9 @@ impl ClusterFacts {
             source: FactsSource::default(),
             fetches: Fetches::default(),
             changes: 0,
+            conflict: None,
+            differing: None,
+            default_parameters: Config::new(config.cluster).parameters(),
         }
     }
 

@@ -25,16 +25,23 @@ impl Detector {
 }
 
 impl Config {
-    /// This configuration with other cluster parameters. Intervals follow the period.
+    /// This node's own configuration with other cluster parameters. The intervals follow another period, and lifetimes
+    /// that would be too short are raised.
     fn with_detection(
         &self,
         detector: Detector,
         detection_time: Duration,
         period: Duration,
     ) -> Config {
-        let growth = self.period_max.as_secs_f64() / self.period.as_secs_f64();
-        let config = self.clone().with_period(period);
-        Config { detector, detection_time, period_max: period.mul_f64(growth), ..config }
+        let mut config =
+            if period == self.period { self.clone() } else { self.clone().with_period(period) };
+        if self.adapts() {
+            config.period_max = self.period_max.clamp(period, period.saturating_mul(10));
+        }
+        config.missing_ttl = self.missing_ttl.max(detection_time);
+        config.limits.tombstone_ttl = self.limits.tombstone_ttl.max(period);
+        config.limits.grave_ttl = self.limits.grave_ttl.max(period);
+        Config { detector, detection_time, ..config }
     }
 
     pub(crate) fn parameters(&self) -> Parameters {
@@ -48,14 +55,19 @@ impl Config {
         }
     }
 
-    /// The parameters for an operator's `set`, if they are in range and the links are fast enough.
+    /// The parameters for an operator's `set`, if they are in range and the links are fast enough. The period of
+    /// `in_force` stays unless the detection time changes.
     pub(crate) fn new_parameters(
         &self,
+        in_force: &Config,
         detector: Detector,
         detection_time: Duration,
         round_trip: Duration,
     ) -> Result<Parameters, ConfigError> {
-        let period = self.clone().with_detection_time(detection_time).period;
+        let period = match detection_time == in_force.detection_time {
+            true => in_force.period,
+            false => self.clone().with_detection_time(detection_time).period,
+        };
         let config = self.with_detection(detector, detection_time, period);
         config.check()?;
         check_against_links(detection_time, round_trip)?;

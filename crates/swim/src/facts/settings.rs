@@ -124,6 +124,10 @@ impl Settings {
         Parameters { epoch: self.epoch, ..self.set.unwrap_or(self.agreed) }
     }
 
+    pub(crate) fn set_at_ms(&self) -> Option<u64> {
+        self.ordinary.set.map(|(stamp_ms, _)| stamp_ms)
+    }
+
     pub(crate) fn parameters_to_send(&self) -> Parameters {
         Parameters { epoch: self.epoch, ..self.ordinary.parameters().unwrap_or(self.agreed) }
     }

@@ -72,6 +72,7 @@ pub(crate) fn change(now: Time, place: usize, kind: ChangeKind, status: Status) 
         heard: None,
         live: 10,
         detection_time: Duration::from_secs(5),
+        period_growth: Duration::ZERO,
     }
 }
 

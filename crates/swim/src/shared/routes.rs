@@ -140,7 +140,8 @@ impl Context<'_> {
     /// a partition can find each other again without UDP.
     pub(crate) fn needs_stream(&self, peer: MemberId) -> bool {
         let needed = self.routes.routes.get(&peer).and_then(|route| route.needed_stream);
-        let is_current = |at: Time| self.now.since(at) < self.config.period * STREAM_PERIODS;
+        let is_current =
+            |at: Time| self.now.since(at) < self.config.longest_period() * STREAM_PERIODS;
         self.routes.stream_answers >= LOST_TO_ALL
             || needed.is_some_and(|at| is_current(at) || !self.table.is_peer(peer))
     }

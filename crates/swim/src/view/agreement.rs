@@ -33,7 +33,8 @@ impl ViewAgreement {
     }
 
     pub(crate) fn count(&self, shared: &SharedState, now: Time) -> Agreement {
-        let window = (shared.config.period * AGREEMENT_PERIODS).min(now.since(shared.started));
+        let window =
+            (shared.config.longest_period() * AGREEMENT_PERIODS).min(now.since(shared.started));
         let (agree, heard) = shared.heartbeats.agreeing(now - window, self.id as u32, self.changed);
         Agreement { agree, heard, live: shared.table.live_len(), failed: shared.lost.len(), window }
     }

@@ -141,7 +141,7 @@ impl HealthState {
 
     /// The members that have ceased to degrade.
     pub(crate) fn newly_steady(&mut self, cx: &Context<'_>) -> Vec<MemberId> {
-        let since = cx.now - cx.config.period * STEADY_PERIODS;
+        let since = cx.now - cx.config.longest_period() * STEADY_PERIODS;
         let steady =
             self.degrading.iter().filter(|(_, last)| **last < since).map(|(id, _)| *id).collect();
         self.degrading.retain(|_, last| *last >= since);

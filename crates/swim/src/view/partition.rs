@@ -47,7 +47,8 @@ impl Group {
         let cut_by = self.first - change.detection_time / 2;
         change.heard.is_none_or(|heard| heard <= cut_by)
             && !self.accusers.contains(&change.id)
-            && change.now <= self.last + change.detection_time * VERDICT_GAP_MAX
+            && change.now
+                <= self.last + (change.detection_time + change.period_growth) * VERDICT_GAP_MAX
     }
 }
 
@@ -89,7 +90,8 @@ impl Losses {
                 self.latest.count(shared, |_| true).max(self.earlier.count(shared, |_| true));
             self.together = Some(largest).filter(is_many).unwrap_or(0);
         }
-        let burst = self.burst.take_if(|burst| burst.last + shared.config.period <= now)?;
+        let burst =
+            self.burst.take_if(|burst| burst.last + shared.config.longest_period() <= now)?;
         let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
         let lost = self.latest.count(shared, is_new).max(self.earlier.count(shared, is_new));
         (is_many(&lost) && lost * 2 >= burst.count).then_some(lost)

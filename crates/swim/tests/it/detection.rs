@@ -224,3 +224,26 @@ fn a_displaced_node_accuses_nobody() {
     assert!(!net.events_at(loser).any(|event| matches!(event, Event::Isolated)));
     assert_eq!(net.status(loser, 1), Some(Status::Failed), "it still receives claims");
 }
+
+#[test]
+fn a_failed_member_is_not_listed_after_the_missing_ttl_and_peers_keep_its_record() {
+    let mut net = Net::converged(3, &config());
+    let short = headcount_swim::Config { missing_ttl: Duration::from_secs(10), ..config() };
+    let own = crate::net::identity(&crate::net::name(3), crate::net::address(3), 1, 77);
+    net.engines.push(Some(headcount_swim::Engine::new(short, own, 9, net.now).expect("an engine")));
+    net.join(3, 0);
+    net.run(Duration::from_secs(10));
+    drop(net.kill(2));
+    net.run(Duration::from_secs(10));
+    let now = net.now;
+    let mut snapshots = headcount_swim::Snapshots::new(net.engine(3), now);
+    assert_eq!(snapshots.latest().iter().count(), 4);
+    for _ in 0..20 {
+        net.run(Duration::from_secs(12));
+        let now = net.now;
+        snapshots.update(net.engine(3), now);
+        assert_eq!(snapshots.latest().iter().count(), 3);
+        assert_eq!(net.engine(3).snapshot(now).iter().count(), 3);
+        assert_eq!(net.status(0, 2), Some(Status::Failed));
+    }
+}

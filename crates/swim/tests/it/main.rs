@@ -20,6 +20,7 @@ mod news;
 mod observers;
 mod older_releases;
 mod parameters;
+mod periods;
 mod quorum;
 mod reach;
 mod sessions;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::net::{Net, address, config, identity, name};
 use headcount_state::Status;
-use headcount_swim::{Config, Detector, Engine, Event, SeedError};
+use headcount_swim::{Config, Detector, Engine, Event};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -12,11 +12,19 @@ fn lifeguard() -> Config {
     Config { detector: Detector::Lifeguard, ..config() }
 }
 
-/// A configuration that cannot adopt a longer period: its tombstones would expire within one.
-fn without_longer_periods() -> Config {
+/// The lifetimes are too short for the default parameters.
+fn short_lifetimes() -> Config {
     let mut config = config().with_period(Duration::from_millis(400));
     config.limits.tombstone_ttl = Duration::from_millis(500);
-    config
+    Config { missing_ttl: SECOND * 3, ..config }
+}
+
+/// Changes the parameters at the first node, and waits until all nodes have them.
+fn set(net: &mut Net, detector: Detector, detection_time: Duration) {
+    let now = net.now;
+    net.engine(0).set_parameters(now, detector, detection_time).expect("in range");
+    net.run(SECOND * 60);
+    assert!(agree(net, net.engines.len()));
 }
 
 fn agree(net: &Net, len: usize) -> bool {
@@ -73,42 +81,80 @@ fn a_newcomer_adopts_the_parameters_of_the_cluster() {
 }
 
 #[test]
-fn a_newcomer_that_cannot_use_the_parameters_reports_why() {
+fn a_newcomer_raises_its_lifetimes_to_fit_the_parameters() {
     let mut net = Net::converged(2, &config());
     let own = identity(&name(2), address(2), 1, 77);
-    net.engines
-        .push(Some(Engine::new(without_longer_periods(), own, 9, net.now).expect("an engine")));
+    net.engines.push(Some(Engine::new(short_lifetimes(), own, 9, net.now).expect("an engine")));
     net.join(2, 0);
     net.run(SECOND);
-    let errors = net.events_at(2).filter_map(|event| match event {
-        Event::Seed { result: Err(SeedError::Parameters(error)), .. } => Some(error),
-        _ => None,
-    });
-    let is_named = errors.into_iter().any(|error| error.contains("tombstone_ttl"));
-    assert!(is_named, "{:?}", net.events);
+    assert!(agree(&net, 3) && net.engine(2).parameter_conflict().is_none());
+    let newcomer = net.engine(2);
+    assert_eq!(
+        (newcomer.config().missing_ttl, newcomer.table().limits().tombstone_ttl),
+        (SECOND * 5, SECOND)
+    );
 }
 
 #[test]
-fn a_member_that_cannot_use_new_parameters_keeps_its_own_and_requests_them_once() {
-    let mut net = Net::converged(3, &without_longer_periods());
-    for node in [0, 1] {
-        let own = identity(&name(node + 3), address(node + 3), 1, 77);
-        let config = config().with_period(Duration::from_millis(400));
-        net.engines.push(Some(Engine::new(config, own, 9, net.now).expect("an engine")));
-        net.join(node + 3, node);
+fn lifetimes_rise_with_new_parameters_and_fall_with_them_again() {
+    let mut net = Net::converged(3, &short_lifetimes());
+    for (detection_s, missing_s, tombstone_ms) in [(10, 10, 2_000), (1, 3, 500)] {
+        set(&mut net, Detector::Observers, SECOND * detection_s);
+        let Config { missing_ttl, limits, .. } = net.engine(2).config();
+        assert_eq!(
+            (missing_ttl.as_secs(), limits.tombstone_ttl.as_millis()),
+            (missing_s, tombstone_ms)
+        );
     }
-    net.run(SECOND * 5);
-    let (now, before) = (net.now, net.engine(0).parameters());
-    net.engine(3).set_parameters(now, Detector::Observers, SECOND * 10).expect("in range");
-    net.run(SECOND * 10);
-    let refused = net.engine(0).stats().parameters_refused;
-    net.run(SECOND * 60);
-    // It takes the epoch, because it merges the other facts and passes all of them on.
-    let after = net.engine(0).parameters();
-    assert_eq!((after.detection_time, after.period), (before.detection_time, before.period));
-    assert!(refused > 0);
-    assert_eq!(net.engine(0).stats().parameters_refused, refused);
-    assert!(net.engine(4).parameters().epoch > 0);
+}
+
+#[test]
+fn the_longest_period_stays_within_its_setting_whatever_the_period() {
+    for (own_max_s, expected_ms) in
+        [(3, [3_000, 5_000, 2_000, 3_000]), (1, [2_000, 5_000, 200, 1_000])]
+    {
+        let mut net = Net::converged(3, &Config { period_max: SECOND * own_max_s, ..lifeguard() });
+        let longest_ms = [10, 25, 1, 5].map(|detection_s| {
+            set(&mut net, Detector::Lifeguard, SECOND * detection_s);
+            net.engine(2).config().period_max.as_millis()
+        });
+        assert_eq!(longest_ms, expected_ms);
+    }
+}
+
+#[test]
+fn another_detector_keeps_the_period_and_the_intervals() {
+    let own = Config {
+        detection_time: SECOND * 3,
+        check_age: SECOND,
+        ..config().with_period(SECOND / 10)
+    };
+    let mut net = Net::converged(3, &own);
+    set(&mut net, Detector::Swim, own.detection_time);
+    assert_eq!(*net.engine(2).config(), Config { detector: Detector::Swim, ..own });
+}
+
+#[test]
+fn merged_clusters_report_different_parameters_until_they_are_set() {
+    let configs = [config(), lifeguard(), config().with_detection_time(SECOND * 2)];
+    let pairs = configs.iter().flat_map(|a| configs.iter().map(move |b| (a, b)));
+    for ((first, second), age_s) in pairs.flat_map(|pair| [(pair, 1), (pair, 10)]) {
+        let mut net = Net::converged(2, first);
+        for node in [2, 3] {
+            let own = identity(&name(node), address(node), 1, 77);
+            net.engines
+                .push(Some(Engine::new(second.clone(), own, 9, net.now).expect("an engine")));
+        }
+        net.join(3, 2);
+        net.run(SECOND * age_s);
+        net.join(3, 0);
+        net.run(SECOND * 60);
+        let is_reported =
+            |net: &mut Net| (0..4).any(|node| net.engine(node).parameter_conflict().is_some());
+        assert_eq!(is_reported(&mut net), !agree(&net, 4), "{first:?} {second:?} {age_s}");
+        set(&mut net, Detector::Observers, SECOND * 5);
+        assert!(!is_reported(&mut net));
+    }
 }
 
 #[test]

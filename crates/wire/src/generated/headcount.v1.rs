@@ -468,6 +468,10 @@ pub struct Datagram {
     /// Enlarges a ping that tests the path's MTU. Receivers ignore it.
     #[prost(bytes = "vec", tag = "17")]
     pub padding: ::prost::alloc::vec::Vec<u8>,
+    /// In the acks that may have `facts_hash`: a hash of the sender's detector, detection time and period. Absent: they are
+    /// the defaults, an operator has set them, or the sender has only just met its first peer.
+    #[prost(fixed32, tag = "18")]
+    pub parameters_hash: u32,
     /// The message. Required.
     #[prost(oneof = "datagram::Body", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub body: ::core::option::Option<datagram::Body>,

@@ -83,6 +83,9 @@ impl Simulation {
                 let (truth, table) = (&self.world.ground_truth, running.engine.table());
                 self.world.recorder.attributes_seen(truth, &observed, table);
                 self.world.checkers.false_failures.judge_verdict(truth, &observed, &running.engine);
+                if let Some(alarms) = &mut self.world.checkers.alarms {
+                    alarms.observe(now, node, &event, running.engine.table().live_len());
+                }
                 self.record_event(observed);
                 if let Some(mirrors) = &mut self.world.checkers.mirrors {
                     mirrors.observe(node, &event);

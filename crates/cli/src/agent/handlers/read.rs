@@ -183,13 +183,19 @@ async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
 }
 
 /// Cluster health, and the quality of the links of this agent
+///
+/// The answer also has `period_s`, the current time between two probes.
 #[utoipa::path(get, path = "/v1/health", responses((status = 200, body = HealthView)))]
 pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
     let cluster = HealthView::of(&app.node);
     let groups = GroupView::all(&app.node).into_iter().filter_map(|group| group.warning);
     let warnings =
         groups.chain(LeaderView::all(&app.node).iter().filter_map(LeaderView::warning)).collect();
-    Json(AgentHealth { cluster, warnings })
+    Json(AgentHealth {
+        cluster,
+        warnings,
+        period_s: Some(app.node.condition().period.as_secs_f64()),
+    })
 }
 
 /// The reasons of the latest 1,024 failures since this agent started, oldest first

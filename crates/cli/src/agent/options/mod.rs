@@ -168,8 +168,8 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::sessions")]
     sessions: Option<u16>,
 
-    /// How long a member may be silent before it is declared failed. A joining agent adopts its cluster's value;
-    /// `headcount set` changes that. Default: 5s
+    /// How long a member may be silent before it is declared failed; `swim` and `lifeguard` take longer. A joining
+    /// agent adopts its cluster's value; `headcount set` changes that. Default: 5s
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     pub(super) detection_time: Option<Duration>,
@@ -177,7 +177,7 @@ pub(crate) struct Options {
     /// Protocol period (probe interval) of a new cluster. Default: a fifth of the detection time
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
-    period: Option<Duration>,
+    pub(super) period: Option<Duration>,
 
     /// Longest period while links are healthy, for the detectors lifeguard and swim. Default: the
     /// period, which then stays fixed

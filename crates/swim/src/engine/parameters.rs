@@ -1,0 +1,81 @@
+//! Notices members that run with other parameters than this node.
+//!
+//! An operator's `set` reaches all members as a fact. Without one, clusters that were started with different parameters
+//! keep them when they merge. Either might be the one that the operator wants, so no side overrules the other.
+
+use headcount_state::Time;
+use headcount_wire::{Heartbeat, Parameters, Target};
+
+use crate::engine::Engine;
+use crate::facts::fetch::always_carries_hash;
+
+/// Periods for which a difference is reported after the last ack that showed one. A subject's acks show it in one of 32
+/// periods on average.
+const DIFFERENCE_PERIODS: u32 = 128;
+
+impl Engine {
+    /// When an operator has set the cluster's parameters, in Unix milliseconds.
+    #[doc(hidden)]
+    pub fn parameters_set_at_ms(&self) -> Option<u64> {
+        self.facts.settings.set_at_ms()
+    }
+
+    /// Why members may run with other parameters than this node, if it knows a reason.
+    #[doc(hidden)]
+    pub fn parameter_conflict(&self) -> Option<String> {
+        // All members take the parameters of a later epoch.
+        let unusable = self.facts.conflict.as_ref().filter(|(epoch, _)| *epoch == self.epoch());
+        unusable.map(|(_, reason)| reason.clone()).or_else(|| {
+            let (peer, own, _) = self.facts.differing?;
+            let record = self.shared.table.get(peer.id)?;
+            let is_same_process = Target::of(peer.id, record.claim.life()) == peer;
+            (record.is_live() && is_same_process && own == self.facts.settings.parameters_to_send())
+                .then(|| {
+                    let name = &record.attributes.name;
+                    format!("{name} uses another detector, detection time or period than this node")
+                })
+        })
+    }
+
+    /// The hash of the parameters for an ack, or 0 to send none. Of two different sets of parameters, at least one is not
+    /// the default. A node that has only just started may still adopt those of its cluster.
+    pub(super) fn parameters_hash(&self, now: Time) -> u32 {
+        let own = self.facts.settings.parameters_to_send();
+        let usual = Parameters { epoch: own.epoch, ..self.facts.default_parameters };
+        match own == usual || own.changed_by.is_some() || !self.facts.doubts.has_long_had_peer(now)
+        {
+            true => 0,
+            false => own.digest(),
+        }
+    }
+
+    /// A member has sent an ack. `hash` is that of its parameters, or 0.
+    pub(super) fn compare_parameters(
+        &mut self,
+        now: Time,
+        heartbeat: &Heartbeat,
+        nonce: u32,
+        hash: u32,
+    ) {
+        let sender = heartbeat.sender;
+        let own = || self.facts.settings.parameters_to_send();
+        // A session follows its agent by itself.
+        if hash != 0
+            && heartbeat.epoch == self.epoch()
+            && hash != own().digest()
+            && self.is_on_other_host(sender.id)
+        {
+            // The text stays the same while it holds.
+            let named = self.facts.differing.filter(|_| self.parameter_conflict().is_some());
+            self.facts.differing = Some((named.map_or(sender, |(peer, ..)| peer), own(), now));
+        } else if always_carries_hash(nonce) {
+            self.facts.differing.take_if(|(peer, ..)| *peer == sender);
+        }
+    }
+
+    /// The peer may have adopted this node's parameters, and may never be pinged again.
+    pub(super) fn expire_parameter_difference(&mut self, now: Time) {
+        let lately = now - self.shared.config.longest_period() * DIFFERENCE_PERIODS;
+        self.facts.differing.take_if(|(.., seen)| *seen < lately);
+    }
+}

@@ -10,6 +10,7 @@ use headcount::{CallError, CallFailure, Node, NodeError, WeakNode};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Group, Token};
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Instrument;
 
 use crate::client::Client;
 use crate::network::Network;
@@ -80,7 +81,8 @@ impl Elections {
         let (directory, deadline) = (directory.as_ref(), Instant::now() + UNLOCK_TIME);
         let voter = loop {
             let network = Streams(node.downgrade());
-            match Voter::start(node.name(), voters.clone(), directory, network).await {
+            let start = Voter::start(node.name(), voters.clone(), directory, network);
+            match start.instrument(node.span().clone()).await {
                 Err(StartError::File { source, .. })
                     if source.kind() == io::ErrorKind::ResourceBusy
                         && Instant::now() < deadline =>
@@ -92,11 +94,13 @@ impl Elections {
         };
         voter.0.node.get_or_init(|| node.downgrade());
         let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
+        let span = node.span().clone();
         node.try_serve(Elections::SERVICE, move |call| {
             let voter = answering.upgrade().map(Voter).ok_or("the voter has stopped");
             async move { Ok::<_, &str>(voter?.answer(&call.body).await.into()) }
+                .instrument(span.clone())
         });
-        tokio::spawn(run(node, voter));
+        tokio::spawn(run(node, voter).instrument(node.span().clone()));
         Ok(Elections { node: node.clone(), role })
     }
 
@@ -118,7 +122,7 @@ impl Elections {
         if let Role::Voter(voter) = &self.role
             && let Ok(voter) = running(voter)
         {
-            voter.hand_over().await;
+            voter.hand_over().instrument(self.node.span().clone()).await;
         }
     }
 

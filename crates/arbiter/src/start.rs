@@ -10,6 +10,7 @@ use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
+use tracing::Instrument;
 
 use crate::age::{AGE_KEY, Age};
 use crate::contact::Contact;
@@ -31,7 +32,7 @@ use crate::voters::Voters;
 const FORMAT: u32 = 1;
 
 /// Why a voter does not start.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// Its name is not in the list.
@@ -72,6 +73,13 @@ pub enum StartError {
         /// Its format.
         format: u32,
     },
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for StartError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 /// Identifies the voter that owns a file.
@@ -142,8 +150,8 @@ impl<N: Network> Voter<N> {
             node: OnceLock::new(),
             is_stopping: tokio::sync::RwLock::new(false),
         });
-        tokio::spawn(maintain(Arc::downgrade(&voter)));
-        tokio::spawn(measure_disk(Arc::downgrade(&voter)));
+        tokio::spawn(maintain(Arc::downgrade(&voter)).in_current_span());
+        tokio::spawn(measure_disk(Arc::downgrade(&voter)).in_current_span());
         Ok(Voter(voter))
     }
 }

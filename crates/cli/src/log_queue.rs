@@ -9,6 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use tokio::sync::mpsc::{self, Receiver, Sender, error::TrySendError};
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
 
 use crate::failure::Failure;
 
@@ -55,6 +57,14 @@ impl Queue {
         (Queue { entries, dropped: Arc::default() }, receiver)
     }
 
+    /// Lines at the levels `debug` and `trace` leave half of the queue to the other lines.
+    fn push_detail(&self, line: &[u8]) {
+        match self.entries.capacity() > self.entries.max_capacity() / 2 {
+            true => self.push(line),
+            false => _ = self.dropped.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
     fn push(&self, line: &[u8]) {
         if let Err(TrySendError::Full(_)) = self.entries.try_send(Entry::Line(line.to_vec())) {
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -94,11 +104,29 @@ pub(crate) fn flush() {
 }
 
 /// [`write`] for a formatter that passes one whole line per call.
-pub(crate) struct Writer;
+#[derive(Default)]
+pub(crate) struct Writer {
+    is_detail: bool,
+}
+
+impl MakeWriter<'_> for Writer {
+    type Writer = Writer;
+
+    fn make_writer(&self) -> Writer {
+        Writer::default()
+    }
+
+    fn make_writer_for(&self, about: &Metadata<'_>) -> Writer {
+        Writer { is_detail: *about.level() > Level::INFO }
+    }
+}
 
 impl Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        write(line);
+        match QUEUE.get().filter(|_| self.is_detail) {
+            Some(queue) => queue.push_detail(line),
+            None => write(line),
+        }
         Ok(line.len())
     }
 
@@ -147,5 +175,19 @@ mod tests {
         let text = String::from_utf8(out).expect("text");
         assert!(text.starts_with("one\n2 log lines dropped"), "{text}");
         assert!(text.ends_with("two\n"), "{text}");
+    }
+
+    #[test]
+    fn a_flood_of_details_leaves_room_for_warnings() {
+        let (queue, entries) = Queue::new(8);
+        (0..100).for_each(|_| queue.push_detail(b"trace"));
+        (0..4).for_each(|_| queue.push(b"warning"));
+        assert_eq!((entries.len(), queue.dropped.load(Ordering::Relaxed)), (8, 96));
+        assert_eq!(warnings(entries), 4);
+    }
+
+    fn warnings(mut entries: Receiver<Entry>) -> usize {
+        let all = std::iter::from_fn(|| entries.try_recv().ok());
+        all.filter(|entry| matches!(entry, Entry::Line(line) if line == b"warning")).count()
     }
 }

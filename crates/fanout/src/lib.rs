@@ -1,6 +1,25 @@
 //! Peer selection: which members a node contacts next.
 //!
-//! This crate is a building block of [`headcount`](https://docs.rs/headcount), and is not meant for direct use.
+//! ```
+//! use headcount_fanout::Peers;
+//! use headcount_state::MemberId;
+//! use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
+//!
+//! let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+//! let mut peers = Peers::new(MemberId::of("a"));
+//! for name in ["b", "c", "d", "e"] {
+//!     peers.insert(MemberId::of(name), &mut rng);
+//! }
+//! peers.remove(MemberId::of("e")); // It has failed.
+//!
+//! let mut targets = Vec::new();
+//! peers.gossip_targets(&mut rng, 2, &mut targets);
+//! assert!(targets.len() == 2 && !targets.contains(&MemberId::of("e")));
+//! ```
+//!
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
+//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
 //!
 //! [`Peers`] selects from the live members:
 //! - Gossip targets, relays and exchange partners are uniformly random.

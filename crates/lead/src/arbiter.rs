@@ -57,7 +57,7 @@ pub enum Answer {
 }
 
 /// Why a request to an arbiter failed. The lease may have been granted nevertheless.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArbiterError {
     /// No majority of its servers answers.
@@ -69,6 +69,13 @@ pub enum ArbiterError {
     /// It refused the request.
     #[error("the arbiter refused: {0}")]
     Refused(String),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl fmt::Debug for ArbiterError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 /// A lease service. It grants a group's lease only after the previous lease has expired or been released.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use headcount::Node;
 use tokio::time::sleep;
+use tracing::Instrument;
 
 use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::contest::Contest;
@@ -57,7 +58,10 @@ impl<A: Arbiter> Group<A> {
     /// Cancel safe, but a lease that was just granted stays taken until it expires.
     pub async fn campaign(&self) -> Seat {
         let (arbiter, reporter) = (Arc::clone(&self.arbiter), Some(self.node.problem_reporter()));
-        campaign_reporting(arbiter, self.node.name(), &self.name, self.lease, reporter).await
+        let (name, span) = (self.node.name(), self.node.span());
+        let campaign =
+            campaign_reporting(arbiter, name, &self.name, self.lease, reporter, span.clone());
+        campaign.instrument(span.clone()).await
     }
 
     /// As [`Group::campaign`], but fails if this process can never lead. It keeps waiting if voters are unreachable or

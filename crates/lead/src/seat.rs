@@ -9,6 +9,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
+use tracing::{Instrument, Span};
 
 use crate::arbiter::{Arbiter, ArbiterError, Candidate, Claim, Token};
 use crate::campaign::Campaign;
@@ -58,16 +59,17 @@ pub async fn campaign<A: Arbiter>(
     group: &str,
     lease: Duration,
 ) -> Seat {
-    campaign_reporting(arbiter, name, group, lease, None).await
+    campaign_reporting(arbiter, name, group, lease, None, Span::none()).await
 }
 
-/// As [`campaign`], and reports errors that last.
+/// As [`campaign`], and reports errors that last. The task that renews the lease logs in `span`.
 pub(crate) async fn campaign_reporting<A: Arbiter>(
     arbiter: Arc<A>,
     name: &str,
     group: &str,
     lease: Duration,
     reporter: Option<ProblemReporter>,
+    span: Span,
 ) -> Seat {
     // Without random numbers, the time since boot distinguishes terms well enough.
     let term = SysRng.try_next_u64().unwrap_or_else(|_| time_since_boot().as_micros());
@@ -93,7 +95,8 @@ pub(crate) async fn campaign_reporting<A: Arbiter>(
     tracing::info!(group, %token, "this member leads the group");
     let (sender, held) = watch::channel(candidacy.held());
     let (release, release_requested) = oneshot::channel();
-    tokio::spawn(candidacy.keep_renewing(group.to_owned(), token, sender, release_requested));
+    let renewing = candidacy.keep_renewing(group.to_owned(), token, sender, release_requested);
+    tokio::spawn(renewing.instrument(span));
     Seat { group: group.to_owned(), token, clock, held, release: Some(release) }
 }
 

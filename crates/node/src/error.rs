@@ -17,7 +17,7 @@ const NOT_DELIVERED: &str = "not delivered: ";
 
 /// An error from starting or using a node. A failed operation has no effect, with one exception: if a call to another
 /// member fails, that member's handler [may have run](NodeError::may_have_run). A failed start leaves no port bound.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// A setting is invalid. The caller must correct it.
@@ -90,6 +90,13 @@ pub enum NodeError {
     Stopped,
 }
 
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for NodeError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
+
 impl NodeError {
     /// For a failed call to another member: whether that member's handler may have run despite the error. See
     /// [`CallError::may_have_run`].
@@ -111,7 +118,7 @@ impl NodeError {
 }
 
 /// The error of a call to a member's service, such as [`Node::try_call`](crate::Node::try_call).
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// The member received the call, but the service is unknown, returned an error or panicked.
@@ -144,6 +151,13 @@ pub enum CallError {
     /// The called member is unknown or did not answer, or this node has stopped.
     #[error(transparent)]
     Node(#[from] NodeError),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for CallError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 impl CallError {

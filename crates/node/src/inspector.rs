@@ -72,7 +72,7 @@ pub struct Inspection {
 }
 
 /// Why a node cannot be inspected.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum InspectError {
     /// The connection was refused.
@@ -109,6 +109,13 @@ pub enum InspectError {
     /// The reply cannot be decoded.
     #[error("its answer is invalid: {0}")]
     Invalid(String),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for InspectError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 impl Inspector {

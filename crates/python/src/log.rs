@@ -7,12 +7,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::stream;
 use tokio::sync::mpsc;
 use tracing::field::{Field, Visit};
-use tracing::{Dispatch, Event, Level, Metadata, Subscriber, span};
+use tracing::level_filters::LevelFilter;
+use tracing::{Dispatch, Event, Level, Metadata, span};
+use tracing_subscriber::Registry;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use crate::source::Source;
 
 /// More records than this are dropped and counted, while Python takes none.
 const RECORDS_MAX: usize = 1_024;
+
+/// `logging.DEBUG`.
+const DEBUG: u8 = 10;
 
 /// The level as Python numbers it, the fields, and the number of records dropped before this one.
 type Record = (u8, BTreeMap<&'static str, String>, u64);
@@ -26,42 +32,56 @@ struct Forwarder {
 pub(crate) fn channel(debug: bool) -> (Dispatch, Source) {
     let (records, mut receiver) = mpsc::channel(RECORDS_MAX);
     let level = if debug { Level::DEBUG } else { Level::INFO };
-    let dispatch = Dispatch::new(Forwarder { level, records, dropped: AtomicU64::new(0) });
+    let dispatch = Dispatch::new(Registry::default().with(Forwarder {
+        level,
+        records,
+        dropped: AtomicU64::new(0),
+    }));
     (dispatch, Source::stream(stream::poll_fn(move |context| receiver.poll_recv(context))))
 }
 
-impl Subscriber for Forwarder {
-    fn enabled(&self, about: &Metadata<'_>) -> bool {
-        about.is_event() && *about.level() <= self.level && about.target().starts_with("headcount")
+impl Layer<Registry> for Forwarder {
+    fn enabled(&self, about: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
+        *about.level() <= self.level && about.target().starts_with("headcount")
     }
 
-    fn event(&self, event: &Event<'_>) {
-        let Ok(room) = self.records.try_reserve() else {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-            return;
-        };
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(self.level.into())
+    }
+
+    fn on_new_span(
+        &self,
+        span: &span::Attributes<'_>,
+        id: &span::Id,
+        context: Context<'_, Registry>,
+    ) {
+        let mut fields = Fields::default();
+        span.record(&mut fields);
+        context.span(id).inspect(|span| span.extensions_mut().insert(fields));
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, Registry>) {
         let level = match *event.metadata().level() {
             Level::ERROR => 40,
             Level::WARN => 30,
             Level::INFO => 20,
-            _ => 10,
+            _ => DEBUG,
         };
-        let mut fields = Fields::default();
+        // Debug records leave half of the queue to the other records.
+        let has_room = level > DEBUG || self.records.capacity() > RECORDS_MAX / 2;
+        let Some(room) = self.records.try_reserve().ok().filter(|_| has_room) else {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        let of_node =
+            context.event_span(event).and_then(|span| span.extensions().get::<Fields>().cloned());
+        let mut fields = of_node.unwrap_or_default();
         event.record(&mut fields);
         room.send((level, fields.0, self.dropped.swap(0, Ordering::Relaxed)));
     }
-
-    // No span is enabled.
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Fields(BTreeMap<&'static str, String>);
 
 impl Visit for Fields {

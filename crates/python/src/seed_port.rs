@@ -60,7 +60,8 @@ impl SeedPorts {
             if own == Some(seed) {
                 tasks.spawn(keep_marker(seed));
             } else {
-                tasks.spawn(take_over(seed, target, of_workers.contains(&seed)));
+                let task = take_over(seed, target, of_workers.contains(&seed));
+                tasks.spawn(tracing::Instrument::instrument(task, node.span().clone()));
             }
         }
         SeedPorts(tasks)

@@ -114,6 +114,7 @@ async def test_a_dead_seed_shows_in_problems_events_and_log(caplog):
         await until(lambda: ("seed_refused", seed) in [(it.kind, it.about) for it in node.problems()])
         record, *_ = await until(lambda: [it for it in caplog.records if seed in it.getMessage()])
         assert (record.name, record.levelno, node.is_ready) == ("headcount", logging.WARNING, False)
+        assert record.headcount["node"] == node.name
 
 
 async def test_the_quorum_needs_most_voters(start):

@@ -19,7 +19,7 @@ const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
 pub struct Key([u8; Key::BYTES]);
 
 /// An error from parsing an encryption key.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not base64.
     #[error("is not a key in base64; `headcount keygen` prints one")]
@@ -27,6 +27,13 @@ pub enum KeyError {
     /// The decoded key is not 32 bytes long. Contains the actual length in bytes.
     #[error("has {0} bytes instead of {expected}; copy the whole line", expected = Key::BYTES)]
     Length(usize),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl fmt::Debug for KeyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl Key {

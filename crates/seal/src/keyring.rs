@@ -34,7 +34,7 @@ pub struct KeyList {
 }
 
 /// An error from parsing a list of keys. The error never contains key material.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyListError {
     /// A line in the list of keys is invalid.
     #[error("line {line} {problem}")]
@@ -58,6 +58,13 @@ pub enum KeyListError {
         "has two keys with the id {0}; remove one, or generate another with `headcount keygen`"
     )]
     SameId(KeyId),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl fmt::Debug for KeyListError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl KeyList {

@@ -32,7 +32,7 @@ pub struct Ticket {
 }
 
 /// An error from parsing a ticket (join token). The error never contains any part of the ticket.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
     /// The text does not start with `hc1_`, the prefix of every ticket (join token).
     #[error(
@@ -45,6 +45,13 @@ pub enum TicketError {
     /// The list of encryption keys in the ticket (join token) is invalid.
     #[error("has an invalid list of keys, which {0}")]
     Keys(#[from] KeyListError),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for TicketError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 impl Ticket {

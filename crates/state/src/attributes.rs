@@ -182,6 +182,21 @@ pub enum AttributesError {
 }
 
 impl Attributes {
+    /// The first attributes of a life: serving, without zone, tags and encryption keys.
+    pub fn new(name: Name, address: SocketAddr, life: Life, protocol: ProtocolRange) -> Attributes {
+        Attributes {
+            version: AttributesVersion::new(life, 0),
+            name,
+            address,
+            serving: Serving::Serving,
+            zone: String::new(),
+            tags: Tags::new(),
+            protocol,
+            unreachable: Vec::new(),
+            keys: KeyIds::PLAIN,
+        }
+    }
+
     /// A hash of everything but the version, never 0. Attributes that later versions add are not part
     /// of it, because older ones could not check it.
     pub fn digest(&self) -> u32 {

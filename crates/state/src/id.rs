@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::num::NonZeroU64;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,7 +16,7 @@ use crate::text::is_control;
 pub struct Name(Arc<str>);
 
 /// An error from validating a member name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The text is empty.
     #[error("the member name is empty; use 1 to 255 bytes")]
@@ -26,6 +27,13 @@ pub enum NameError {
     /// The member name contains a control character. The value is the byte offset of that character.
     #[error("the member name has a control character at byte {0}; use printable text")]
     Control(usize),
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl fmt::Debug for NameError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl Name {
@@ -57,6 +65,14 @@ impl Name {
     /// The id of the member with this name.
     pub fn id(&self) -> MemberId {
         MemberId::of(self.as_str())
+    }
+}
+
+impl Deref for Name {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        self.as_str()
     }
 }
 

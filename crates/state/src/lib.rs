@@ -1,7 +1,8 @@
 //! Headcount's member table.
 //!
-//! This crate is a building block of [`headcount`](https://docs.rs/headcount). Users need it directly only to drive
-//! `headcount-swim` or `headcount-store` themselves.
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
+//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
 //!
 //! A table maps member ids to records. A record is a product of two lattices: the claim (alive,
 //! suspect, failed, ...) and the attributes (address, tags, ...). Merging two tables computes their
@@ -16,21 +17,12 @@
 //!
 //! ```
 //! # use headcount_state::*;
-//! # fn table_of(name: &str) -> Table {
-//! #     let life = Life { generation: 1, instance: Instance::from_u64(1).unwrap() };
-//! #     let attributes = Attributes {
-//! #         version: AttributesVersion::new(life, 0),
-//! #         name: Name::new(name).unwrap(),
-//! #         address: "127.0.0.1:7946".parse().unwrap(),
-//! #         serving: Serving::Serving,
-//! #         zone: String::new(),
-//! #         tags: Tags::new(),
-//! #         protocol: ProtocolRange { min: 1, max: 1 },
-//! #         unreachable: Vec::new(),
-//! #         keys: KeyIds::PLAIN,
-//! #     };
-//! #     Table::new(attributes, Limits::default(), Time::ZERO)
-//! # }
+//! fn table_of(name: &str) -> Table {
+//!     let (name, address) = (Name::new(name).unwrap(), "127.0.0.1:7946".parse().unwrap());
+//!     let life = Life { generation: 1, instance: Instance::MIN };
+//!     let attributes = Attributes::new(name, address, life, ProtocolRange { min: 1, max: 1 });
+//!     Table::new(attributes, Limits::default(), Time::ZERO)
+//! }
 //! fn gossip(from: &Table, to: &mut Table) {
 //!     for record in from.records() {
 //!         to.merge(Time::ZERO, &record.update(Time::ZERO), Trust::Accept);

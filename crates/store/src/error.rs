@@ -1,7 +1,7 @@
 use crate::limits::Limits;
 
 /// Why a write was refused. A refused write changes nothing.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The key is empty or too long. Contains the key's length in bytes.
@@ -58,4 +58,11 @@ pub enum Error {
     /// The node has stopped, so the write would reach no other member.
     #[error("this node has stopped; start a new one")]
     Stopped,
+}
+
+/// Shows the message, because `?` in `main` prints this form.
+impl std::fmt::Debug for Error {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }

@@ -111,6 +111,7 @@ mod event;
 mod facts;
 mod leave;
 mod lifecycle;
+mod log;
 mod member;
 mod quorum;
 mod reconnect;

@@ -57,6 +57,22 @@ const CLOCK_MASK: u16 = (1 << 14) - 1;
 pub(crate) const MAX_HEARTBEAT_BYTES: usize = 67;
 
 impl Heartbeat {
+    /// A heartbeat that only identifies its sender.
+    pub fn new(sender: Target) -> Heartbeat {
+        Heartbeat {
+            sender,
+            seq: 0,
+            view: 0,
+            sync: 0,
+            dead: 0,
+            vitals: None,
+            clock: None,
+            epoch: 0,
+            grade: 0,
+            store: 0,
+        }
+    }
+
     pub(crate) fn to_proto(self) -> proto::Heartbeat {
         let Heartbeat { sender, seq, view, sync, dead, vitals, clock, epoch, grade, store } = self;
         let percent = |value: u8| u32::from(value.min(MAX_PERCENT));

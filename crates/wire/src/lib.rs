@@ -1,7 +1,20 @@
 //! Headcount's wire format: encodes and decodes datagrams and stream frames.
 //!
-//! This crate is a building block of [`headcount`](https://docs.rs/headcount). Users need it directly only to drive
-//! `headcount-swim` themselves.
+//! ```
+//! use headcount_state::{Instance, Life, MemberId};
+//! use headcount_wire::{Body, ClusterId, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Heartbeat, Target};
+//!
+//! let sender = Target::of(MemberId::of("a"), Life { generation: 1, instance: Instance::MIN });
+//! let (cluster, ping) = (ClusterId::of("orders"), Body::Ping { nonce: 7, target: None });
+//! let bytes = DatagramBuilder::new(cluster, DEFAULT_BUDGET, &Heartbeat::new(sender), &ping).finish();
+//!
+//! assert_eq!(DatagramMessage::decode(cluster, &bytes, None).unwrap().body, ping);
+//! assert!(DatagramMessage::decode(ClusterId::of("payments"), &bytes, None).is_err());
+//! ```
+//!
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
+//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
 //!
 //! A datagram has a fixed header, a [`Heartbeat`], one [`Body`] and as many [`Update`]s as fit its
 //! budget. A stream carries [`Frame`]s of the same structure, or one [`Request`] and its reply.

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use headcount::Node;
 use headcount::keys::Ticket;
-use headcount::{Node, Serving};
 use headcount_tests::{program, skip};
 
 const FIRST_PAGES: [&str; 2] =
@@ -87,9 +87,9 @@ async fn the_readme_inspects_the_node_that_it_embeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_embedding_guide_accepts_the_ticket_that_it_links_to()
+async fn the_example_service_accepts_the_ticket_that_the_guide_links_to()
 -> Result<(), Box<dyn std::error::Error>> {
-    let guide = include_str!("../../../docs/embedding.md");
+    let example = include_str!("../../../crates/node/examples/service.rs");
     let command =
         &FIRST_PAGES[1][FIRST_PAGES[1].find("headcount ticket --new").expect("a command")..];
     // The seeds of the page are other hosts.
@@ -98,11 +98,8 @@ async fn the_embedding_guide_accepts_the_ticket_that_it_links_to()
     let [text, _] = output_of(&format!("{command} --seed {}", seed.local_addr()?), "");
 
     let ticket = text.trim().to_owned();
-    let cluster = quoted_from!(guide, ticket.parse::<Ticket>()?.cluster);
-    let builder = quoted_from!(
-        guide,
-        Node::builder(cluster).ticket(ticket).tag("role", "api").serving(Serving::Starting)
-    );
+    let builder =
+        quoted_from!(example, Node::builder(ticket.parse::<Ticket>()?.cluster).ticket(ticket));
     let node = builder.bind("127.0.0.1:0").start().await?;
     let [view, error] =
         output_of(&format!("headcount view --json --node {}", node.address()), &text);

@@ -1,9 +1,11 @@
 //! The log of the agent: its filter and its format.
 
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
 
-use tracing::Level;
+use headcount::Node;
 use tracing::level_filters::LevelFilter;
+use tracing::{Id, Level, Span};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -13,6 +15,26 @@ use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 
 const OPENRAFT: &str = "openraft";
+
+/// The target of the span that names a node.
+const NODE_SPAN: &str = "headcount::span";
+
+static NODE: OnceLock<Span> = OnceLock::new();
+
+/// Makes the agent's own lines name its node from now on.
+pub(crate) fn set_node(node: &Node) {
+    NODE.get_or_init(|| node.span().clone());
+}
+
+/// The parent span of the agent's own lines, from whichever task they come.
+pub(crate) fn node() -> Option<Id> {
+    NODE.get()?.id()
+}
+
+/// A filter for a single target must not hide the node's name.
+fn with_node_span(filter: Targets) -> Targets {
+    filter.with_target(NODE_SPAN, Level::ERROR)
+}
 
 /// The filter that applies unless one is configured.
 pub(crate) fn default_filter() -> Targets {
@@ -55,12 +77,12 @@ impl Log {
     /// The thread cannot start, or the process already has a log.
     pub(crate) fn start(filter: Targets, format: Format) -> Result<Log, Failure> {
         log_queue::start(format)?;
-        let layer = tracing_subscriber::fmt::layer().with_writer(|| log_queue::Writer);
+        let layer = tracing_subscriber::fmt::layer().with_writer(log_queue::Writer::default());
         let layer = match format {
             Format::Text => layer.with_ansi(io::stderr().is_terminal()).with_target(false).boxed(),
             Format::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
         };
-        let (changeable, filter) = reload::Layer::new(filter);
+        let (changeable, filter) = reload::Layer::new(with_node_span(filter));
         tracing_subscriber::registry()
             .with(layer.with_filter(changeable))
             .try_init()
@@ -71,7 +93,7 @@ impl Log {
     /// Changes what is logged.
     pub(crate) fn set_filter(&self, filter: Targets) {
         // Fails only if the log is gone.
-        let _ = self.filter.reload(filter);
+        let _ = self.filter.reload(with_node_span(filter));
     }
 }
 

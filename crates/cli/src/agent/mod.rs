@@ -91,6 +91,7 @@ async fn serve(
         builder = builder.discover(command.clone());
     }
     let Some(node) = start(builder, &configuration, &mut signals).await? else { return Ok(()) };
+    log::set_node(&node);
     let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));
@@ -149,13 +150,13 @@ async fn start(
     let started = tokio::select! {
         started = builder.start() => started,
         signal = signals.next() => {
-            tracing::info!("{signal}: stopped before the node had started");
+            tracing::info!(parent: log::node(), "{signal}: stopped before the node had started");
             return Ok(None);
         }
     };
     // A misspelt variable may be the cause.
     if let (Err(_), Some(problem)) = (&started, unknown_variables(configuration)) {
-        tracing::info!("{problem}");
+        tracing::info!(parent: log::node(), "{problem}");
     }
     started.map(Some).map_err(|error| match error {
         NodeError::NoKey { address } => no_key(address, configuration.options().cluster.as_deref()),

@@ -41,7 +41,7 @@ async fn apply(
         Ok(Some(update)) => update,
         Ok(None) => {
             tracing::info!(
-                "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change{ticket}"
+                parent: crate::agent::log::node(), "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change{ticket}"
             );
             return Ok(());
         }
@@ -84,7 +84,7 @@ async fn apply(
         true => String::new(),
         false => format!("; these need a restart: {waiting}"),
     };
-    tracing::info!(changed, needs_restart = waiting, "SIGHUP: {what} changed{rest}{ticket}");
+    tracing::info!(parent: crate::agent::log::node(), changed, needs_restart = waiting, "SIGHUP: {what} changed{rest}{ticket}");
     if refused.is_empty() { Ok(()) } else { Err(refused.join(", and its ")) }
 }
 

@@ -304,7 +304,7 @@ impl ServingControl {
         }));
         if has_changed {
             if *state == CheckState::Passing {
-                tracing::info!("the check {target} passes");
+                tracing::info!(parent: crate::agent::log::node(), "the check {target} passes");
             }
             check.since = Instant::now();
             self.count_checks(inputs);

@@ -68,7 +68,9 @@ impl Socket {
                 Err(in_use) if in_use.kind() == ErrorKind::AddrInUse => {
                     return Err(error(path, in_use));
                 }
-                Err(error) => tracing::debug!(path = %path.display(), %error, "no socket here"),
+                Err(error) => {
+                    tracing::debug!(parent: crate::agent::log::node(), path = %path.display(), %error, "no socket here")
+                }
             }
         }
         if http == HttpAddress::Off {

@@ -14,6 +14,7 @@ use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::seeds::{SeedProblems, failing_seed, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
 use crate::shared::command::SeedAnswer;
+use crate::streams::cause::Cause;
 use crate::transport::udp::canonical;
 
 /// Log filters name this released target, which differs from the module path.
@@ -44,6 +45,8 @@ pub(crate) struct JoinAttempts {
     search: SeedSearch,
     /// The seeds that fail, and why. The first failure of each is logged.
     problems: SeedProblems,
+    /// Why streams have failed since the last call of [`JoinAttempts::expire`].
+    causes: BTreeMap<SocketAddr, Option<Cause>>,
     /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
     /// load balancer's address, another member may answer next time.
     reached_self: BTreeMap<SocketAddr, u32>,
@@ -94,6 +97,7 @@ impl JoinAttempts {
             open: BTreeMap::new(),
             search: SeedSearch::new(random_seed),
             problems: SeedProblems::default(),
+            causes: BTreeMap::new(),
             reached_self: BTreeMap::new(),
             joined: false,
             expected: 0,
@@ -299,6 +303,11 @@ impl JoinAttempts {
         }
     }
 
+    /// A stream to this address has failed. If it was a join, the engine reports that next, also without an attempt here.
+    pub(crate) fn stream_failed(&mut self, to: SocketAddr, cause: Option<Cause>) {
+        self.causes.insert(to, cause);
+    }
+
     /// A stream to this address has opened.
     pub(crate) fn connected(&mut self, to: SocketAddr) {
         if let Some(attempt) = self.open.get_mut(&to) {
@@ -337,19 +346,20 @@ impl JoinAttempts {
                 tracing::debug!(target: LOG_TARGET, peer = %seed, "seed is this node itself; trying others");
             }
             Err(error) => {
+                let cause = self.causes.remove(&seed).flatten();
                 let failing = &mut self.problems.failing;
                 let (known, room) = (failing.contains_key(&seed), failing.len() < FAILING_MAX);
                 if known || room {
-                    failing.insert(seed, error.clone());
+                    failing.insert(seed, (error.clone(), cause));
                 }
                 if known || !room {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
                 } else if self.has_joined() {
-                    let problem = failing_seed(seed, error).text;
+                    let problem = failing_seed(seed, error, cause).text;
                     tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {problem}");
                 } else {
                     // In the log, the address alone would not say what it is about.
-                    failing_seed(seed, error)
+                    failing_seed(seed, error, cause)
                         .about(format!("cannot join through {seed}, and tries again"))
                         .log(LogFields { peer: Some(seed), ..LogFields::default() });
                 }
@@ -363,6 +373,7 @@ impl JoinAttempts {
 
     /// Ends attempts that have timed out.
     pub(crate) fn expire(&mut self, now: Instant) {
+        self.causes.clear();
         let expired: Vec<SocketAddr> =
             self.open.iter().filter(|(_, a)| a.until <= now).map(|(seed, _)| *seed).collect();
         for seed in expired {
@@ -531,7 +542,7 @@ mod tests {
         assert!(attempts.retries_after_reaching_self(seed(0)));
         attempts.end(seed(0), &Err(error("new")));
         attempts.retain_problems(&[seed(0)]);
-        assert_eq!(attempts.problems.failing, [(seed(0), error("new"))].into());
+        assert_eq!(attempts.problems.failing, [(seed(0), (error("new"), None))].into());
     }
 
     #[test]

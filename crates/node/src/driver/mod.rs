@@ -301,9 +301,12 @@ impl<T: Transport> Driver<T> {
                 self.engine.stream_frame(now, id, &frame);
                 (id, reply)
             }
-            StreamInput::Ended { id, end } => {
-                self.endpoint.stats.streams_failed += u64::from(end != StreamEnd::Finished);
-                return self.engine.stream_closed(now, id, end);
+            StreamInput::Ended { id, to, end } => {
+                self.endpoint.stats.streams_failed += u64::from(end.end != StreamEnd::Finished);
+                if let Some(to) = to {
+                    self.join_attempts.stream_failed(to, end.cause);
+                }
+                return self.engine.stream_closed(now, id, end.end);
             }
         };
         // A stream task that has ended no longer waits for this reply.

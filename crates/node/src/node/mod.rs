@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
+use tracing::{Instrument, Span};
 
 use crate::discovery::with_ports;
 use crate::error::NodeError;
@@ -79,6 +80,7 @@ pub(crate) struct Inner {
     pub(crate) requester: Arc<Requester>,
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) runtime: Handle,
+    pub(crate) span: Span,
     pub(crate) driver: AbortHandle,
     pub(crate) history: SharedHistory,
     /// Closes once the history and the state file are written, and a dedicated thread has ended.
@@ -183,7 +185,8 @@ impl Node {
     }
 
     /// The cluster's health level, with the numbers of live and failed members. Refreshed at least once per protocol
-    /// period. [`crate::Event::HealthChanged`] reports a change of the level.
+    /// period. [`crate::Event::HealthChanged`] reports a change of the level. For JSON, use
+    /// [`HealthView::of`](crate::view::HealthView::of).
     pub fn health(&self) -> ClusterHealth {
         self.inner.shared.report.load().health
     }
@@ -232,7 +235,7 @@ impl Node {
 
     /// Reliability statistics for each peer and for the whole cluster: failure counts, availability, mean time between
     /// failures and mean time to recovery. Computed from [`Node::history`], in time proportional to the number of
-    /// members.
+    /// members. For JSON, use [`ReportView::new`](crate::view::ReportView::new).
     pub fn reliability(&self) -> HistoryReport {
         self.inner.history.report()
     }
@@ -591,6 +594,10 @@ impl Node {
     /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most one protocol period
     /// on keys, and does not wait for suspect or unreachable peers.
     pub async fn leave(&self, deadline: Duration) -> Leave {
+        self.flush_and_leave(deadline).instrument(self.span().clone()).await
+    }
+
+    async fn flush_and_leave(&self, deadline: Duration) -> Leave {
         let (Inner { shared, store, requester, .. }, start) =
             (&*self.inner, tokio::time::Instant::now());
         let (time_left, handler_time) =
@@ -645,9 +652,15 @@ impl Node {
         }
     }
 
+    /// The span that names this node in the log.
+    #[doc(hidden)]
+    pub fn span(&self) -> &Span {
+        &self.inner.span
+    }
+
     /// Runs a task on the runtime of this node.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.inner.runtime.spawn(boxed(task));
+        self.inner.runtime.spawn(boxed(task.instrument(self.span().clone())));
     }
 
     pub(crate) fn runtime(&self) -> &Handle {

@@ -528,7 +528,7 @@ mod tests {
     fn only_the_names_of_seeds_matter_once_the_node_has_joined() {
         let seed: SocketAddr = "127.0.0.1:9".parse().expect("an address");
         let seeds = SeedProblems {
-            failing: [(seed, SeedError::Refused)].into(),
+            failing: [(seed, (SeedError::Refused, None))].into(),
             unresolved: vec![slow_seed("x:1")],
             ..SeedProblems::default()
         };

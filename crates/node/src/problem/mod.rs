@@ -8,11 +8,13 @@ pub(crate) mod seeds;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use tracing::Span;
 use tracing::field::display;
 
 /// A fault that occurs again after this time is a problem. A single burst is none.
@@ -243,6 +245,8 @@ pub(crate) struct ReportedProblems(Arc<Mutex<Reports>>);
 
 #[derive(Debug, Default)]
 struct Reports {
+    /// Names the node in the log lines of the reporters, which any task may use.
+    span: Option<Span>,
     until_restart: Vec<Problem>,
     reporters: Vec<Weak<Mutex<Option<Report>>>>,
 }
@@ -254,12 +258,17 @@ struct Report {
 }
 
 impl ReportedProblems {
+    pub(crate) fn in_current_span() -> ReportedProblems {
+        let reports = Reports { span: Some(Span::current()), ..Reports::default() };
+        ReportedProblems(Arc::new(Mutex::new(reports)))
+    }
+
     pub(crate) fn reporter(&self) -> ProblemReporter {
         let report = Arc::default();
         let mut reports = lock(&self.0);
         reports.reporters.retain(|reporter| reporter.strong_count() > 0);
         reports.reporters.push(Arc::downgrade(&report));
-        ProblemReporter(report)
+        ProblemReporter(report, AssertUnwindSafe(reports.span.clone().unwrap_or_else(Span::none)))
     }
 
     /// Logs a problem, and lists it for as long as the node runs.
@@ -296,12 +305,13 @@ impl ReportedProblems {
 /// ```
 #[derive(Debug)]
 #[must_use = "the problem ends when this is dropped"]
-pub struct ProblemReporter(Arc<Mutex<Option<Report>>>);
+pub struct ProblemReporter(Arc<Mutex<Option<Report>>>, AssertUnwindSafe<Span>);
 
 impl ProblemReporter {
     /// Sets the current problem, or clears it with `None`. A problem is logged unless it replaces a problem of the same
     /// kind. Clearing a problem is also logged.
     pub fn set(&self, problem: Option<Problem>) {
+        let _in_node = self.1.enter();
         match (self.replace(problem.clone(), None), problem) {
             (Some(old), Some(new)) if old.kind == new.kind => {}
             (_, Some(new)) => new.log(LogFields::default()),

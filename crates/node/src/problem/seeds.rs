@@ -7,10 +7,9 @@ use headcount_swim::SeedError;
 use headcount_wire::RefuseCode;
 
 use crate::problem::Problem;
+use crate::streams::cause::Cause;
 use crate::text::DEFAULT_PORT;
-use crate::transport::connection::{
-    CLOSED_EARLY, KeyMismatch, NOT_FINISHED, SENT_NOTHING, TOO_SLOW,
-};
+use crate::transport::connection::KeyMismatch;
 
 /// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
 const ENDINGS: [&str; 8] = [
@@ -31,7 +30,7 @@ const RUN_ALONE: &str = "if no other member is left, run this node alone: remove
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SeedProblems {
     /// The latest error of each seed.
-    pub(crate) failing: BTreeMap<SocketAddr, SeedError>,
+    pub(crate) failing: BTreeMap<SocketAddr, (SeedError, Option<Cause>)>,
     /// Names that do not resolve.
     pub(crate) unresolved: Vec<Problem>,
     /// All seeds are this node itself.
@@ -47,8 +46,9 @@ impl SeedProblems {
     /// errors of the sources.
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
         let is_empty = self.none_listed && reported.iter().all(|it| it.kind != "seed_source");
-        let mut failing =
-            Vec::from_iter(self.failing.iter().map(|(seed, error)| failing_seed(*seed, error)));
+        let mut failing = Vec::from_iter(
+            self.failing.iter().map(|(seed, (error, cause))| failing_seed(*seed, error, *cause)),
+        );
         let are_all_down =
             failing.iter().all(|it| matches!(&*it.kind, "seed_refused" | "seed_silent"));
         if let Some(last) = failing.pop_if(|_| are_all_down) {
@@ -64,7 +64,7 @@ impl SeedProblems {
     }
 }
 
-pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
+pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Problem {
     let kind = match error {
         SeedError::Refused => "seed_refused",
         SeedError::NoCommonKey(_) => "seed_without_common_key",
@@ -74,7 +74,7 @@ pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError) -> Problem {
     };
     let mut problem = Problem::ending_in(kind, &error.to_string(), &ENDINGS);
     if problem.remedy.is_none() {
-        problem = problem.with_remedy(remedy(error));
+        problem = problem.with_remedy(remedy(error, cause));
     }
     if let (Some(ip), Some(remedy)) = (other_reading(seed), &problem.remedy)
         && matches!(kind, "seed_refused" | "seed_silent" | "seed_foreign")
@@ -92,18 +92,18 @@ fn other_reading(seed: SocketAddr) -> Option<Ipv6Addr> {
 }
 
 /// The remedy for an error whose text has none.
-fn remedy(error: &SeedError) -> &'static str {
+fn remedy(error: &SeedError, cause: Option<Cause>) -> &'static str {
     match error {
-        SeedError::Unreachable(why) if why.starts_with(SENT_NOTHING) => {
+        SeedError::Unreachable(_) if cause == Some(Cause::SentNothing) => {
             "check that this is a member's gossip port, and that the member is not frozen"
         }
-        SeedError::Unreachable(why) if why.starts_with(CLOSED_EARLY) => {
+        SeedError::Unreachable(_) if cause == Some(Cause::ClosedEarly) => {
             "check that this is a member's gossip port, and that a proxy there has a running member behind it"
         }
-        SeedError::Unreachable(why) if why.starts_with(NOT_FINISHED) => {
+        SeedError::Unreachable(_) if cause == Some(Cause::NotFinished) => {
             "check the load of the seed, and the MTU of the network, which may drop large packets"
         }
-        SeedError::Unreachable(why) if why.starts_with(TOO_SLOW) => {
+        SeedError::Unreachable(_) if cause == Some(Cause::TooSlow) => {
             "the next attempt resumes the transfer; check the bandwidth of the link, and the load of the seed"
         }
         SeedError::Foreign(_) => "use the gossip port of a member of this cluster",
@@ -191,8 +191,23 @@ mod tests {
             ("[1:2:3:4:5:6:7:8]:1", false),
             ("10.0.0.1:1", false),
         ] {
-            let problem = failing_seed(seed.parse().expect("an address"), &SeedError::Refused);
+            let problem =
+                failing_seed(seed.parse().expect("an address"), &SeedError::Refused, None);
             assert_eq!(problem.text.contains("brackets"), is_advised, "{seed}");
+        }
+    }
+
+    #[test]
+    fn the_cause_of_a_failed_stream_chooses_the_remedy_whatever_the_text() {
+        for (cause, remedy) in [
+            (Cause::SentNothing, "frozen"),
+            (Cause::ClosedEarly, "proxy"),
+            (Cause::NotFinished, "MTU"),
+            (Cause::TooSlow, "bandwidth"),
+        ] {
+            let error = SeedError::Unreachable("why".to_owned());
+            let problem = failing_seed(([10, 0, 0, 1], 7).into(), &error, Some(cause));
+            assert!(problem.remedy.is_some_and(|it| it.contains(remedy)), "{cause:?}");
         }
     }
 
@@ -206,10 +221,9 @@ mod tests {
             (rejected(RefuseCode::Other), "the seed's log"),
             (SeedError::Parameters("why".to_owned()), "the release and the settings"),
             (SeedError::Unreachable("No route to host".to_owned()), "routes"),
-            (SeedError::Unreachable(format!("{NOT_FINISHED} within 10s")), "MTU"),
-            (SeedError::Unreachable(format!("{TOO_SLOW} within 10s")), "bandwidth"),
+            (SeedError::Unreachable("the stream did not finish".to_owned()), "routes"),
         ] {
-            let problem = failing_seed(([10, 0, 0, 1], 7).into(), &error);
+            let problem = failing_seed(([10, 0, 0, 1], 7).into(), &error, None);
             assert_eq!(problem.message, error.to_string());
             assert!(problem.remedy.is_some_and(|it| it.contains(remedy)), "{error}");
         }

@@ -11,7 +11,7 @@ use headcount_wire::{
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::rpc::capacity::Class;
-use crate::transport::connection::{CLOSED_EARLY, Connection, ConnectionError};
+use crate::transport::connection::{Connection, ConnectionError};
 
 /// A message is read in chunks of this size, so that a false length prefix cannot cause a large allocation.
 const PART_BYTES: usize = 64 * 1024;
@@ -142,20 +142,6 @@ where
         }
     }
     Ok(message)
-}
-
-pub(crate) fn end_of_error(error: ConnectionError) -> StreamEnd {
-    match error {
-        ConnectionError::Io(error) => match error.kind() {
-            io::ErrorKind::ConnectionRefused => StreamEnd::Refused,
-            io::ErrorKind::UnexpectedEof
-            | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::BrokenPipe => StreamEnd::Failed(CLOSED_EARLY.to_owned()),
-            _ => StreamEnd::Failed(error.to_string()),
-        },
-        ConnectionError::OtherProtocol => StreamEnd::OtherProtocol,
-        ConnectionError::Keys(keys) => StreamEnd::NoCommonKey(keys.to_string()),
-    }
 }
 
 pub(crate) fn timed_out(what: &str, after: Duration) -> StreamEnd {

@@ -155,6 +155,7 @@ impl Prepared {
             requester,
             commands,
             runtime: Handle::current(),
+            span: tracing::Span::current(),
             driver: driver.abort_handle(),
             history: self.history.shared,
             written,
@@ -168,7 +169,7 @@ impl Prepared {
         let Prepared { address, bound, .. } = *self;
         let seeds = self.seeds.chosen.len() + self.seeds.fixed.len() + self.saved.peers.len();
         tracing::info!(%address, %bound, seeds, keys = %self.keys.ids(), "this node has started");
-        let problems = ReportedProblems::default();
+        let problems = ReportedProblems::in_current_span();
         for problem in diagnosis::of_names(&self.settings.cluster, self.name.as_str()) {
             problems.report_until_restart(problem);
         }

@@ -88,7 +88,8 @@ impl Builder {
     ) -> Result<Node, NodeError> {
         let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
         let cluster = text::escape_controls(&self.cluster);
-        let span = tracing::info_span!("headcount", %cluster, node = %name);
+        // Every filter that shows a line enables this level. A parent would stay open for as long as the node runs.
+        let span = tracing::error_span!(target: "headcount::span", parent: None, "headcount", %cluster, node = %name);
         let transport_info = prepare::TransportInfo::of(&transport);
         // Boxed, so that the caller's future stays small.
         let prepared =

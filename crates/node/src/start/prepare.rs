@@ -82,12 +82,15 @@ impl Builder {
         let (bound, all_seeds) = (transport.bound, seeds.all());
         let (address, origin) =
             advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
-        let is_local = [bound, address].iter().all(|address| address.ip().is_loopback())
-            && all_seeds.iter().all(|seed| advertise::is_local(seed));
+        let is_loopback = [bound, address].iter().all(|address| address.ip().is_loopback());
+        let remote = Vec::from_iter(all_seeds.iter().filter(|seed| !advertise::is_local(seed)));
         let keys = match keys {
             _ if transport.is_encrypted => KeyList::plain(),
             Some(keys) => keys,
-            None if is_local => KeyList::plain(),
+            None if is_loopback && remote.is_empty() => KeyList::plain(),
+            None if is_loopback => {
+                return Err(only_malformed(&remote).unwrap_or(NodeError::NoKey { address }));
+            }
             None => return Err(NodeError::NoKey { address }),
         };
         self.fit_to(transport, &keys)?;
@@ -232,4 +235,12 @@ fn budget_when_sealed(budget: usize) -> Result<usize, NodeError> {
             Err(NodeError::setting("datagram_budget", budget, problem))
         }
     }
+}
+
+/// Names the first seed if none of these is an address. Such seeds, like URLs, are accepted, but no key would help them.
+fn only_malformed(seeds: &[&String]) -> Option<NodeError> {
+    let error = |seed: &&String| {
+        Some(NodeError::setting("seeds", seed, crate::text::host_port(seed).err()?))
+    };
+    seeds.iter().map(error).collect::<Option<Vec<_>>>()?.into_iter().next()
 }

@@ -3,6 +3,7 @@
 //! A stream task knows nothing of the protocol. It asks the driver for the next [`StreamStep`], carries it
 //! out, and asks again.
 
+pub(crate) mod cause;
 pub(crate) mod faults;
 pub(crate) mod incoming;
 pub(crate) mod inspections;
@@ -24,6 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use self::cause::{Cause, Failure};
 use self::faults::{Dialled, Outcome};
 use self::incoming::Answers;
 use self::outgoing::Outgoing;
@@ -31,12 +33,10 @@ use self::unauthenticated::{Place, Unproven};
 use crate::rpc::capacity::PerClass;
 use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
-use crate::rpc::request::{self, StreamLimits, end_of_error, timed_out};
+use crate::rpc::request::{self, StreamLimits, timed_out};
 use crate::task::boxed;
 use crate::transport::Transport;
-use crate::transport::connection::{
-    Connection, ConnectionError, NOT_FINISHED, SENT_NOTHING, StreamKeys, TOO_SLOW,
-};
+use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
 
 /// At most this many open streams in each direction.
 const STREAMS_MAX: usize = 128;
@@ -58,8 +58,8 @@ pub(crate) enum StreamInput<S> {
     Next { id: StreamId, reply: oneshot::Sender<StreamStep> },
     /// A frame arrived, and the task is ready for the next step.
     Frame { id: StreamId, frame: Vec<u8>, reply: oneshot::Sender<StreamStep> },
-    /// The stream ended before the engine closed it.
-    Ended { id: StreamId, end: StreamEnd },
+    /// The stream ended before the engine closed it. `to` is the address, if this node has opened the stream.
+    Ended { id: StreamId, to: Option<SocketAddr>, end: Failure },
     /// A stream or a request of this node is over.
     Dialled(Dialled),
 }
@@ -119,7 +119,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         let (to_driver, limits) = (self.to_driver.clone(), self.limits);
         let (connect, began) = (self.dial(open.to, keys, transport), Instant::now());
         let run = async move {
-            let task = StreamTask::new(open.id, to_driver.clone());
+            let task = StreamTask::new(open.id, Some(open.to), to_driver.clone());
             let outcome = match connect.await {
                 Ok(stream) => {
                     task.send(StreamInput::Opened(open.to));
@@ -127,7 +127,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
                 }
                 Err(end) => {
                     task.end_with(end.clone());
-                    Outcome::NotOpened(request::describe(end))
+                    Outcome::NotOpened(request::describe(end.end))
                 }
             };
             // Fails only if the driver has ended.
@@ -180,7 +180,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
 
     /// Serves an accepted stream. Returns false if too many are open.
     pub(crate) fn serve(&mut self, id: StreamId, connection: Connection<S>) -> bool {
-        let (task, limits) = (StreamTask::new(id, self.to_driver.clone()), self.limits);
+        let (task, limits) = (StreamTask::new(id, None, self.to_driver.clone()), self.limits);
         // A short timeout for the first frame, so that silent connections do not keep others out.
         let task = async move { _ = task.run(connection, limits.dial, limits.total).await };
         spawn(&mut self.accepted, STREAMS_MAX, task)
@@ -192,7 +192,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         to: SocketAddr,
         keys: StreamKeys,
         transport: &T,
-    ) -> impl Future<Output = Result<Connection<S>, StreamEnd>> + Send + 'static + use<S, T> {
+    ) -> impl Future<Output = Result<Connection<S>, Failure>> + Send + 'static + use<S, T> {
         let limit = self.limits.dial;
         let attempt = |_| Box::pin(transport.connect(to)) as Connecting<S>;
         let attempts: Vec<_> = keys.order().iter().map(attempt).collect();
@@ -202,11 +202,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
                 attempt.await.inspect(|_| is_connected.store(true, Ordering::Relaxed))
             });
             match timeout(limit, Connection::open(&keys, Vec::from_iter(attempts))).await {
-                Ok(connected) => connected.map_err(end_of_error),
+                Ok(connected) => connected.map_err(Failure::from),
                 Err(_) if is_connected.load(Ordering::Relaxed) => {
-                    Err(timed_out(SENT_NOTHING, limit))
+                    Err(Cause::SentNothing.after(limit))
                 }
-                Err(_) => Err(timed_out("the connection did not open", limit)),
+                Err(_) => Err(timed_out("the connection did not open", limit).into()),
             }
         }
     }
@@ -228,6 +228,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         if tasks.len() >= class.slots() {
             outgoing.room.notify_one();
         }
+        let connect = async { connect.await.map_err(|failure| failure.end) };
         tasks.spawn(boxed(outgoing.clone().run(dial, connect, report)));
     }
 
@@ -272,27 +273,33 @@ fn reap(tasks: &mut JoinSet<()>) {
 /// One stream task. Dropping it reports its end to the driver.
 struct StreamTask<S> {
     id: StreamId,
+    to: Option<SocketAddr>,
     to_driver: mpsc::UnboundedSender<StreamInput<S>>,
     /// The end to report on drop, for example after a panic. `None` if the driver closed the stream
     /// itself.
-    end: Option<StreamEnd>,
+    end: Option<Failure>,
 }
 
 impl<S> Drop for StreamTask<S> {
     fn drop(&mut self) {
         if let Some(end) = self.end.take() {
             // Fails only if the driver has ended.
-            let _ = self.to_driver.send(StreamInput::Ended { id: self.id, end });
+            let _ = self.to_driver.send(StreamInput::Ended { id: self.id, to: self.to, end });
         }
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
-    fn new(id: StreamId, to_driver: mpsc::UnboundedSender<StreamInput<S>>) -> StreamTask<S> {
+    fn new(
+        id: StreamId,
+        to: Option<SocketAddr>,
+        to_driver: mpsc::UnboundedSender<StreamInput<S>>,
+    ) -> StreamTask<S> {
         StreamTask {
             id,
+            to,
             to_driver,
-            end: Some(StreamEnd::Failed("the stream task panicked".to_owned())),
+            end: Some(StreamEnd::Failed("the stream task panicked".to_owned()).into()),
         }
     }
 
@@ -318,11 +325,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
             }
             Err(_) => {
                 let what = match largest_bytes {
-                    _ if stream.meter().has_received_large_packet() => TOO_SLOW,
-                    0 => SENT_NOTHING,
-                    _ => NOT_FINISHED,
+                    _ if stream.meter().has_received_large_packet() => Cause::TooSlow,
+                    0 => Cause::SentNothing,
+                    _ => Cause::NotFinished,
                 };
-                self.end_with(timed_out(what, total));
+                self.end_with(what.after(total));
                 Outcome::of_timeout(stream.meter())
             }
         }
@@ -334,19 +341,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
         stream: &mut Connection<S>,
         first: Duration,
         largest_bytes: &mut usize,
-    ) -> Result<(), StreamEnd> {
+    ) -> Result<(), Failure> {
         let mut is_first = true;
         let mut step = self.request_step(|id, reply| StreamInput::Next { id, reply }).await;
         loop {
             step = match step {
                 StreamStep::Send(bytes) => {
-                    stream.write_all(&bytes).await.map_err(end_of_error)?;
+                    stream.write_all(&bytes).await?;
                     self.request_step(|id, reply| StreamInput::Next { id, reply }).await
                 }
                 StreamStep::Receive => {
                     let frame = if is_first {
                         let frame = timeout(first, read_frame(stream)).await;
-                        frame.map_err(|_| timed_out(SENT_NOTHING, first))??
+                        frame.map_err(|_| Cause::SentNothing.after(first))??
                     } else {
                         read_frame(stream).await?
                     };
@@ -375,27 +382,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
     }
 
     /// Ends the task and reports `end` to the driver.
-    fn end_with(mut self, end: StreamEnd) {
+    fn end_with(mut self, end: Failure) {
         self.end = Some(end);
     }
 }
 
-async fn read_frame<S>(stream: &mut Connection<S>) -> Result<Vec<u8>, StreamEnd>
+async fn read_frame<S>(stream: &mut Connection<S>) -> Result<Vec<u8>, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut prefix = [0; 4];
-    if !stream.read_exact(&mut prefix).await.map_err(end_of_error)? {
-        return Err(StreamEnd::Finished);
+    if !stream.read_exact(&mut prefix).await? {
+        return Err(StreamEnd::Finished.into());
     }
     if let Some(Preamble::Refusal(count)) = Preamble::decode(prefix) {
-        return Err(end_of_error(stream.refused(count).await));
+        return Err(stream.refused(count).await.into());
     }
-    let Ok(length) = frame_length(prefix) else { return Err(StreamEnd::OtherProtocol) };
+    let Ok(length) = frame_length(prefix) else { return Err(StreamEnd::OtherProtocol.into()) };
     let mut frame = vec![0; length];
-    match stream.read_exact(&mut frame).await.map_err(end_of_error)? {
+    match stream.read_exact(&mut frame).await? {
         true => Ok(frame),
-        false => Err(end_of_error(io::Error::from(io::ErrorKind::UnexpectedEof).into())),
+        false => Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()).into()),
     }
 }
 
@@ -465,10 +472,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_plain_connection_that_ends_within_a_read_fails_at_every_length() {
+        for (sent, wanted) in (4..8).flat_map(|sent| (1..10).map(move |wanted| (sent, wanted))) {
+            let (own, mut peer) = duplex(64);
+            peer.write_all(&vec![0; sent]).await.unwrap();
+            drop(peer);
+            let mut own = Connection::accept(&plain_keys(), own).await.unwrap();
+            let read = own.read_exact(&mut vec![1; wanted]).await;
+            assert_eq!(read.ok(), (wanted <= sent).then_some(true), "{wanted} of {sent}");
+        }
+    }
+
+    #[tokio::test]
     async fn the_driver_learns_of_a_panicked_stream_task() {
         let (to_driver, mut inputs) = mpsc::unbounded_channel();
         let (id, mut tasks) = (stream_id(), JoinSet::new());
-        let task = StreamTask::<DuplexStream>::new(id, to_driver);
+        let task = StreamTask::<DuplexStream>::new(id, None, to_driver);
         let dying = async move {
             let _task = task;
             panic!("on purpose");
@@ -485,29 +504,29 @@ mod tests {
         let (secs, opened) =
             (Duration::from_secs, |largest_bytes| Outcome::Opened { largest_bytes });
         for (sent, first_s, end_s, reason, outcome) in [
-            (prefix(65_537), 3, 0, "another protocol", opened(0)),
-            (prefix(65_536), 3, 3, SENT_NOTHING, opened(0)),
-            (Vec::new(), 10, 10, SENT_NOTHING, Outcome::Stalled),
-            (Vec::new(), 11, 10, SENT_NOTHING, Outcome::Stalled),
-            (frame(100), 3, 10, NOT_FINISHED, Outcome::Stalled),
-            (frame(2_000), 3, 10, TOO_SLOW, opened(2_004)),
+            (prefix(65_537), 3, 0, None, opened(0)),
+            (prefix(65_536), 3, 3, Some(Cause::SentNothing), opened(0)),
+            (Vec::new(), 10, 10, Some(Cause::SentNothing), Outcome::Stalled),
+            (Vec::new(), 11, 10, Some(Cause::SentNothing), Outcome::Stalled),
+            (frame(100), 3, 10, Some(Cause::NotFinished), Outcome::Stalled),
+            (frame(2_000), 3, 10, Some(Cause::TooSlow), opened(2_004)),
         ] {
             let ((own, mut peer), start) = (connection().await, Instant::now());
             let (to_driver, mut inputs) = mpsc::unbounded_channel();
             peer.write_all(&sent).await.unwrap();
-            let task = StreamTask::new(stream_id(), to_driver);
+            let task = StreamTask::new(stream_id(), None, to_driver);
             let task = tokio::spawn(task.run(own, secs(first_s), secs(10)));
             let end = loop {
                 match inputs.recv().await.unwrap() {
                     StreamInput::Next { reply, .. } | StreamInput::Frame { reply, .. } => {
                         reply.send(StreamStep::Receive).unwrap();
                     }
-                    StreamInput::Ended { end, .. } => break request::describe(end),
+                    StreamInput::Ended { end, .. } => break end,
                     other => panic!("{other:?}"),
                 }
             };
-            assert!(end.starts_with(reason), "{end}");
-            assert_eq!((start.elapsed(), task.await.unwrap()), (secs(end_s), outcome), "{end}");
+            assert_eq!(end.cause, reason, "{end:?}");
+            assert_eq!((start.elapsed(), task.await.unwrap()), (secs(end_s), outcome), "{end:?}");
         }
     }
 }

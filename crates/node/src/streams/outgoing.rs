@@ -14,7 +14,8 @@ use crate::rpc::attempt::Attempt;
 use crate::rpc::dial::{Dial, KeepAlive};
 use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
 use crate::rpc::progress::Stage;
-use crate::rpc::request::{self, Reply, end_of_error, timed_out};
+use crate::rpc::request::{self, Reply, timed_out};
+use crate::streams::cause::Failure;
 use crate::streams::faults::Outcome;
 use crate::transport::connection::Connection;
 use crate::transport::meter::SENDER_PATIENCE;
@@ -188,7 +189,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
         let answer = tokio::select! {
             biased;
             answer = meter.timeout(limit, request::ask(&mut self.connection, &request)) => match answer {
-                Some(answer) => answer.map_err(|error| Unanswered::Failed(end_of_error(error))),
+                Some(answer) => answer.map_err(|error| Unanswered::Failed(Failure::from(error).end)),
                 None => Err(Unanswered::TimedOut),
             },
             () = abandoned(attempt, Stage::Answer, grace) => Err(Unanswered::Abandoned),

@@ -22,12 +22,6 @@ const LINGER: Duration = Duration::from_secs(1);
 /// At most this many bytes are read and discarded meanwhile.
 const LINGER_BYTES: u64 = 256 * 1024;
 
-/// How the reasons of failed streams begin. Each has its own remedy when a join fails.
-pub(crate) const SENT_NOTHING: &str = "the peer sent nothing";
-pub(crate) const CLOSED_EARLY: &str = "the peer closed the connection too early";
-pub(crate) const NOT_FINISHED: &str = "the stream did not finish";
-pub(crate) const TOO_SLOW: &str = "only a part of the data arrived";
-
 /// The keys with which this node opens streams, and accepts those of others.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamKeys {
@@ -236,7 +230,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 ready.copy_from_slice(&self.opened);
                 let at_start = ready.is_empty();
                 self.opened.clear();
-                return Ok(read_exact(&mut self.stream, missing).await? || !at_start);
+                return match read_exact(&mut self.stream, missing).await? {
+                    false if !at_start => {
+                        Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()))
+                    }
+                    is_filled => Ok(is_filled),
+                };
             }
             if !self.open_message().await? {
                 let at_end = self.opened.is_empty();

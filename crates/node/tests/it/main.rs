@@ -18,6 +18,7 @@ mod isolation;
 mod last_writes;
 mod latency;
 mod leave;
+mod log;
 mod many_seeds;
 mod member_keys;
 mod memory;

@@ -61,7 +61,9 @@ def _forward_log(records: "_native.Source[_native._LogRecord]", timeout: float |
                 with logging_safely():
                     logger.warning("%d log records were dropped while Python was busy", dropped)
             message = fields.pop("message", "")
-            untold = "".join(f" {name}={value}" for name, value in fields.items() if value not in message)
+            # A debug message is a fixed text, in which a short name may occur by chance.
+            told = [name for name, value in fields.items() if level > logging.DEBUG and value in message]
+            untold = "".join(f" {name}={fields[name]}" for name in fields if name == "node" or name not in told)
             with logging_safely():
                 logger.log(level, "%s%s", message, untold, extra={"headcount": fields})
 

@@ -20,6 +20,7 @@ use crate::config::{self, Config};
 use crate::detector::FailureDetector;
 use crate::detector::link::Answer;
 use crate::lifecycle::{LifeCycle, MemberChange};
+use crate::log;
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
 use crate::shared::pings::{Ack, Ping, Purpose, Via};
@@ -137,6 +138,7 @@ impl FailureDetector {
             cx.pings.sent_again(nonce, cx.now, (sent + timeout).since(cx.now));
             return;
         }
+        tracing::debug!(target: log::DETECTOR, member = %log::name(cx.table, id), "a probe got no ack");
         self.records.unanswered(id);
         cx.stats.probes_indirect += 1;
         let want_nack = cx.config.detector == config::Detector::Lifeguard;
@@ -157,6 +159,9 @@ impl FailureDetector {
         let mut relays = Vec::with_capacity(count);
         let suspects: Vec<MemberId> = self.suspicions.suspects().take(SUSPECTS_MAX).collect();
         cx.peers.relays(cx.rng, target.id, &suspects, count, &mut relays);
+        if !relays.is_empty() {
+            tracing::debug!(target: log::DETECTOR, member = %log::name(cx.table, target.id), peers = %log::names(cx.table, relays.iter().copied()), "asked peers about a silent member");
+        }
         for relay in &relays {
             if let Some(address) = cx.table.address(*relay) {
                 let body = Body::PingReq { nonce, target, want_nack };
@@ -183,10 +188,10 @@ impl FailureDetector {
         }
     }
 
-    /// A relay says that the target stays silent: so that relay hears this node.
-    pub(crate) fn probe_nacked(&mut self, nonce: u32) {
-        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.nonce == nonce) {
-            probe.nacks += 1;
-        }
+    /// A relay says that the target stays silent: so that relay hears this node. Returns the target.
+    pub(crate) fn probe_nacked(&mut self, nonce: u32) -> Option<MemberId> {
+        let probe = self.probe.as_mut().filter(|probe| probe.nonce == nonce)?;
+        probe.nacks += 1;
+        Some(probe.ping.id)
     }
 }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{
-    Attributes, AttributesVersion, Claim, KeyIds, Life, MemberId, Name, Serving, Standing, Status,
-    Tags, Time, Trust, Update, Version,
+    Attributes, Claim, Life, MemberId, Name, Standing, Status, Time, Trust, Update, Version,
 };
 use headcount_wire::PROTOCOL;
 
@@ -40,17 +39,7 @@ impl Engine {
         let Some(life) = version.map(|it| it.life()).or(older::unknown_life()) else { return };
         let version = Version::new(life, version.map_or(0, |it| it.incarnation()), Status::Failed);
         let claim = Claim { id: name.id(), version, over: None };
-        let attributes = Attributes {
-            version: AttributesVersion::new(life, 0),
-            name,
-            address,
-            serving: Serving::Serving,
-            zone,
-            tags: Tags::new(),
-            protocol: PROTOCOL,
-            unreachable: Vec::new(),
-            keys: KeyIds::PLAIN,
-        };
+        let attributes = Attributes { zone, ..Attributes::new(name, address, life, PROTOCOL) };
         // Peers would refuse the whole frame that has invalid attributes.
         if attributes.check().is_ok() {
             let attributes = Some(Arc::new(attributes.with_digest()));

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use headcount_state::{Time, Update};
+use headcount_state::{MemberId, Time, Update};
 use headcount_wire::{FactsMessage, Frame, FrameMessage, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::engine::Engine;
@@ -11,6 +11,7 @@ use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::facts::members::Scope;
 use crate::facts::older;
+use crate::log;
 use crate::shared::hosts::has_only_own_sessions;
 use crate::shared::pings::Via;
 use crate::shared::streams::Role;
@@ -54,6 +55,12 @@ impl Engine {
         let Some((role, address)) = self.shared.streams.get(id) else { return };
         match FrameMessage::decode(self.shared.config.cluster, frame, Some(&self.attributes)) {
             Ok(message) => {
+                log::frame_received(
+                    &self.shared.table,
+                    &message.frame,
+                    message.heartbeat.sender.id,
+                    address,
+                );
                 self.hear_frame(now, role, address, &message);
                 self.receive_frame(now, id, address, message);
             }
@@ -130,6 +137,7 @@ impl Engine {
             Step::Tunnel(frame, datagrams) => (frame, datagrams, None),
             Step::Frame(frame) => (frame, Vec::new(), None),
         };
+        log::frame_sent(&frame, self.shared.streams.get(id).map(|(_, address)| address));
         let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
         (message.datagrams, message.facts) = (datagrams, facts);
         StreamStep::Send(message.encode(self.shared.config.cluster))
@@ -174,7 +182,7 @@ impl Engine {
                     facts.map_or(older::is_established(&heartbeat), |it| it.is_established);
                 let introduced = hello.own.as_ref().and_then(|own| own.attributes.as_deref());
                 self.meet(now, heartbeat.sender.id, introduced, is_established);
-                self.apply_from_stream(now, id, &hello.own);
+                self.apply_from_stream(now, id, heartbeat.sender.id, &hello.own);
                 if hello.purpose == Purpose::Join {
                     self.detector.joined_with(&self.shared.at(now), &hello);
                 }
@@ -193,7 +201,7 @@ impl Engine {
                     // The exchange continues with this node's own parameters.
                     learned => self.shared.stats.parameters_refused += u64::from(learned.is_err()),
                 }
-                self.apply_from_stream(now, id, &hello.own);
+                self.apply_from_stream(now, id, heartbeat.sender.id, &hello.own);
                 if let Some(facts) = facts {
                     self.fetch_after_hello(now, &heartbeat, address, facts, is_ahead);
                 }
@@ -203,7 +211,7 @@ impl Engine {
             }
             Received::Refusal(Refuse { code, detail, others }) => {
                 for other in &others {
-                    self.apply_from_stream(now, id, [other]);
+                    self.apply_from_stream(now, id, heartbeat.sender.id, [other]);
                     if code == RefuseCode::NameInUse
                         && let Some(change) = self.shared.table.supersede(now, other)
                     {
@@ -228,7 +236,7 @@ impl Engine {
                 if self.is_joining(id) || is_older {
                     updates.retain(|update| !older::only_lists_missing(&self.shared.table, update));
                 }
-                self.apply_from_stream(now, id, &updates);
+                self.apply_from_stream(now, id, heartbeat.sender.id, &updates);
                 if is_older && self.is_joining(id) && self.stream_handlers.has_received_all(id) {
                     self.record_source(now, &heartbeat);
                 }
@@ -291,15 +299,18 @@ impl Engine {
         &mut self,
         now: Time,
         id: StreamId,
+        sender: MemberId,
         updates: impl IntoIterator<Item = &'a Update>,
     ) {
         let skip_gossip =
             matches!(self.shared.streams.get(id), Some((Role::Join { skip_gossip: true, .. }, _)));
         self.spread.set_muted(skip_gossip);
         for update in updates {
+            let before = log::before_merge(&self.shared.table, update.claim.id);
             if self.apply_update(now, update) == SenderNeeds::Correction {
                 self.stream_handlers.outdated(id, update.claim.id);
             }
+            log::after_merge(&self.shared.table, update.claim.id, before, sender);
         }
         self.spread.set_muted(false);
     }

@@ -13,6 +13,7 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
+use crate::log;
 use crate::shared::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
@@ -38,6 +39,13 @@ impl Engine {
             }
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
+            log::datagram_sent(
+                &self.shared.table,
+                &outgoing.body,
+                outgoing.peer,
+                outgoing.to,
+                bytes.len(),
+            );
             self.count_sent(bytes.len());
             let cx = &mut self.shared.at(now);
             cx.datagram_sent(&outgoing, bytes.len());
@@ -64,6 +72,8 @@ impl Engine {
         let seq = self.seq.wrapping_add(1);
         let transmit = self.spread.table_rounds.pop(&self.shared.at(now), seq)?;
         self.seq = seq;
+        let body = Body::Gossip { table: Some(TablePart { complete: false, reply: false }) };
+        log::datagram_sent(&self.shared.table, &body, None, transmit.to, transmit.bytes.len());
         self.count_sent(transmit.bytes.len());
         Some(transmit)
     }

@@ -14,11 +14,11 @@ impl Serialize for Event {
         }
         match self {
             Event::Snapshot(members) => {
-                map.serialize_entry("members", &Listed(members))?;
+                map.serialize_entry("members", members)?;
             }
             Event::Gap { missed, members } => {
                 map.serialize_entry("missed", missed)?;
-                map.serialize_entry("members", &Listed(members))?;
+                map.serialize_entry("members", members)?;
             }
             Event::CutOff { lost, of } => {
                 map.serialize_entry("lost", lost)?;
@@ -102,11 +102,9 @@ impl Event {
     }
 }
 
-/// Members as a list.
-struct Listed<'a>(&'a crate::member::Members);
-
-impl Serialize for Listed<'_> {
+/// An array of all members.
+impl Serialize for crate::member::Members {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0)
+        serializer.collect_seq(self)
     }
 }

@@ -86,11 +86,11 @@ impl App {
 
     /// The graceful leave, after a signal and after a request. Returns the number of peers that acknowledged it.
     pub(crate) async fn leave(&self, cause: &str) -> usize {
-        tracing::info!("{cause}: this member leaves the cluster");
+        tracing::info!(parent: crate::agent::log::node(), "{cause}: this member leaves the cluster");
         self.contest.arbiter().hand_over().await;
         self.sessions.leave().await;
         let acknowledged = self.node.leave(LEAVE_DEADLINE).await.acknowledged;
-        tracing::info!(acknowledged, "this member has left");
+        tracing::info!(parent: crate::agent::log::node(), acknowledged, "this member has left");
         acknowledged
     }
 

@@ -242,7 +242,7 @@ impl Sessions {
         let node = builder.start().await?;
         node.borrow_settings_of(agent).await?;
         let ttl = settings.ttl.unwrap_or(routes::DEFAULT_TTL);
-        tracing::info!(session = id, address = %node.address(), ttl_s = ttl.as_secs_f64(), "session created");
+        tracing::info!(parent: crate::agent::log::node(), session = id, address = %node.address(), ttl_s = ttl.as_secs_f64(), "session created");
         Ok(Live { node, ttl, expires: Instant::now() + ttl, published })
     }
 
@@ -353,7 +353,7 @@ impl Sessions {
         let due = state.live.iter().filter(|(_, session)| session.expires <= now);
         let due: Vec<String> = due.map(|(id, _)| id.clone()).collect();
         for id in due {
-            tracing::info!(session = id, "session expired");
+            tracing::info!(parent: crate::agent::log::node(), session = id, "session expired");
             self.inner.counts.expired.inc();
             self.stop(&mut state, &id, Some(now));
         }

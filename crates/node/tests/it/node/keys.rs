@@ -141,6 +141,11 @@ async fn a_node_beyond_loopback_needs_a_key_or_plain() {
     let elsewhere =
         loopback_builder("a").seeds(["192.0.2.1:7946"]).start_on(in_memory::bind()).await;
     assert!(matches!(elsewhere, Err(NodeError::NoKey { .. })), "the seed is on another host");
+    assert_eq!(format!("{error:?}"), error.to_string(), "`?` in `main` prints the message");
+    let url = || loopback_builder("a").seeds(["http://127.0.0.1:7946"]);
+    let error = url().start_on(in_memory::bind()).await.expect_err("it is no address").to_string();
+    assert!(error.starts_with("seeds: \"http://127.0.0.1:7946\" is a URL"), "{error}");
+    url().plain().start_on(in_memory::bind()).await.expect("a malformed seed is only a problem");
     let plain = harness::started(builder().plain()).await;
     assert_eq!(plain.own().expect("a member").keys().as_slice(), [KeyId::PLAIN]);
     harness::started(builder().keys(text(1))).await;

@@ -11,6 +11,7 @@ use rand::RngExt;
 use super::investigation::{Investigation, Round, Stage};
 use super::timing::REACH;
 use crate::detector::FailureDetector;
+use crate::log;
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
 use crate::shared::pings::Purpose;
@@ -56,6 +57,9 @@ impl FailureDetector {
             if !open.round.has_asked(*id) {
                 open.round.asked.push(*id);
             }
+        }
+        if !chosen.is_empty() {
+            tracing::debug!(target: log::DETECTOR, member = %log::name(cx.table, subject), peers = %log::names(cx.table, chosen.iter().map(|(id, _)| *id)), "asked peers about a silent member");
         }
         cx.stats.queries_sent += chosen.len() as u64;
         let timing = self.timing;

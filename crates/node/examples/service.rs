@@ -1,0 +1,152 @@
+//! An HTTP service that shards its work over the members of a cluster. Run it in several terminals:
+//!
+//! ```sh
+//! cargo run -p headcount --example service                                      # the first member
+//! cargo run -p headcount --example service -- b 127.0.0.1:7950 127.0.0.1:8081   # NAME GOSSIP HTTP
+//! curl 127.0.0.1:8080/work/order-7   # also /members, /health and /report
+//! ```
+//!
+//! On several hosts, give each member the same `HEADCOUNT_TICKET`. `RUST_LOG=info,headcount::detector=debug` shows the
+//! decisions of the failure detector. `/members` needs the Cargo feature `serde`.
+
+use std::{env, error::Error, time::Duration};
+
+use axum::extract::{Path, State};
+use axum::{Json, Router, http::StatusCode, routing::get};
+use headcount::view::{HealthView, ReportView};
+use headcount::{Members, Node, Serving, keys::Ticket};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::{filter::Targets, fmt, prelude::*};
+
+const FIRST_MEMBER: &str = "127.0.0.1:7946";
+const SERVICE: &str = "work";
+const REPLICAS: usize = 3;
+
+/// The time for one replica. It is far below the detection time, so a request does not wait for a verdict.
+const CALL_TIME: Duration = Duration::from_millis(500);
+
+/// Peers learn of a drain within this time.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+const STOP_TIME: Duration = Duration::from_secs(3);
+
+/// Lets this node work for the other members. The work must be idempotent: a replica that has missed its deadline may
+/// still do the work, and then the next replica does it too.
+fn offer_work(node: &Node) {
+    node.serve(SERVICE, |key| async move { key.to_ascii_uppercase().into() });
+}
+
+/// Tries the replicas of the key in turn, the owner first.
+async fn work(
+    State(node): State<Node>,
+    Path(key): Path<String>,
+) -> Result<String, (StatusCode, &'static str)> {
+    let assignment = node.assignment(|_| true);
+    let mut replicas = assignment.replicas(&key, REPLICAS);
+    // A member that this node cannot reach keeps its keys, so it comes last.
+    replicas.sort_by_key(|member| !member.is_serving());
+    for member in replicas {
+        match node.try_call_within(member.name(), SERVICE, key.clone(), CALL_TIME).await {
+            Ok(result) => {
+                return Ok(format!("{} by {}\n", String::from_utf8_lossy(&result), member.name()));
+            }
+            Err(error) => {
+                tracing::info!(key, member = %member.name(), %error, "a replica did not answer")
+            }
+        }
+    }
+    Err((StatusCode::SERVICE_UNAVAILABLE, "no replica has answered; try again\n"))
+}
+
+async fn members(State(node): State<Node>) -> Json<Members> {
+    Json(node.members())
+}
+
+async fn health(State(node): State<Node>) -> Json<HealthView> {
+    Json(HealthView::of(&node))
+}
+
+async fn report(State(node): State<Node>) -> Json<ReportView> {
+    Json(ReportView::new(node.name(), &node.reliability()))
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let filter: Targets = env::var("RUST_LOG").as_deref().unwrap_or("info").parse()?;
+    tracing_subscriber::registry().with(fmt::layer()).with(filter).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    let mut builder = match env::var("HEADCOUNT_TICKET") {
+        // The name is that of the host, and the port is 7946.
+        Ok(ticket) => Node::builder(ticket.parse::<Ticket>()?.cluster).ticket(ticket),
+        Err(_) => Node::builder("service").name("a").bind(FIRST_MEMBER).seeds([FIRST_MEMBER]),
+    };
+    let mut http = "127.0.0.1:8080".to_owned();
+    match &Vec::from_iter(env::args().skip(1))[..] {
+        [] => {}
+        [name, gossip, address] => {
+            (builder, http) = (builder.name(name).bind(gossip), address.clone())
+        }
+        _ => return Err("give no arguments, or these three: NAME GOSSIP HTTP".into()),
+    }
+    let listener = TcpListener::bind(http).await?;
+    // The node gets no work before its handler exists.
+    let node = builder.serving(Serving::Starting).start().await?;
+    offer_work(&node);
+    node.set_serving(Serving::Serving).await?;
+
+    let routes = Router::new()
+        .route("/work/{key}", get(work))
+        .route("/members", get(members))
+        .route("/health", get(health))
+        .route("/report", get(report))
+        .with_state(node.clone());
+    tracing::info!(address = %listener.local_addr()?, "the service listens");
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let server =
+        axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
+    let server = tokio::spawn(server.into_future());
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+
+    // Stop taking work, finish the requests, and leave. Without the leave, peers would see a crash.
+    node.set_serving(Serving::Draining).await?;
+    tokio::time::sleep(DRAIN_TIME).await;
+    drop(stop);
+    if tokio::time::timeout(STOP_TIME, server).await.is_err() {
+        tracing::info!("some requests have not finished in time");
+    }
+    node.leave(STOP_TIME).await;
+    node.shutdown().await;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use headcount::testing::Cluster;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cut_link_and_a_frozen_owner_lose_no_request() {
+        let mut cluster = Cluster::start(5).await;
+        cluster.nodes().for_each(offer_work);
+        let n0 = cluster.node("n0").clone();
+        let keys = || (0..60).map(|number| format!("key-{number}"));
+        let assignment = n0.assignment(|_| true);
+        for owner in ["n1", "n2"] {
+            assert!(keys().any(|key| assignment.owner(key).unwrap().name() == owner));
+        }
+        cluster.cut(["n0"], ["n1"]);
+        cluster.freeze("n2").await;
+        for key in keys() {
+            let answer = work(State(n0.clone()), Path(key.clone())).await.unwrap();
+            assert!(answer.starts_with(&key.to_uppercase()), "{answer}");
+        }
+        let listed = serde_json::to_value(members(State(n0)).await.0).unwrap();
+        assert_eq!(listed.as_array().map(Vec::len), Some(5));
+    }
+}

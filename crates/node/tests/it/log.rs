@@ -1,0 +1,111 @@
+//! The log follows the protocol, and each line names its node.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use headcount::Problem;
+use headcount::config::Detector;
+use headcount::testing::Cluster;
+use serde_json::Value;
+use tokio::time::sleep;
+use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, Instrument, Level};
+use tracing_subscriber::fmt::format::FmtSpan;
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().expect("a lock").write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The JSON lines that this thread logs during `work`, with a line for each span that closes.
+async fn logged<T>(level: Level, work: impl Future<Output = T>) -> Vec<Value> {
+    // With a single dispatcher, `tracing` lets another test's thread decide whether a line is enabled.
+    let _second = Dispatch::new(NoSubscriber::new());
+    let log = Log::default();
+    let writer = log.clone();
+    let format = tracing_subscriber::fmt().json().flatten_event(true).with_max_level(level);
+    let format = format.with_span_events(FmtSpan::CLOSE).with_writer(move || writer.clone());
+    let _default = tracing::subscriber::set_default(format.finish());
+    let running = work.await;
+    let text = String::from_utf8(log.0.lock().expect("a lock").clone()).expect("text");
+    // The nodes stop here, and not during the next call.
+    drop(running);
+    sleep(Duration::from_secs(10)).await;
+    text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+/// n3 stalls until it has failed, and returns. n0 reports a problem and leaves.
+async fn stall(detector: Detector) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    for name in ["n0", "n1", "n2", "n3"] {
+        cluster.add(name, |builder| builder.detector(detector)).await;
+    }
+    cluster.agreement().await;
+    cluster.freeze("n3").await;
+    sleep(Duration::from_secs(40)).await;
+    cluster.thaw("n3");
+    sleep(Duration::from_secs(20)).await;
+    cluster.node("n0").problem_reporter().set(Some(Problem::custom("disk", "the disk is full")));
+    cluster.node("n0").leave(Duration::from_secs(1)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_follows_a_failure_and_its_refutation_with_each_detector() {
+    for detector in Detector::ALL {
+        let lines = logged(Level::TRACE, stall(detector)).await;
+        let has = |level: &str, message: &str, fields: &[&str]| {
+            let is_it = |line: &&Value| line["level"] == level && line["message"] == message;
+            let is_complete = |line: &Value| fields.iter().all(|field| !line[field].is_null());
+            assert!(lines.iter().filter(is_it).any(is_complete), "{detector:?}: {message}");
+        };
+        has("DEBUG", "a probe got no ack", &["member"]);
+        has("DEBUG", "asked peers about a silent member", &["member", "peers"]);
+        match detector {
+            Detector::Observers => {
+                has("DEBUG", "a peer has answered about a silent member", &["peer", "finding"])
+            }
+            Detector::Lifeguard => has("DEBUG", "a relay got no ack either", &["member", "peer"]),
+            _ => {}
+        }
+        has("DEBUG", "suspects a member", &["member", "accuser"]);
+        has("DEBUG", "declares a member failed", &["member"]);
+        has("DEBUG", "this node refutes an accusation", &["status"]);
+        has("DEBUG", "a member has refuted an accusation", &["member", "version"]);
+        has("TRACE", "adopted an update", &["member", "old", "new", "sender"]);
+        for message in [
+            "sent a datagram",
+            "received a datagram",
+            "sent a stream frame",
+            "received a stream frame",
+        ] {
+            has("TRACE", message, &["kind", "address"]);
+        }
+        assert_eq!(lines.iter().find(|line| !line["span"]["node"].is_string()), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn warnings_name_their_node_at_the_level_warn() {
+    let lines = logged(Level::WARN, stall(Detector::Observers)).await;
+    assert!(lines.iter().any(|line| line["problem"] == "disk"), "{lines:?}");
+    assert_eq!(lines.iter().find(|line| !line["span"]["node"].is_string()), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_node_does_not_keep_the_span_of_its_caller_open() {
+    let start = async { Cluster::start(2).instrument(tracing::info_span!("caller")).await };
+    let lines = logged(Level::INFO, start).await;
+    assert!(
+        lines.iter().any(|line| line["message"] == "close" && line["span"]["name"] == "caller")
+    );
+}

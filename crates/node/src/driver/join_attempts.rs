@@ -14,7 +14,7 @@ use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::seeds::{SeedProblems, failing_seed, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
 use crate::shared::command::SeedAnswer;
-use crate::streams::cause::Cause;
+use crate::transport::cause::Cause;
 use crate::transport::udp::canonical;
 
 /// Log filters name this released target, which differs from the module path.

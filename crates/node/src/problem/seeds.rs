@@ -7,8 +7,8 @@ use headcount_swim::SeedError;
 use headcount_wire::RefuseCode;
 
 use crate::problem::Problem;
-use crate::streams::cause::Cause;
 use crate::text::DEFAULT_PORT;
+use crate::transport::cause::Cause;
 use crate::transport::connection::KeyMismatch;
 
 /// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.

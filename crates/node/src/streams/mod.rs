@@ -3,7 +3,6 @@
 //! A stream task knows nothing of the protocol. It asks the driver for the next [`StreamStep`], carries it
 //! out, and asks again.
 
-pub(crate) mod cause;
 pub(crate) mod faults;
 pub(crate) mod incoming;
 pub(crate) mod inspections;
@@ -25,7 +24,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::cause::{Cause, Failure};
 use self::faults::{Dialled, Outcome};
 use self::incoming::Answers;
 use self::outgoing::Outgoing;
@@ -36,6 +34,7 @@ use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, timed_out};
 use crate::task::boxed;
 use crate::transport::Transport;
+use crate::transport::cause::{Cause, Failure};
 use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
 
 /// At most this many open streams in each direction.

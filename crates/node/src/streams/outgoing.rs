@@ -15,8 +15,8 @@ use crate::rpc::dial::{Dial, KeepAlive};
 use crate::rpc::pool::{CALLER_TIME, Destination, Kept, REPLACEMENT_AGE};
 use crate::rpc::progress::Stage;
 use crate::rpc::request::{self, Reply, timed_out};
-use crate::streams::cause::Failure;
 use crate::streams::faults::Outcome;
+use crate::transport::cause::Failure;
 use crate::transport::connection::Connection;
 use crate::transport::meter::SENDER_PATIENCE;
 

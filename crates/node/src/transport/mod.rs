@@ -4,6 +4,7 @@
 //! [`Builder::start_on`](crate::Builder::start_on). `docs/transports.md` says what the protocol expects of a transport,
 //! and has an example over QUIC.
 
+pub(crate) mod cause;
 pub(crate) mod connection;
 mod inbox;
 pub(crate) mod meter;

@@ -28,7 +28,8 @@ impl Cause {
 
     /// The end of a stream that has timed out with this cause.
     pub(crate) fn after(self, time: Duration) -> Failure {
-        Failure { end: crate::rpc::request::timed_out(self.as_str(), time), cause: Some(self) }
+        let end = StreamEnd::Failed(format!("{} within {time:?}", self.as_str()));
+        Failure { end, cause: Some(self) }
     }
 }
 

@@ -1,6 +1,6 @@
 # docker build --tag headcount:0.1.8 --file deploy/docker/Dockerfile .
 # With a prebuilt ./headcount, as in a release's tarball, add: --target prebuilt
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.95-slim-trixie AS build
 # For deploy/notices.py. Any version will do.
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*
@@ -15,7 +15,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && python3 deploy/notices.py >THIRD-PARTY-NOTICES
 
 # Has the C library, and neither a shell nor a package manager. Its user has the id 65532.
-FROM gcr.io/distroless/cc-debian12:nonroot AS runtime
+FROM gcr.io/distroless/cc-debian13:nonroot AS runtime
 # Gossip; health, readiness and metrics, with --observe [::]:7948.
 EXPOSE 7946/tcp 7946/udp 7948/tcp
 ENTRYPOINT ["/usr/local/bin/headcount"]

@@ -26,7 +26,7 @@ services:
     stop_grace_period: 15s
 
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.13.2
     command: [--config.file=/etc/headcount/prometheus.yml]
     volumes: ["../prometheus:/etc/headcount:ro"]
     restart: unless-stopped

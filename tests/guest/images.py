@@ -43,7 +43,7 @@ def load_runtime(guest):
     copy_libraries(root, PROGRAM)
     (root / "etc/passwd").write_text("root:x:0:0::/root:/sbin/nologin\nnonroot:x:65532:65532::/:/sbin/nologin\n")
     (root / "etc/nsswitch.conf").write_text("hosts: files dns\n")
-    load(guest, root, "gcr.io/distroless/cc-debian12:nonroot", "USER 65532")
+    load(guest, root, "gcr.io/distroless/cc-debian13:nonroot", "USER 65532")
 
 
 def load_rust(guest):
@@ -56,14 +56,14 @@ def load_rust(guest):
     for name in ("apt-get", "python3"):
         (root / "bin" / name).write_text("#!/bin/sh\n")
         (root / "bin" / name).chmod(0o755)
-    load(guest, root, "rust:1.95-slim-bookworm")
+    load(guest, root, "rust:1.95-slim-trixie")
 
 
 def load_prometheus(guest):
     root = new_root("prometheus")
     copy(root, CACHE / "prometheus", "bin/prometheus")
     copy_libraries(root, CACHE / "prometheus")
-    load(guest, root, "prom/prometheus:v3.5.0", "WORKDIR /prometheus", 'ENTRYPOINT ["/bin/prometheus"]')
+    load(guest, root, "prom/prometheus:v3.13.2", "WORKDIR /prometheus", 'ENTRYPOINT ["/bin/prometheus"]')
 
 
 def load_busybox(guest):

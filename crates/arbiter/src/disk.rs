@@ -5,7 +5,10 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use redb::{Database, Error, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{
+    Database, DatabaseError, Error, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -31,8 +34,14 @@ pub(crate) struct Change<'a>(&'a WriteTransaction);
 impl Disk {
     /// Opens the file, or creates it. Blocks.
     pub(crate) fn open(file: &Path) -> Result<Disk, Error> {
-        let disk =
-            Disk { database: Arc::new(Database::create(file)?), writes: Latencies::default() };
+        let is_new = file.symlink_metadata().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+        let database = Database::create(file).inspect_err(|error| {
+            // A full disk leaves a file without a header, which every later start would refuse.
+            if is_new && !matches!(error, DatabaseError::DatabaseAlreadyOpen) {
+                let _ = std::fs::remove_file(file);
+            }
+        })?;
+        let disk = Disk { database: Arc::new(database), writes: Latencies::default() };
         disk.commit(|change| {
             change.0.open_table(LOG)?;
             change.0.open_table(VALUES)?;

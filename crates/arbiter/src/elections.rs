@@ -68,8 +68,8 @@ impl Elections {
     /// Makes the node a voter until it stops. The Raft log is kept in `directory`, which is created if it is missing.
     ///
     /// The voter's problem appears in [`Node::problems`], and its groups in
-    /// [`published_groups`](crate::published_groups) on every member. Encrypt the cluster: any host that can call the
-    /// voters can elect leaders.
+    /// [`published_groups`](crate::published_groups) on every member. [`Node::catching_up`] waits for its Raft log.
+    /// Encrypt the cluster: any host that can call the voters can elect leaders.
     ///
     /// # Errors
     /// See [`StartError`]. If another voter has the directory open, this first waits up to 5 seconds for it to stop.
@@ -94,6 +94,8 @@ impl Elections {
         };
         voter.0.node.get_or_init(|| node.downgrade());
         let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
+        let catching_up = Arc::downgrade(&voter.0);
+        node.set_voter_progress(move || catching_up.upgrade()?.catching_up());
         let span = node.span().clone();
         node.try_serve(Elections::SERVICE, move |call| {
             let voter = answering.upgrade().map(Voter).ok_or("the voter has stopped");

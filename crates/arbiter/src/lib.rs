@@ -25,6 +25,7 @@ mod members;
 mod message;
 mod network;
 mod problem;
+mod progress;
 mod published;
 mod running;
 mod shared;

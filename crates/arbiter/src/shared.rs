@@ -31,6 +31,8 @@ pub(crate) struct SharedState<N: Network> {
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
     pub(crate) incoming: IncomingSnapshot,
+    /// The commit index of the first Raft leader that this voter has heard since its start.
+    pub(crate) first_commit_index: OnceLock<u64>,
     /// The node that knows the bans. A voter on another [`Network`] has none.
     pub(crate) node: OnceLock<WeakNode>,
     /// Set during a leadership transfer. The voter then decides no requests, so that its successor has the whole

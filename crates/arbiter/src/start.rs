@@ -147,6 +147,7 @@ impl<N: Network> Voter<N> {
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
             incoming: IncomingSnapshot::default(),
+            first_commit_index: OnceLock::new(),
             node: OnceLock::new(),
             is_stopping: tokio::sync::RwLock::new(false),
         });

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use headcount_lead::ledger::{Advice, Clerk, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 use openraft::Vote;
+use openraft::raft::AppendEntriesResponse;
 use tokio::task::spawn_blocking;
 
 use crate::client::ask_voters;
@@ -145,7 +146,13 @@ impl<N: Network> SharedState<N> {
             VoterRequest::Ask(ask) => return self.serve(ask, false).await,
             VoterRequest::Append(request) => {
                 self.contact.record_contact();
-                raft.append_entries(request).await.map(Reply::Append)
+                let committed = request.leader_commit;
+                let response = raft.append_entries(request).await;
+                let is_outdated = matches!(response, Ok(AppendEntriesResponse::HigherVote(_)));
+                if let Some(entry) = committed.filter(|_| !is_outdated) {
+                    self.first_commit_index.get_or_init(|| entry.index);
+                }
+                response.map(Reply::Append)
             }
             VoterRequest::Vote(request) => {
                 let voted = raft.vote(request).await;

@@ -1,5 +1,6 @@
 //! The layout of `--help`: commands grouped by task, and lines that fit the terminal.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::io;
 use std::process::ExitCode;
@@ -55,12 +56,17 @@ fn suggest_by_meaning(mut error: clap::Error) -> clap::Error {
 /// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the list of commands.
 pub(crate) fn print(error: &clap::Error) -> ExitCode {
     let terminal = if error.use_stderr() { Terminal::of(&io::stderr()) } else { Terminal::now() };
-    if terminal.height.is_none() {
+    if terminal.height.is_none() && !error.use_stderr() {
         error.exit();
     }
     let styled = error.render();
-    let text = if terminal.colour { styled.ansi().to_string() } else { styled.to_string() };
-    let text = terminal.reflow(text.trim_end(), 0);
+    let plain = styled.to_string();
+    let text = match headcount::text::redact(&plain) {
+        Cow::Borrowed(_) if terminal.colour => styled.ansi().to_string(),
+        redacted => redacted.into_owned(),
+    };
+    let text = text.trim_end();
+    let text = if terminal.height.is_some() { terminal.reflow(text, 0) } else { text.into() };
     if !error.use_stderr() {
         return crate::finish(output::line(&text));
     }

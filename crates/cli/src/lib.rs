@@ -185,6 +185,8 @@ pub fn finish(result: Result<(), Failure>) -> ExitCode {
         Err(failure) => {
             if let Some(message) = failure.message() {
                 let terminal = Terminal::of(&io::stderr());
+                // Wrapping could split a secret, which would then go unnoticed.
+                let message = headcount::text::redact(message);
                 output::note(&terminal.wrap(&format!("error: {message}"), 2));
             }
             failure.exit_code()

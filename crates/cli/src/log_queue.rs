@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use headcount::text::redact;
 use tokio::sync::mpsc::{self, Receiver, Sender, error::TrySendError};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
@@ -91,7 +92,7 @@ pub(crate) fn start(format: Format) -> Result<(), Failure> {
 pub(crate) fn write(line: &[u8]) {
     match QUEUE.get() {
         Some(queue) => queue.push(line),
-        None => drop(io::stderr().write_all(line)),
+        None => write_redacted(io::stderr(), line),
     }
 }
 
@@ -135,6 +136,14 @@ impl Write for Writer {
     }
 }
 
+/// Every line of the standard error passes here, so none shows a misplaced key or ticket. Ignores write errors.
+fn write_redacted(mut out: impl Write, line: &[u8]) {
+    let _ = match str::from_utf8(line) {
+        Ok(line) => out.write_all(redact(line).as_bytes()),
+        Err(_) => out.write_all(line),
+    };
+}
+
 /// Writes all entries. Ignores write errors, so that the thread outlives a closed standard error.
 fn write_all(
     entries: &mut Receiver<Entry>,
@@ -144,7 +153,7 @@ fn write_all(
 ) {
     while let Some(entry) = entries.blocking_recv() {
         match entry {
-            Entry::Line(line) => drop(out.write_all(&line)),
+            Entry::Line(line) => write_redacted(&mut out, &line),
             // The receiver is gone if `flush` has timed out.
             Entry::Flush(written) => drop(written.try_send(())),
         }

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use headcount_state::NameError;
 use headcount_wire::CallFailure;
 
+use crate::text::redact;
+
 /// What it means that a member closes the connection in place of a reply.
 const CLOSED: &str = "it closed the connection; its handler took too long, it is stopping, or it runs an older version that gives no \
      reasons";
@@ -25,7 +27,7 @@ pub enum NodeError {
     Setting {
         /// The name of the setting.
         field: &'static str,
-        /// The rejected value.
+        /// The rejected value, without any encryption key or ticket that it contains.
         value: String,
         /// What is wrong, and what to do.
         problem: String,
@@ -40,8 +42,8 @@ pub enum NodeError {
     },
     /// A value is outside its limits: a protocol setting, this node's tags or its zone. The caller must correct the
     /// value.
-    #[error(transparent)]
-    Protocol(#[from] headcount_swim::Error),
+    #[error("{}", redact(&.0.to_string()))]
+    Protocol(headcount_swim::Error),
     /// A key or value passed to [`Builder::initial_key`](crate::Builder::initial_key) exceeds the limits of the
     /// key-value store.
     #[error("initial_key: {0}")]
@@ -75,7 +77,7 @@ pub enum NodeError {
     #[error("cannot get random numbers from the operating system: {0}")]
     Randomness(String),
     /// No member with the given name is known to this node.
-    #[error("no member is called {0}")]
+    #[error("no member is called {}", redact(.0))]
     UnknownMember(String),
     /// Another member does not answer.
     #[error("{member} does not answer: {problem}")]
@@ -97,6 +99,13 @@ impl std::fmt::Debug for NodeError {
     }
 }
 
+/// Not derived, because the error would become a source, which is printed without redaction.
+impl From<headcount_swim::Error> for NodeError {
+    fn from(error: headcount_swim::Error) -> NodeError {
+        NodeError::Protocol(error)
+    }
+}
+
 impl NodeError {
     /// For a failed call to another member: whether that member's handler may have run despite the error. See
     /// [`CallError::may_have_run`].
@@ -113,7 +122,9 @@ impl NodeError {
         value: impl ToString,
         problem: impl ToString,
     ) -> NodeError {
-        NodeError::Setting { field, value: value.to_string(), problem: problem.to_string() }
+        let [value, problem] =
+            [value.to_string(), problem.to_string()].map(|it| redact(&it).into());
+        NodeError::Setting { field, value, problem }
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use crate::discovery::seeds::resolve;
 use crate::discovery::with_port;
 use crate::shared::command::Command;
+use crate::text::redact;
 
 /// The outcome of [`crate::Node::join`], seed by seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,6 +106,8 @@ pub(crate) async fn join(
     let (reply, mut answers) = mpsc::unbounded_channel();
     let mut lookups = JoinSet::new();
     for seed in seeds {
+        // A misplaced key or ticket reaches neither the report nor a name server.
+        let seed = redact(&seed).into_owned();
         let pending = SeedOutcome::Pending;
         report.seeds.push(SeedReport { seed: seed.clone(), address: None, outcome: pending });
         lookups.spawn(async move {

@@ -52,6 +52,6 @@ mod _native {
         source::Source,
         store::{SharedMap, Store},
         testing::Cluster,
-        ticket::new_ticket,
+        ticket::{new_ticket, redact},
     };
 }

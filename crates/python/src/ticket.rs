@@ -1,7 +1,8 @@
-//! Makes tickets.
+//! Makes tickets, and keeps them out of messages.
 
 use headcount::keys::{self, KeyList, Ticket};
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 
 use crate::error::{invalid, of_node};
 use crate::options::with_ports;
@@ -14,4 +15,9 @@ pub(crate) fn new_ticket(cluster: String, seeds: Vec<String>) -> PyResult<String
     let seeds = with_ports(&seeds)?;
     let keys = KeyList { keys: vec![keys::generate().map_err(of_node)?], ..KeyList::default() };
     Ok(Ticket { cluster, seeds, keys }.to_text())
+}
+
+#[pyfunction]
+pub(crate) fn redact(text: &Bound<'_, PyString>) -> String {
+    headcount::text::redact(&text.to_string_lossy()).into_owned()
 }

@@ -248,3 +248,13 @@ def test_the_package_has_types_and_help():
         text = pydoc.render_doc(node)
         assert [name for name in inspect.signature(node).parameters if f"    {name}: " not in text] == []
     assert [it for it in dir(Node) if it[0] != "_"] == [it for it in dir(headcount.blocking.Node) if it[0] != "_"]
+
+
+async def test_no_error_quotes_a_misplaced_ticket():
+    ticket = headcount.new_ticket(cluster="c", seeds=["127.0.0.1:9"])
+    for arguments in ({"seeds": [ticket, 1]}, {"gossip": ticket}, {"seeds": f"{ticket}:x"}):
+        with pytest.raises(headcount.ConfigError) as error:
+            async with Node(cluster="c", **arguments):
+                pass
+        assert "[secret]" in str(error.value)
+        assert ticket[10:30] not in repr(error.value)

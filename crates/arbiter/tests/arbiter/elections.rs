@@ -363,3 +363,49 @@ async fn try_campaign_returns_permanent_errors_and_waits_through_others() {
     node.shutdown().await;
     assert!(matches!(group.try_campaign().await, Err(ArbiterError::Unreachable(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_voter_has_caught_up_only_when_it_can_replace_another_voter() {
+    for loses_disk in [false, true] {
+        let (mut cluster, disk, elections) = start().await;
+        let order = Order::Set("k".to_owned(), "v".to_owned());
+        // The first value needs all voters.
+        elections[0].order("first", &order).await.unwrap();
+        cluster.kill("n2").await;
+        sleep(LEASE * 3).await;
+        for group in 0..150 {
+            elections[0].order(&format!("g{group}"), &order).await.unwrap();
+        }
+        if loses_disk {
+            std::fs::remove_dir_all(disk.path().join("n2")).unwrap();
+        }
+        let node = cluster.add("n2", |it| it).await;
+        // The node itself has caught up before its voter starts.
+        sleep(LEASE * 3).await;
+        assert_eq!(node.catching_up().await, None);
+        let restarted = voter(&cluster, &disk, "n2").await.unwrap();
+        assert!(node.catching_up().await.is_some());
+        let caught_up = async {
+            while node.catching_up().await.is_some() {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), caught_up).await.unwrap();
+        cluster.kill("n1").await;
+        let granted = timeout(LEASE * 5, restarted.group("g").lease(LEASE).campaign()).await;
+        assert!(granted.is_ok(), "loses its disk: {loses_disk}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_does_not_wait_for_a_log_that_needs_the_other_voters_to_start() {
+    let (cluster, disk) = (Cluster::start(3).await, tempfile::tempdir().unwrap());
+    let _first = voter(&cluster, &disk, "n0").await.unwrap();
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(cluster.node("n0").catching_up().await, None);
+    let _others = [voter(&cluster, &disk, "n1").await, voter(&cluster, &disk, "n2").await];
+    sleep(Duration::from_secs(20)).await;
+    for node in cluster.nodes() {
+        assert_eq!(node.catching_up().await, None, "{}", node.name());
+    }
+}

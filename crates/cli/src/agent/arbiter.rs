@@ -1,9 +1,10 @@
 //! Leader election in an agent: the voters grant each group's lease to one leader at a time.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use headcount::Node;
-use headcount_arbiter::{Elections, Voters};
+use headcount_arbiter::{Elections, StartError, Voters};
 use headcount_lead::ledger::{Advice, Keeper, Order, Report, Status};
 use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Contest, Token};
 
@@ -25,32 +26,12 @@ impl AgentArbiter {
     /// # Errors
     /// This agent cannot be a voter, and its options say that it is one.
     pub(crate) async fn start(node: &Node, options: &Options) -> Result<Contest<Self>, Failure> {
-        let names = options.voters();
-        let is_voter = names.iter().any(|name| name == node.name());
-        if let Some(list) = names.iter().find(|name| name.contains(','))
-            && options.arbiter().is_some()
-            && !is_voter
-        {
-            let options: Vec<_> = list.split(',').map(|name| format!("--voter {name}")).collect();
-            let problem = format!("{list:?} counts as one name; write {}", options.join(" "));
-            return Err(Failure::input("voter", problem));
-        }
-        let voters = match (Voters::new(names), options.arbiter()) {
-            (Ok(voters), _) => voters,
-            (Err(error), Some(_)) => return Err(Failure::input("voter", error)),
-            (Err(error), None) => {
-                let text =
-                    format!("this agent is not set up for leader election: {error} (--voter)");
-                return Ok(AgentArbiter::none(node, text));
-            }
+        let voters = match voters_of(options, node.name(), node.address())? {
+            Ok(voters) => voters,
+            Err(reason) => return Ok(AgentArbiter::none(node, reason)),
         };
         let elections = match options.arbiter() {
             None => Elections::client(node, voters),
-            Some(_) if options.is_plain() && !node.address().ip().is_loopback() => {
-                let problem = "a voter needs an encrypted cluster, or any host could elect leaders; \
-                               start all agents with a ticket";
-                return Err(Failure::input("arbiter", problem));
-            }
             Some(directory) => {
                 let voter = Elections::voter(node, voters, directory).await;
                 voter.map_err(|error| Failure::input("arbiter", error))?
@@ -69,6 +50,42 @@ impl AgentArbiter {
     fn elections(&self) -> Result<&Elections, ArbiterError> {
         self.0.as_ref().map_err(|reason| ArbiterError::Refused(reason.clone()))
     }
+}
+
+/// The voters of an agent with this name and address, or the reason why it takes no part in leader election.
+///
+/// # Errors
+/// The agent cannot be a voter, and its options say that it is one.
+pub(super) fn voters_of(
+    options: &Options,
+    name: &str,
+    address: SocketAddr,
+) -> Result<Result<Voters, String>, Failure> {
+    let names = options.voters();
+    if options.arbiter().is_none() {
+        let reason =
+            |error| format!("this agent is not set up for leader election: {error} (--voter)");
+        return Ok(Voters::new(names).map_err(reason));
+    }
+    let is_listed = names.iter().any(|voter| voter == name);
+    if let Some(list) = names.iter().find(|name| name.contains(',')).filter(|_| !is_listed) {
+        let options: Vec<_> = list.split(',').map(|name| format!("--voter {name}")).collect();
+        let problem = format!("{list:?} counts as one name; write {}", options.join(" "));
+        return Err(Failure::input("voter", problem));
+    }
+    let voters = Voters::new(names).map_err(|error| Failure::input("voter", error))?;
+    if options.is_plain() && !address.ip().is_loopback() {
+        let problem = "a voter needs an encrypted cluster, or any host could elect leaders; \
+                       start all agents with a ticket";
+        return Err(Failure::input("arbiter", problem));
+    }
+    if !is_listed {
+        return Err(Failure::input(
+            "arbiter",
+            StartError::NotListed { name: name.to_owned(), voters },
+        ));
+    }
+    Ok(Ok(voters))
 }
 
 impl Arbiter for AgentArbiter {

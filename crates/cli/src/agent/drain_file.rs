@@ -28,15 +28,22 @@ impl DrainFile {
         })
     }
 
-    /// Creates or removes the file, durably. Blocks.
+    /// Creates or removes the file, durably. A file that cannot be made durable is not kept. Blocks.
     pub(crate) fn set(&self, exists: bool) -> io::Result<()> {
         match (self.exists(), exists) {
-            (false, true) => File::create_new(&self.0)?.sync_all()?,
-            (true, false) => fs::remove_file(&self.0)?,
-            (false, false) => return Ok(()),
-            // An earlier attempt may have failed before the folder was synced.
-            (true, true) => {}
+            (false, true) => {
+                let synced =
+                    File::create_new(&self.0)?.sync_all().and_then(|()| self.sync_folder());
+                synced.inspect_err(|_| _ = fs::remove_file(&self.0))
+            }
+            (true, false) => fs::remove_file(&self.0).and_then(|()| self.sync_folder()),
+            (false, false) => Ok(()),
+            // Another program may have created the file.
+            (true, true) => self.sync_folder(),
         }
+    }
+
+    fn sync_folder(&self) -> io::Result<()> {
         let folder = self.0.parent().filter(|folder| !folder.as_os_str().is_empty());
         match File::open(folder.unwrap_or(Path::new(".")))?.sync_all() {
             // Not every file system can sync a folder.

@@ -112,6 +112,11 @@ impl Endpoint {
         Ok(Endpoint { address, socket, observe: observed_at, stop, servers, app })
     }
 
+    /// Replaces the notes that `headcount doctor` prints.
+    pub(crate) fn set_notes(&self, notes: Vec<String>) {
+        self.app.notes.send_replace(notes);
+    }
+
     /// The path of the unix socket.
     pub(crate) fn socket(&self) -> Option<&Path> {
         self.socket.as_ref().map(SocketFile::path)

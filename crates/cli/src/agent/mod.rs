@@ -103,6 +103,7 @@ async fn serve(
     tokio::spawn(followers::watch_groups(node.clone()));
     let mut endpoint =
         Endpoint::start(listeners, node.clone(), sessions, contest, serving.clone())?;
+    warn_about_file(&configuration, &endpoint);
     announce(&node, &endpoint);
     tokio::spawn(systemd::notify(node.clone()));
     let (signal, left) = loop {
@@ -111,6 +112,7 @@ async fn serve(
             left = endpoint.left() => break (None, left),
             _ = hangups.recv() => {
                 reload::reload(&mut configuration, &node, &serving, log, &reloads).await;
+                warn_about_file(&configuration, &endpoint);
             }
         }
     };
@@ -154,14 +156,25 @@ async fn start(
             return Ok(None);
         }
     };
-    // A misspelt variable may be the cause.
-    if let (Err(_), Some(problem)) = (&started, unknown_variables(configuration)) {
-        tracing::info!(parent: log::node(), "{problem}");
+    if started.is_err() {
+        // A misspelt variable or a misplaced setting may be the cause.
+        let variables = unknown_variables(configuration).map(|problem| problem.text);
+        for hint in variables.iter().chain(&configuration.warning) {
+            tracing::info!(parent: log::node(), "{hint}");
+        }
     }
     started.map(Some).map_err(|error| match error {
         NodeError::NoKey { address } => no_key(address, configuration.options().cluster.as_deref()),
         error => not_started(error),
     })
+}
+
+/// This warning is not a [`Problem`], because the file may be as its author meant it.
+fn warn_about_file(configuration: &Configuration, endpoint: &Endpoint) {
+    if let Some(warning) = &configuration.warning {
+        tracing::event!(parent: log::node(), tracing::Level::WARN, "{warning}");
+    }
+    endpoint.set_notes(Vec::from_iter(configuration.warning.clone()));
 }
 
 /// Prints where the agent listens.

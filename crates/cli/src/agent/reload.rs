@@ -1,10 +1,15 @@
 //! SIGHUP makes an agent read its configuration file again.
 
+use std::time::Duration;
+
 use headcount::{Node, NodeError, Problem, ProblemReporter};
 
 use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
 use crate::agent::serving::ServingControl;
+
+/// The check of the next start ends without a result after this time, because a name server may be silent.
+const CHECK_TIME: Duration = Duration::from_secs(3);
 
 /// Reads the file and applies what can change while the agent runs. The rest waits for a restart.
 pub(crate) async fn reload(
@@ -15,7 +20,7 @@ pub(crate) async fn reload(
     reporter: &ProblemReporter,
 ) {
     let problem = apply(configuration, node, serving, log).await.err().map(|refusal| {
-        Problem::custom("configuration", format!("SIGHUP: the agent keeps its {refusal}"))
+        Problem::custom("configuration", format!("SIGHUP: the agent {refusal}"))
             .with_remedy("correct the file, and send SIGHUP again")
     });
     if problem.is_some() {
@@ -25,7 +30,7 @@ pub(crate) async fn reload(
     reporter.set(problem);
 }
 
-/// The error says what stays as it was, and why.
+/// The error says what stays as it was, or why the next start would fail.
 async fn apply(
     configuration: &mut Configuration,
     node: &Node,
@@ -34,7 +39,7 @@ async fn apply(
 ) -> Result<(), String> {
     // Under systemd the agent has only a copy of the ticket, so it cannot tell whether the ticket has changed.
     let ticket = match configuration.options().has_ticket() {
-        true => "; the ticket is not read again, so a changed ticket needs a restart",
+        true => "; a changed ticket needs a restart",
         false => "",
     };
     let update = match configuration.read_again() {
@@ -45,7 +50,9 @@ async fn apply(
             );
             return Ok(());
         }
-        Err(failure) => return Err(format!("settings: {}", failure.message().unwrap_or_default())),
+        Err(failure) => {
+            return Err(format!("keeps its settings: {}", failure.message().unwrap_or_default()));
+        }
     };
     let (before, after) = (configuration.options(), &update.options);
     let (mut changed, mut waiting, mut refused) = (Vec::new(), Vec::new(), Vec::new());
@@ -85,7 +92,18 @@ async fn apply(
         false => format!("; these need a restart: {waiting}"),
     };
     tracing::info!(parent: crate::agent::log::node(), changed, needs_restart = waiting, "SIGHUP: {what} changed{rest}{ticket}");
-    if refused.is_empty() { Ok(()) } else { Err(refused.join(", and its ")) }
+    if !refused.is_empty() {
+        return Err(format!("keeps its {}", refused.join(", and its ")));
+    }
+    match tokio::time::timeout(CHECK_TIME, configuration.check_next_start(update.options, node))
+        .await
+    {
+        Ok(Err(failure)) => Err(format!(
+            "would not start again with this file: {}",
+            failure.message().unwrap_or_default()
+        )),
+        Ok(Ok(())) | Err(_) => Ok(()),
+    }
 }
 
 /// Changes the tags that differ. Those that were set while the agent ran remain.

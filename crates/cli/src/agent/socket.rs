@@ -25,6 +25,19 @@ pub(crate) struct SocketFile {
     inode: u64,
 }
 
+/// Whether the option turns the socket off.
+///
+/// # Errors
+/// The HTTP port is off too.
+pub(super) fn is_off(path: Option<&Path>, http: HttpAddress) -> Result<bool, Failure> {
+    let is_off = path.is_some_and(|path| path.as_os_str().eq_ignore_ascii_case("off"));
+    if is_off && http == HttpAddress::Off {
+        let problem = "nobody could reach this agent with --http off too; remove one of the two";
+        return Err(Failure::input("socket: off", problem));
+    }
+    Ok(is_off)
+}
+
 impl Socket {
     /// Opens the socket at `path`, or at one of the default paths if there is no `path`.
     ///
@@ -46,14 +59,8 @@ impl Socket {
             let subject = format!("socket: cannot listen on {}", path.display());
             Failure::input(subject, format!("{problem} choose another path with --socket"))
         };
-        if path.is_some_and(|path| path.as_os_str().eq_ignore_ascii_case("off")) {
-            let problem =
-                "nobody could reach this agent with --http off too; remove one of the two";
-            return if http == HttpAddress::Off {
-                Err(Failure::input("socket: off", problem))
-            } else {
-                Ok(None)
-            };
+        if is_off(path, http)? {
+            return Ok(None);
         }
         if let Some(path) = path {
             return Socket::bind(path).await.map(Some).map_err(|problem| error(path, problem));

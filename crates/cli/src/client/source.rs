@@ -84,12 +84,24 @@ impl Source {
                 let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
                 (
                     found.view,
-                    AgentHealth { cluster, warnings: Vec::new(), period_s: found.period_s },
+                    AgentHealth {
+                        cluster,
+                        warnings: Vec::new(),
+                        period_s: found.period_s,
+                        notes: Vec::new(),
+                        remembered_peers: Vec::new(),
+                    },
                 )
             }
         };
         health.cluster.problems.clone_from(&view.problems);
         Ok((view, health))
+    }
+
+    /// The agent's notes on its configuration. They are no problems, so a failed request counts as none.
+    pub(crate) async fn notes(&self) -> Vec<String> {
+        let Source::Agent(agent) = self else { return Vec::new() };
+        agent.get("/v1/health").await.map(|it: AgentHealth| it.notes).unwrap_or_default()
     }
 
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {

@@ -10,6 +10,7 @@ use hyper::Method;
 
 use crate::api::change::{BanView, Evict, Forget, Unban};
 use crate::api::error::Code;
+use crate::api::health::AgentHealth;
 use crate::client::{Agent, DEADLINE};
 use crate::commands::confirm::Consent;
 use crate::failure::Failure;
@@ -164,7 +165,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         .problems
         .iter()
         .any(|problem| problem.about.as_ref() == Some(&name) || problem.kind == "more_members");
-    if !is_member && !is_missing && !has_history(&agent, &name).await? {
+    if !is_member && !is_missing && !is_remembered(&agent, &name).await? {
         let problem =
             format!("is unknown; `headcount doctor{}` lists missing members", agent.flags());
         return Err(Failure::input(format!("member {name}"), problem));
@@ -181,10 +182,12 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     say(&format!("{name} is forgotten{}", ban_notice(&agent).await?))
 }
 
-/// A member that is no longer missing appears only in the history. Its address may still be contacted.
-async fn has_history(agent: &Agent, name: &str) -> Result<bool, Failure> {
+/// A member that is no longer missing may appear in the history or in the state file. Its address may still be contacted.
+async fn is_remembered(agent: &Agent, name: &str) -> Result<bool, Failure> {
     let report: ReportView = agent.get("/v1/report").await?;
-    Ok(report.members.iter().any(|member| member.name == name))
+    let health: AgentHealth = agent.get("/v1/health").await?;
+    Ok(report.members.iter().any(|member| member.name == name)
+        || health.remembered_peers.iter().any(|peer| peer == name))
 }
 
 /// With older releases, each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.

@@ -85,8 +85,9 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
             None => describe_all(&view.problems, &view.members, &terminal).join("\n"),
         })?;
         let asked = view.members.iter().step_by(view.members.len().div_ceil(RELEASES_ASKED).max(1));
-        if let Some(mixture) = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture() {
-            output::line(&terminal.wrap(&format!("note: {mixture}"), 2))?;
+        let mixture = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture();
+        for note in source.notes().await.into_iter().chain(mixture) {
+            output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
         }
     }
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }

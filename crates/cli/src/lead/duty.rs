@@ -73,9 +73,8 @@ impl DutyFile {
 
     fn replace(&self, line: &str) -> io::Result<()> {
         let (path, mut file) = self.draft()?;
-        writeln!(file, "{line}")?;
-        file.sync_all()?;
-        fs::rename(path, &self.path)
+        let written = writeln!(file, "{line}").and_then(|()| file.sync_all());
+        written.and_then(|()| fs::rename(&path, &self.path)).inspect_err(|_| _ = remove(&path))
     }
 
     fn draft(&self) -> io::Result<(PathBuf, File)> {

@@ -13,7 +13,7 @@ pub(super) fn record(path: &Path, hook: &Descendants) -> io::Result<()> {
     forget(path);
     // A new file, because other users may put a link or a FIFO there.
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(&serde_json::to_vec(hook)?)
+    file.write_all(&serde_json::to_vec(hook)?).inspect_err(|_| forget(path))
 }
 
 /// From now on, whatever the hook has started survives.

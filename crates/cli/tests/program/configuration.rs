@@ -142,3 +142,75 @@ fn sighup_says_that_a_changed_ticket_needs_a_restart() {
     agent.signal("HUP");
     eventually("it says so", || agent.log().contains("a changed ticket needs a restart"));
 }
+
+#[test]
+fn sighup_reports_a_file_with_which_the_agent_would_not_start() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (folder, file) = (dir.path().display(), dir.path().join("agent.toml"));
+    let sound = format!("state = '{folder}/state'\narbiter = '{folder}/voter'\nvoter = ['a']\n");
+    fs::write(&file, &sound).expect("written");
+    let agent = Agent::start("a", &["--config", file.to_str().expect("text")]);
+    let doctor = || headcount(&["doctor", "--json", "--agent", &agent.http]).stdout;
+    for (text, cause) in [
+        (format!("{sound}advertise = '192.0.2.1'"), "need a key"),
+        (format!("{sound}key_file = '{folder}/none'"), "key_file: "),
+        (format!("{sound}ticket_file = '{folder}/none'"), "ticket_file: "),
+        (format!("{sound}fanout = 65"), "fanout: "),
+        (format!("{sound}history = '{folder}/none/history'"), "history: "),
+        (sound.replace("/state", ""), "is a folder"),
+        (sound.replace("['a']", "['b']"), "none of the voters"),
+        (sound.replace("['a']", "['a', 'b', 'c']"), "Changing the voters"),
+    ] {
+        fs::write(&file, text).expect("written");
+        agent.signal("HUP");
+        eventually(cause, || doctor().contains(cause));
+        assert!(doctor().contains("would not start again"), "{}", doctor());
+    }
+    // A device or a pipe is not read again.
+    fs::write(&file, format!("{sound}fanout = 4\nticket_file = '/dev/null'")).expect("written");
+    agent.signal("HUP");
+    eventually("the file is sound again", || !doctor().contains("SIGHUP"));
+}
+
+#[test]
+fn a_setting_below_the_tag_header_gets_a_warning_and_a_note_until_it_is_moved() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("agent.toml");
+    fs::write(&file, "[tag]\nrole = 'api'\nzone = 'east'").expect("written");
+    let agent = Agent::start("a", &["--config", file.to_str().expect("text")]);
+    let doctor = || headcount(&["doctor", "--agent", &agent.http]);
+    eventually("the log warns", || agent.log().contains("members see: zone;"));
+    let noted = doctor();
+    assert!(noted.code == Some(0) && noted.stdout.contains("note: "), "{}", noted.stdout);
+    fs::write(&file, "tag = { role = 'api', zone = 'east' }").expect("written");
+    agent.signal("HUP");
+    eventually("the note ends", || !doctor().stdout.contains("note: "));
+}
+
+#[test]
+fn no_flag_variable_or_key_of_the_file_quotes_a_misplaced_secret() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = format!("{}/agent.toml", dir.path().display());
+    let key = headcount(&["keygen"]).stdout;
+    let ticket = headcount(&["ticket", "--new", "--seed", "127.0.0.1:9"]).stdout;
+    let help = headcount(&["agent", "--help"]).stdout;
+    let flags =
+        help.lines().filter_map(|line| line.trim().strip_prefix("--")?.split([' ', '[']).next());
+    let flags = Vec::from_iter(flags);
+    assert!(flags.len() > 30, "{flags:?}");
+    for (flag, secret) in flags.iter().flat_map(|flag| [(flag, key.trim()), (flag, ticket.trim())])
+    {
+        let name = flag.replace('-', "_");
+        fs::write(&file, format!("{name} = \"{secret}\"")).expect("written");
+        // The invalid address ends each start that gets this far, before it opens a port or a file.
+        let agent = ["agent", "--http", "192.0.2.1:1"];
+        for run in [
+            headcount(&[&agent[..], &[&format!("--{flag}={secret}")]].concat()),
+            headcount_with(&[(&format!("HEADCOUNT_{}", name.to_uppercase()), secret)], &agent),
+            headcount(&[&agent[..], &["--config", &file]].concat()),
+        ] {
+            assert_eq!(run.code, Some(2), "{flag}: {}", run.stderr);
+            assert!(!run.stderr.contains(&secret[10..30]), "{flag}: {}", run.stderr);
+        }
+    }
+}

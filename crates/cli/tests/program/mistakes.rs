@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::UdpSocket;
 
-use headcount_tests::{Agent, assert_refused, eventually, headcount, headcount_with};
+use headcount_tests::{Agent, assert_refused, eventually, headcount, headcount_with, request};
 
 use crate::doctor::problem;
 
@@ -155,4 +155,15 @@ fn a_suggested_command_reaches_the_same_agent() {
     assert!(said.contains(&format!("`headcount undrain --agent {}`", agent.http)), "{said}");
     let said = headcount_with(&[("HEADCOUNT_AGENT", &agent.http)], &["drain"]).stdout;
     assert!(said.contains("`headcount undrain`"), "{said}");
+}
+
+#[test]
+fn neither_join_nor_an_http_error_quotes_a_misplaced_ticket() {
+    let ticket = headcount(&["ticket", "--new", "--seed", "127.0.0.1:9"]).stdout;
+    let (agent, ticket) = (Agent::start("a", &[]), ticket.trim());
+    let joined = headcount(&["join", ticket, "--agent", &agent.http]);
+    let (_, refusal) = request(&agent.http, "GET", &format!("/v1/members/{ticket}"), "");
+    for text in [joined.stdout + &joined.stderr, refusal] {
+        assert!(text.contains("[secret]") && !text.contains(&ticket[10..30]), "{text}");
+    }
 }

@@ -56,6 +56,7 @@ pub(crate) struct ResolvedSeeds {
 pub(crate) struct Seeds {
     /// The seeds that an application may replace.
     chosen: watch::Sender<Vec<String>>,
+    old_peers: watch::Sender<Vec<SocketAddr>>,
     found: mpsc::Receiver<ResolvedSeeds>,
     _resolver: JoinSet<()>,
 }
@@ -103,10 +104,11 @@ impl Seeds {
         let SeedSettings { chosen, fixed, old_peers, sources } = settings;
         let (sender, found) = mpsc::channel(RESULT_QUEUE_CAPACITY);
         let (chosen, current) = watch::channel(chosen);
+        let old_peers = watch::Sender::new(old_peers);
         let task = Resolver {
             chosen: current,
             fixed,
-            old_peers,
+            old_peers: old_peers.subscribe(),
             sources: sources.into_iter().map(|source| (source, problems.reporter())).collect(),
             source_calls: JoinSet::new(),
             source_panic: problems.reporter(),
@@ -122,12 +124,17 @@ impl Seeds {
         };
         let mut resolver = JoinSet::new();
         resolver.spawn(boxed(task.run().in_current_span()));
-        Seeds { chosen, found, _resolver: resolver }
+        Seeds { chosen, old_peers, found, _resolver: resolver }
     }
 
     /// Replaces the chosen seeds. They are resolved at once.
     pub(crate) fn replace(&mut self, chosen: Vec<String>) {
         self.chosen.send_replace(chosen);
+    }
+
+    /// Removes peers of the last run. An address remains a seed if it is also configured.
+    pub(crate) fn drop_old_peers(&mut self, addresses: &[SocketAddr]) {
+        self.old_peers.send_modify(|peers| peers.retain(|peer| !addresses.contains(peer)));
     }
 
     /// The next result; `None` if the task has ended. Cancel safe.
@@ -151,7 +158,7 @@ type HasPeers = Arc<dyn Fn() -> bool + Send + Sync>;
 struct Resolver {
     chosen: watch::Receiver<Vec<String>>,
     fixed: Vec<String>,
-    old_peers: Vec<SocketAddr>,
+    old_peers: watch::Receiver<Vec<SocketAddr>>,
     /// Each source as it was after its last call.
     sources: Vec<(Source, ProblemReporter)>,
     /// The next call of each source, with the index of the source.
@@ -174,13 +181,15 @@ impl Resolver {
         (0..self.sources.len()).for_each(|index| self.follow_source(index));
         loop {
             self.start_round_if_due().await;
-            let is_idle =
-                self.known.is_empty() && self.sources.is_empty() && self.old_peers.is_empty();
+            let is_idle = self.known.is_empty()
+                && self.sources.is_empty()
+                && self.old_peers.borrow().is_empty();
             let next_check = Instant::now() + self.interval;
             loop {
                 tokio::select! {
                     biased;
                     changed = self.chosen.changed() => if changed.is_ok() { break } else { return },
+                    Ok(()) = self.old_peers.changed() => self.send(Vec::new()).await,
                     Some(done) = self.lookups.join_next() => self.take_lookups(done).await,
                     Some(call) = self.source_calls.join_next() => if self.take_call(call) { break },
                     () = sleep_until(next_check), if !is_idle => break,
@@ -233,7 +242,7 @@ impl Resolver {
         self.next_round = Instant::now() + self.pause;
 
         self.known.retain(|seed, _| seeds.contains(seed));
-        let (mut fresh, mut is_any_slow) = (self.old_peers.clone(), false);
+        let (mut fresh, mut is_any_slow) = (self.old_peers.borrow().clone(), false);
         for text in seeds {
             let seed = self.known.entry(text.clone()).or_default();
             if let Ok(address) = text.parse() {
@@ -278,7 +287,8 @@ impl Resolver {
     async fn send(&self, mut fresh: Vec<SocketAddr>) {
         let all: BTreeSet<_> = self.known.values().flat_map(|seed| &seed.addresses).collect();
         let configured = all.iter().map(|address| **address).take(ADDRESSES_MAX).collect();
-        let all: BTreeSet<_> = all.into_iter().chain(&self.old_peers).collect();
+        let old_peers = self.old_peers.borrow().clone();
+        let all: BTreeSet<_> = all.into_iter().chain(&old_peers).collect();
         let all = all.into_iter().copied().take(ADDRESSES_MAX).collect();
         fresh.truncate(ADDRESSES_MAX);
         let unresolved = self.known.values().filter_map(|seed| seed.error.clone()).collect();

@@ -95,7 +95,8 @@ impl Sealing {
                     Refused::Plain => &"it is not encrypted",
                     other => other,
                 };
-                let remedy = "give both the same keys, or stop that process";
+                let remedy = "if the sender belongs to this cluster, give both the same keys; if it belongs to another \
+                              cluster, remove this node from the sender's seeds, and make the sender forget this node";
                 report(&mut self.refusals, from, reason, remedy);
                 None
             }

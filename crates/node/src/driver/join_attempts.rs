@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::seed_search::{NextSeeds, SeedSearch};
 use crate::discovery::seeds::ResolvedSeeds;
-use crate::problem::seeds::{SeedProblems, failing_seed, seed_is_itself};
+use crate::problem::seeds::{SeedProblems, seed_is_itself};
 use crate::problem::{LogFields, Problem, ProblemReporter};
 use crate::shared::command::SeedAnswer;
 use crate::transport::cause::Cause;
@@ -117,6 +117,11 @@ impl JoinAttempts {
         self.only_seed = seed;
     }
 
+    /// The operator has chosen this node's port, so its seeds may use the same port.
+    pub(crate) fn set_chosen_port(&mut self, port: u16) {
+        self.problems.own_port = Some(port);
+    }
+
     pub(crate) fn set_may_found(&mut self, may_found: bool) {
         self.may_found = may_found;
     }
@@ -184,7 +189,14 @@ impl JoinAttempts {
         }
         self.complete |= live >= self.expected;
         self.problems.too_few = (self.joined && !self.complete).then_some((live, self.expected));
-        if let Some(alone) = self.alone.take_if(|_| live > 1) {
+        if live > 1 {
+            self.end_old_peers_problem();
+        }
+    }
+
+    /// This node has found a member, or an operator has forgotten all peers of its last run.
+    pub(crate) fn end_old_peers_problem(&mut self) {
+        if let Some(alone) = self.alone.take() {
             alone.set(None);
         }
     }
@@ -355,11 +367,12 @@ impl JoinAttempts {
                 if known || !room {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
                 } else if self.has_joined() {
-                    let problem = failing_seed(seed, error, cause).text;
+                    let problem = self.problems.of_seed(seed, error, cause).text;
                     tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {problem}");
                 } else {
                     // In the log, the address alone would not say what it is about.
-                    failing_seed(seed, error, cause)
+                    self.problems
+                        .of_seed(seed, error, cause)
                         .about(format!("cannot join through {seed}, and tries again"))
                         .log(LogFields { peer: Some(seed), ..LogFields::default() });
                 }

@@ -10,6 +10,7 @@ pub(crate) mod event_log;
 pub(crate) mod first_quorum;
 pub(crate) mod join_attempts;
 mod member_changes;
+pub(crate) mod old_peers;
 pub(crate) mod publisher;
 mod seed_search;
 pub(crate) mod settings;
@@ -32,6 +33,7 @@ use self::endpoint::{Endpoint, lacks_descriptors};
 use self::event_log::EventLog;
 use self::first_quorum::FirstQuorum;
 use self::join_attempts::JoinAttempts;
+use self::old_peers::OldPeers;
 use self::publisher::Publisher;
 use self::settings::SettingsWatch;
 use self::wills::{WillInput, Wills};
@@ -75,6 +77,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) address_watch: AddressWatch,
     pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
+    pub(crate) old_peers: OldPeers,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
     pub(crate) kept: Kept,
@@ -403,7 +406,17 @@ impl<T: Transport> Driver<T> {
             }
             Command::Forget(names, reply) => {
                 let forgotten = self.engine.forget_members(now, names);
+                let shared = &self.answers.shared;
+                self.seeds.drop_old_peers(&self.old_peers.forget(
+                    &forgotten,
+                    &mut self.engine,
+                    now,
+                    shared,
+                ));
                 if !forgotten.is_empty() {
+                    if self.old_peers.is_empty() {
+                        self.join_attempts.end_old_peers_problem();
+                    }
                     let names =
                         forgotten.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
                     tracing::info!("an operator forgets {names} through this node");

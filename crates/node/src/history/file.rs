@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use headcount_analytics::History;
+use tempfile::NamedTempFile;
 
 use super::line::{Line, LineError, VERSION};
 use crate::clock::unix_millis;
@@ -128,7 +129,9 @@ impl HistoryFile {
     /// Appends lines. With `sync`, waits until they are on disk.
     pub(super) fn append(&mut self, lines: &str, sync: bool) -> io::Result<()> {
         let Some(file) = &mut self.file else { return Err(io::ErrorKind::NotFound.into()) };
-        file.write_all(lines.as_bytes())?;
+        // The next start would report a partial line as damage. After an error, the whole file is rewritten.
+        let length = file.metadata()?.len();
+        file.write_all(lines.as_bytes()).inspect_err(|_| _ = file.set_len(length))?;
         self.size_bytes += lines.len() as u64;
         if sync { file.sync_data() } else { Ok(()) }
     }
@@ -150,16 +153,11 @@ impl HistoryFile {
     /// Rewrites the file. The new file replaces the old one only when it is complete, so a crash
     /// leaves one of them whole.
     pub(super) fn rewrite(&mut self, history: &History) -> io::Result<()> {
-        if self.has_unread_lines && self.path.exists() {
-            // The file may have appeared after the start.
-            if is_unrelated(&File::open(&self.path)?)? {
-                return Err(io::Error::other("it is not a history file"));
-            }
-            let copy = self.keep_copy()?;
-            // Not a `Problem`: it happens once.
-            tracing::event!(tracing::Level::WARN, copy = %copy.display(), "kept a copy of the history file");
+        let needs_copy = self.has_unread_lines && self.path.exists();
+        // The file may have appeared after the start.
+        if needs_copy && is_unrelated(&File::open(&self.path)?)? {
+            return Err(io::Error::other("it is not a history file"));
         }
-        self.has_unread_lines = false;
         let folder = self.path.parent().unwrap_or(Path::new("."));
         let fresh = tempfile::Builder::new().prefix(".headcount-history-").tempfile_in(folder)?;
         let mut out = BufWriter::new(fresh);
@@ -176,7 +174,12 @@ impl HistoryFile {
         fresh.as_file().sync_all()?;
         // Missing support for locks was logged when the file was opened.
         let _ = fresh.as_file().try_lock();
-        let file = fresh.persist(&self.path)?;
+        let file = if needs_copy {
+            self.replace_and_keep_copy(fresh)?
+        } else {
+            fresh.persist(&self.path)?
+        };
+        self.has_unread_lines = false;
         // Syncing the folder makes the new name durable. Not every system supports that.
         let _ = File::open(folder).and_then(|folder| folder.sync_all());
         self.size_bytes = file.metadata()?.len();
@@ -186,13 +189,21 @@ impl HistoryFile {
         Ok(())
     }
 
-    /// Copies the file, unchanged, to a new name beside it.
-    fn keep_copy(&self) -> io::Result<PathBuf> {
+    /// Copies the file, unchanged, to a new name beside it, and then replaces it. If either step fails, the copy is
+    /// removed, because the next attempt makes another.
+    fn replace_and_keep_copy(&self, fresh: NamedTempFile) -> io::Result<File> {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".unreadable-{}", unix_millis()));
         let copy = PathBuf::from(name);
-        fs::copy(&self.path, &copy)?;
-        Ok(copy)
+        let replaced = fs::copy(&self.path, &copy).and_then(|_| Ok(fresh.persist(&self.path)?));
+        match replaced {
+            // Not a `Problem`: it happens once.
+            Ok(_) => {
+                tracing::event!(tracing::Level::WARN, copy = %copy.display(), "kept a copy of the history file")
+            }
+            Err(_) => _ = fs::remove_file(&copy),
+        }
+        replaced
     }
 }
 
@@ -348,6 +359,16 @@ mod tests {
 
     fn read(path: &Path) -> HistoryReport {
         open(path).1.report(DAY)
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_neither_a_copy_nor_a_draft() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, _) = open(&written(folder.path()).0);
+        let draft = NamedTempFile::new_in(&folder).expect("a draft");
+        fs::remove_file(&draft).expect("removed");
+        assert!(file.replace_and_keep_copy(draft).is_err());
+        assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1);
     }
 
     fn copies(folder: &Path) -> Vec<PathBuf> {

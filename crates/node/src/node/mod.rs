@@ -1,11 +1,11 @@
 //! The user's handle to a running node.
 
 mod calls;
+pub(crate) mod catching_up;
 pub(crate) mod group_calls;
 mod watch;
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -83,6 +83,7 @@ pub(crate) struct Inner {
     pub(crate) span: Span,
     pub(crate) driver: AbortHandle,
     pub(crate) history: SharedHistory,
+    pub(crate) voter_progress: catching_up::VoterProgress,
     /// Closes once the history and the state file are written, and a dedicated thread has ended.
     pub(crate) written: tokio::sync::watch::Receiver<()>,
 }
@@ -329,40 +330,6 @@ impl Node {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
     }
 
-    /// Describes what this node is still waiting for after startup, or returns `None` once the node has caught up. A
-    /// rolling restart should wait for `None` before it stops the next member.
-    ///
-    /// A node has caught up when all of these conditions hold:
-    /// - The node has joined the cluster and knows which members have failed.
-    /// - The node has received the shared maps of the key-value store.
-    /// - The node is in contact with every live voter. A voter is a member that counts towards the quorum.
-    /// - Either all voters are up, or the quorum can survive the loss of one more voter.
-    ///
-    /// A node without peers counts as caught up, so first wait for peers with [`Node::wait_for`].
-    ///
-    /// To check the shared maps, each call contacts up to eight peers. A call takes three seconds at most. Cancel safe.
-    pub async fn catching_up(&self) -> Option<String> {
-        if !self.is_ready() {
-            return Some("it has not joined its cluster".to_owned());
-        }
-        if self.members().live_len() > 1 && !self.inner.shared.knows_other_host() {
-            return Some("its only peers are sessions".to_owned());
-        }
-        if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
-            return Some("it has not learned yet which members are missing".to_owned());
-        }
-        let quorum = self.quorum();
-        let is_live = |name: &&String| self.member(name).is_some_and(|member| member.is_live());
-        if let Some(voter) = quorum.silent().iter().find(is_live) {
-            return Some(format!("the voter {voter} does not vote yet"));
-        }
-        if !quorum.silent().is_empty() && quorum.heard() <= quorum.need() {
-            let silent = quorum.silent().join(", ");
-            return Some(format!("the quorum cannot spare a voter while these are down: {silent}"));
-        }
-        self.inner.store.lacks_entries().await
-    }
-
     /// Makes one attempt to join the cluster, contacting all `seeds` (`host` or `host:port`) concurrently. Returns when
     /// one seed accepts this node, when all seeds have failed, or at the deadline. Dropping the future cancels the
     /// join. If this node is leaving, the join fails immediately.
@@ -533,7 +500,9 @@ impl Node {
     }
 
     /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
-    /// Returns the names that were forgotten. Names of live members are ignored.
+    /// Returns the names that were forgotten. Names of live members are ignored. No member contacts the addresses of
+    /// forgotten members any more, unless they are seeds. A peer from a [state file](crate::Builder::state_file) is a seed
+    /// until it is forgotten through the node that has the file, or until that node's next start.
     ///
     /// Headcount 0.1.3 and older can forget a member only by banning its name. If any live member runs such a version,
     /// each forgotten name is also banned for a minute. The cluster holds at most 64 bans. If there is no room for a
@@ -544,6 +513,13 @@ impl Node {
     pub async fn forget(&self, names: &[impl AsRef<str>]) -> Result<Vec<Name>, NodeError> {
         let names = names.iter().map(|name| Name::new(name.as_ref())).collect::<Result<_, _>>()?;
         self.execute(|reply| Command::Forget(names, reply)).await
+    }
+
+    /// The names from the state file that are not live, and whose addresses this node uses as seeds.
+    #[doc(hidden)]
+    pub fn remembered_peers(&self) -> Vec<String> {
+        let is_absent = |name: &&String| self.member(name).is_none_or(|member| !member.is_live());
+        self.inner.shared.remembered_peers.load().iter().filter(is_absent).cloned().collect()
     }
 
     /// The bans that this node knows of. See [`Node::evict`].

@@ -410,8 +410,9 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
     }
     if member.has_lost_datagrams() {
         let message = "no UDP passes between it and this node, and TCP does";
-        let remedy =
-            format!("open port {port} for UDP in both directions, and use one family of addresses");
+        let remedy = format!(
+            "open port {port} for UDP in both directions, and use one family of addresses; if one of the two was restored from a snapshot of a virtual machine, restart it"
+        );
         return Some(Problem::public("no_datagrams", message, remedy));
     }
     let message = format!("{} not reach it, though others do", reporters(member, members)?);

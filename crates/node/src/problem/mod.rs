@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::display;
 
+use crate::text::redact;
+
 /// A fault that occurs again after this time is a problem. A single burst is none.
 const BURST: Duration = Duration::from_secs(1);
 
@@ -152,8 +154,9 @@ impl Problem {
 
     /// Creates an application-defined problem, to be reported with a [`ProblemReporter`]. The `kind` argument is an
     /// identifier in snake case. The `text` argument says what is wrong. Add advice with [`Problem::with_remedy`].
+    /// In both texts, anything that has the form of an encryption key or a ticket is replaced.
     pub fn custom(kind: &str, text: impl Into<String>) -> Problem {
-        let text = text.into();
+        let text = redact(&text.into()).into_owned();
         Problem {
             kind: kind.to_owned(),
             about: None,
@@ -168,7 +171,7 @@ impl Problem {
     /// Sets the remedy: advice on how to fix this problem.
     #[must_use]
     pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
-        let remedy = remedy.into();
+        let remedy = redact(&remedy.into()).into_owned();
         let text = format!("{}; {remedy}", self.message);
         Problem { text, remedy: Some(remedy), has_no_secrets: false, ..self }
     }
@@ -210,7 +213,7 @@ impl Problem {
     }
 
     pub(crate) fn about(self, about: impl ToString) -> Problem {
-        Problem { about: Some(about.to_string()), ..self }
+        Problem { about: Some(redact(&about.to_string()).into_owned()), ..self }
     }
 
     /// Writes the warning about this problem.

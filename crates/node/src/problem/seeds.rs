@@ -31,6 +31,8 @@ const RUN_ALONE: &str = "if no other member is left, run this node alone: remove
 pub(crate) struct SeedProblems {
     /// The latest error of each seed.
     pub(crate) failing: BTreeMap<SocketAddr, (SeedError, Option<Cause>)>,
+    /// The port that this node advertises, unless the system has picked it.
+    pub(crate) own_port: Option<u16>,
     /// Names that do not resolve.
     pub(crate) unresolved: Vec<Problem>,
     /// All seeds are this node itself.
@@ -47,7 +49,7 @@ impl SeedProblems {
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
         let is_empty = self.none_listed && reported.iter().all(|it| it.kind != "seed_source");
         let mut failing = Vec::from_iter(
-            self.failing.iter().map(|(seed, (error, cause))| failing_seed(*seed, error, *cause)),
+            self.failing.iter().map(|(seed, (error, cause))| self.of_seed(*seed, error, *cause)),
         );
         let are_all_down =
             failing.iter().all(|it| matches!(&*it.kind, "seed_refused" | "seed_silent"));
@@ -62,9 +64,31 @@ impl SeedProblems {
             .chain(self.too_few.map(too_few_members));
         of_join.filter(|_| is_joining).chain(self.unresolved.iter().cloned()).collect()
     }
+
+    /// The problem of one seed. The original text of a seed is not available, so any seed on the default port may lack
+    /// its port.
+    pub(crate) fn of_seed(
+        &self,
+        seed: SocketAddr,
+        error: &SeedError,
+        cause: Option<Cause>,
+    ) -> Problem {
+        let problem = failing_seed(seed, error, cause);
+        let may_lack_port = *error == SeedError::Refused && seed.port() == DEFAULT_PORT;
+        let Some(port) = self.own_port.filter(|port| may_lack_port && *port != DEFAULT_PORT) else {
+            return problem;
+        };
+        let remedy = format!(
+            "a seed without a port means port {DEFAULT_PORT}, so if the seed listens on port {port} like this node, write \
+             {}; otherwise {}",
+            SocketAddr::new(seed.ip(), port),
+            problem.remedy.as_deref().unwrap_or_default()
+        );
+        problem.with_remedy(remedy).without_secrets()
+    }
 }
 
-pub(crate) fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Problem {
+fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Problem {
     let kind = match error {
         SeedError::Refused => "seed_refused",
         SeedError::NoCommonKey(_) => "seed_without_common_key",
@@ -194,6 +218,21 @@ mod tests {
             let problem =
                 failing_seed(seed.parse().expect("an address"), &SeedError::Refused, None);
             assert_eq!(problem.text.contains("brackets"), is_advised, "{seed}");
+        }
+    }
+
+    #[test]
+    fn a_seed_that_refuses_on_the_default_port_gets_the_own_port_as_a_hint() {
+        let silent = SeedError::Unreachable("why".to_owned());
+        for (own_port, port, error, has_hint) in [
+            (8_946, 7_946, SeedError::Refused, true),
+            (7_946, 7_946, SeedError::Refused, false),
+            (8_946, 9_000, SeedError::Refused, false),
+            (8_946, 7_946, silent, false),
+        ] {
+            let seeds = SeedProblems { own_port: Some(own_port), ..SeedProblems::default() };
+            let problem = seeds.of_seed(([10, 0, 0, 1], port).into(), &error, None);
+            assert_eq!(problem.text.contains(&format!("write 10.0.0.1:{own_port};")), has_hint);
         }
     }
 

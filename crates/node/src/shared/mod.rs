@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     /// Published on request and when the node stops. The task of the state file takes it.
     pub(crate) persistent: ArcSwapOption<Persistent>,
     pub(crate) seed_problems: ArcSwap<SeedProblems>,
+    /// The names from the state file whose addresses serve as seeds.
+    pub(crate) remembered_peers: ArcSwap<Vec<String>>,
     pub(crate) missing: ArcSwap<Missing>,
     /// Whether this node has learned which members were missing before it started.
     pub(crate) knows_missing: AtomicBool,
@@ -138,6 +140,7 @@ impl Shared {
             lossy_links: ArcSwap::default(),
             quorum: ArcSwap::from_pointee(quorum),
             bans: ArcSwap::default(),
+            remembered_peers: ArcSwap::default(),
             persistent: ArcSwapOption::empty(),
             seed_problems: ArcSwap::default(),
             verdicts: Notify::new(),

@@ -23,6 +23,7 @@ use crate::driver::endpoint::Endpoint;
 use crate::driver::event_log::EventLog;
 use crate::driver::first_quorum::FirstQuorum;
 use crate::driver::join_attempts::JoinAttempts;
+use crate::driver::old_peers::OldPeers;
 use crate::driver::publisher::Publisher;
 use crate::driver::settings::SettingsWatch;
 use crate::driver::wills::Wills;
@@ -30,6 +31,7 @@ use crate::driver::{Departure, Driver, report, report_interval};
 use crate::history::Recorder;
 use crate::keys;
 use crate::listing::Missing;
+use crate::node::catching_up::VoterProgress;
 use crate::node::{Inner, Node};
 use crate::problem::diagnosis;
 use crate::problem::{Problem, ReportedProblems};
@@ -80,6 +82,7 @@ impl Prepared {
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
 
         let seeds = self.spawn_resolver(&shared);
+        let old_peers = OldPeers::new(&self.saved, &shared);
         let (writing, written) = watch::channel(());
         self.spawn_file_tasks(&shared, &commands, writing.clone());
         let Prepared { settings, name, instance, clock, .. } = self;
@@ -122,6 +125,7 @@ impl Prepared {
             address_watch,
             wills: Wills::new(cluster, limits.dial),
             seeds,
+            old_peers,
             commands: command_queue,
             dials,
             kept,
@@ -158,6 +162,7 @@ impl Prepared {
             span: tracing::Span::current(),
             driver: driver.abort_handle(),
             history: self.history.shared,
+            voter_progress: VoterProgress::default(),
             written,
         });
         answers.inspections.start(node.downgrade());
@@ -196,6 +201,9 @@ impl Prepared {
             self.seeds.all().into_iter().filter(|it| !is_self(it)).collect();
         let old_peers = self.saved.peers.iter().filter(|peer| !attempts.is_self(**peer));
         let old_peers: Vec<SocketAddr> = old_peers.copied().collect();
+        if !self.settings.bind.ends_with(":0") {
+            attempts.set_chosen_port(self.address.port());
+        }
         attempts.set_may_found(self.settings.bootstrap_expect == 1);
         if old_peers.is_empty() || self.saved.inherited {
             attempts.expect_members(self.settings.bootstrap_expect);

@@ -12,6 +12,8 @@ use std::pin::Pin;
 use headcount_state::Name;
 use headcount_wire::Will;
 use tracing::Instrument;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use crate::builder::Builder;
 use crate::clock::{WallClock, unix_millis};
@@ -39,12 +41,35 @@ impl Builder {
         self.start_boxed().await
     }
 
+    /// Checks the settings as [`Builder::start`] does, but does not bind the port, opens neither the history file nor the
+    /// state file, and logs nothing. Returns the name and the address that the node would have.
+    #[doc(hidden)]
+    pub async fn dry_run(self) -> Result<(Name, SocketAddr), NodeError> {
+        let check = async {
+            let (name, bound) = (self.member_name()?, self.bind_address().await?);
+            // Port 0 shows whether the host has the address. A host without IPv6 binds `[::]` as `0.0.0.0`.
+            if !bound.ip().is_unspecified() {
+                let mut any_port = bound;
+                any_port.set_port(0);
+                let trial = std::net::UdpSocket::bind(any_port);
+                trial.map_err(|source| NodeError::Bind { address: bound, source })?;
+            }
+            // The real start replaces port 0, which is invalid in a member's address.
+            let bound =
+                if bound.port() == 0 { (bound.ip(), text::DEFAULT_PORT).into() } else { bound };
+            let address = self.check_without_files(&name, bound, NewProcess::now()?).await?;
+            Ok((name, address))
+        };
+        Box::pin(check).with_subscriber(NoSubscriber::new()).await
+    }
+
     fn start_boxed(self) -> Starting {
         Box::pin(self.bind_and_start())
     }
 
     async fn bind_and_start(self) -> Result<Node, NodeError> {
-        let bind = Sockets::bind(self.bind_address().await?, self.tcp_only);
+        let bind =
+            Sockets::bind(self.bind_address().await?, self.tcp_only, self.will != Some(false));
         let (sockets, thread) = if self.dedicated_thread {
             let thread = ProtocolThread::start().await.map_err(|error| {
                 thread_error(format!(
@@ -86,7 +111,7 @@ impl Builder {
         process: NewProcess,
         thread: Option<ProtocolThread>,
     ) -> Result<Node, NodeError> {
-        let name = Name::new(&self.name.clone().unwrap_or_else(host_name))?;
+        let name = self.member_name()?;
         let cluster = text::escape_controls(&self.cluster);
         // Every filter that shows a line enables this level. A parent would stay open for as long as the node runs.
         let span = tracing::error_span!(target: "headcount::span", parent: None, "headcount", %cluster, node = %name);
@@ -95,6 +120,10 @@ impl Builder {
         let prepared =
             Box::pin(self.prepare(name, transport_info, process)).instrument(span.clone()).await?;
         Ok(span.in_scope(|| prepared.launch(transport, thread)))
+    }
+
+    fn member_name(&self) -> Result<Name, NodeError> {
+        Ok(Name::new(&self.name.clone().unwrap_or_else(host_name))?)
     }
 
     async fn bind_address(&self) -> Result<SocketAddr, NodeError> {

@@ -62,6 +62,14 @@ pub(super) struct Prepared {
     pub(super) store: headcount_store::Store,
 }
 
+/// What follows from the settings and the transport.
+struct Resolved {
+    seeds: SeedSettings,
+    keys: KeyList,
+    address: SocketAddr,
+    origin: Origin,
+}
+
 impl Builder {
     pub(super) async fn prepare(
         mut self,
@@ -69,32 +77,8 @@ impl Builder {
         transport: TransportInfo,
         process: NewProcess,
     ) -> Result<Prepared, NodeError> {
-        if let Some(voters) = self.voters.take() {
-            self.config.electorate = electorate(&voters)?;
-        }
-        let ticket = self.keys.ticket(&self.cluster)?;
-        self.check()?;
-        let of_ticket = ticket.iter().flat_map(|ticket| ticket.seeds.clone()).collect();
-        let seeds = self.find_seeds(of_ticket).await?;
-        let keys = self.keys.list(ticket).await?;
+        let Resolved { seeds, keys, address, origin } = self.resolve(transport).await?;
         let history = OpenedHistory::open(self.history_file.clone(), &self.cluster).await?;
-
-        let (bound, all_seeds) = (transport.bound, seeds.all());
-        let (address, origin) =
-            advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
-        let is_loopback = [bound, address].iter().all(|address| address.ip().is_loopback());
-        let remote = Vec::from_iter(all_seeds.iter().filter(|seed| !advertise::is_local(seed)));
-        let keys = match keys {
-            _ if transport.is_encrypted => KeyList::plain(),
-            Some(keys) => keys,
-            None if is_loopback && remote.is_empty() => KeyList::plain(),
-            None if is_loopback => {
-                return Err(only_malformed(&remote).unwrap_or(NodeError::NoKey { address }));
-            }
-            None => return Err(NodeError::NoKey { address }),
-        };
-        self.fit_to(transport, &keys)?;
-
         let mut state_file = self.state_file.take().map(StateFile::new);
         let mut saved = match &mut state_file {
             Some(file) => file.read(&self.cluster, &name, self.takeover_note.as_deref()).await?,
@@ -116,7 +100,7 @@ impl Builder {
             settings: self,
             name,
             instance: life.instance,
-            bound,
+            bound: transport.bound,
             address,
             origin,
             seeds,
@@ -129,6 +113,51 @@ impl Builder {
             engine,
             store,
         })
+    }
+
+    /// Makes all checks of [`Builder::prepare`] that need neither the history file nor the state file. Returns the address
+    /// that the node would advertise.
+    pub(super) async fn check_without_files(
+        mut self,
+        name: &Name,
+        bound: SocketAddr,
+        process: NewProcess,
+    ) -> Result<SocketAddr, NodeError> {
+        let transport = TransportInfo { bound, is_encrypted: false, datagram_max: usize::MAX };
+        let Resolved { keys, address, .. } = self.resolve(transport).await?;
+        let will = Will::new(name.id(), process.secret);
+        let life = first_life(&will, process.generation, &Saved::default())?;
+        self.engine(self.identity(name, address, life, &keys), will, process.seed, Time::ZERO)?;
+        Ok(address)
+    }
+
+    /// Checks the settings, and finds the seeds, the keys and the advertised address.
+    async fn resolve(&mut self, transport: TransportInfo) -> Result<Resolved, NodeError> {
+        if let Some(voters) = self.voters.take() {
+            self.config.electorate = electorate(&voters)?;
+        }
+        let ticket = self.keys.ticket(&self.cluster)?;
+        self.check()?;
+        let of_ticket = ticket.iter().flat_map(|ticket| ticket.seeds.clone()).collect();
+        let seeds = self.find_seeds(of_ticket).await?;
+        let keys = self.keys.list(ticket).await?;
+
+        let (bound, all_seeds) = (transport.bound, seeds.all());
+        let (address, origin) =
+            advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
+        let is_loopback = [bound, address].iter().all(|address| address.ip().is_loopback());
+        let remote = Vec::from_iter(all_seeds.iter().filter(|seed| !advertise::is_local(seed)));
+        let keys = match keys {
+            _ if transport.is_encrypted => KeyList::plain(),
+            Some(keys) => keys,
+            None if is_loopback && remote.is_empty() => KeyList::plain(),
+            None if is_loopback => {
+                return Err(only_malformed(&remote).unwrap_or(NodeError::NoKey { address }));
+            }
+            None => return Err(NodeError::NoKey { address }),
+        };
+        self.fit_to(transport, &keys)?;
+        Ok(Resolved { seeds, keys, address, origin })
     }
 
     async fn find_seeds(&mut self, fixed: Vec<String>) -> Result<SeedSettings, NodeError> {

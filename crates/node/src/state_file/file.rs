@@ -167,8 +167,9 @@ fn read_bounded(path: &Path) -> io::Result<(File, Vec<u8>, bool)> {
 
 /// Writes a temporary file beside `path`.
 fn write_draft(saved: &Saved, path: &Path) -> io::Result<NamedTempFile> {
-    let mut draft =
-        tempfile::Builder::new().prefix(".headcount-state-").tempfile_in(folder(path))?;
+    let draft = tempfile::Builder::new().prefix(".headcount-state-").tempfile_in(folder(path));
+    // The full error would quote the folder, which is a part of the key if a key stands in place of the path.
+    let mut draft = draft.map_err(|error| error.kind())?;
     draft.write_all(&serde_json::to_vec_pretty(saved)?)?;
     Ok(draft)
 }

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use headcount_seal::KeyList;
-use headcount_state::{Instance, Life, MemberId, Name, Status, Time};
+use headcount_state::{Instance, Life, MemberId, Name, Status, Time, Version};
 use headcount_swim::{Ban, Engine, Member, Members};
 use headcount_wire::MAX_BANS;
 use serde::{Deserialize, Serialize};
@@ -167,6 +167,17 @@ impl Saved {
                 engine.restore_replacement((id, life, successor));
             }
         }
+    }
+
+    /// The peers of the last run, each with its address and its last known version. The first release kept no names.
+    pub(crate) fn named_peers(&self) -> impl Iterator<Item = (Name, SocketAddr, Option<Version>)> {
+        self.known.iter().filter_map(|peer| {
+            Some((
+                Name::new(&peer.name).ok()?,
+                peer.address,
+                parse_version(&peer.claim, Status::Left),
+            ))
+        })
     }
 
     /// The state of a node now. A lost peer is kept for `missing_ttl`.

@@ -2,6 +2,7 @@
 
 mod address;
 mod advertised;
+mod redact;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,6 +11,8 @@ use std::path::Path;
 pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 pub use advertised::{Advertised, Network};
+#[doc(hidden)]
+pub use redact::redact;
 
 /// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order mark. All
 /// line breaks become `\n`.

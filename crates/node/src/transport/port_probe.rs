@@ -6,7 +6,7 @@
 //!
 //! The node's socket allows sharing only while the probe's socket binds. In that moment, another process that sets the
 //! same option could bind the port too. gVisor reads the option only when a socket binds, so there the port always
-//! allows sharing. A second node is still refused, because the TCP port is not shared.
+//! allows sharing, unless fast crash detection is off. A second node is still refused, because the TCP port is not shared.
 
 use std::io;
 use std::net::{self, Ipv4Addr, SocketAddr};
@@ -54,24 +54,17 @@ pub(super) fn is_refused(
     async move { probe.await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) }
 }
 
-/// Binds the node's own socket to a free port, such that a probe can share that port.
-pub(super) fn bind_shareable(local: SocketAddr) -> io::Result<Socket> {
-    bind_free_port(local, *READS_SHARING_ONLY_AT_BIND)
+/// Binds the node's own socket. With `may_probe`, a probe can share its port.
+pub(super) fn bind_own(local: SocketAddr, may_probe: bool) -> io::Result<Socket> {
+    bind(local, may_probe && *READS_SHARING_ONLY_AT_BIND)
 }
 
-fn bind_free_port(local: SocketAddr, stays_shared: bool) -> io::Result<Socket> {
-    let bind = |is_shared: bool| {
-        let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
-        socket.set_reuse_address(is_shared)?;
-        configure_and_bind(&socket, local).map(|()| socket)
-    };
-    // With the option, the bind would succeed beside another program that shares its port.
-    let exclusive = bind(false)?;
-    if !stays_shared {
-        return Ok(exclusive);
-    }
-    drop(exclusive);
-    bind(true)
+/// A port that stays shared is not tested for other users. After a dual-stack probe has connected to an IPv4 address,
+/// gVisor keeps the IPv6 half of the port reserved for the life of the sandbox, so an exclusive bind fails there.
+fn bind(local: SocketAddr, stays_shared: bool) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
+    socket.set_reuse_address(stays_shared)?;
+    configure_and_bind(&socket, local).map(|()| socket)
 }
 
 /// Whether this system claims to be Linux, but cannot share a port that is already bound.
@@ -128,10 +121,11 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_stays_shared_must_be_free_at_first() {
-        let own = bind_free_port((Ipv4Addr::LOCALHOST, 0).into(), true).unwrap();
-        assert!(own.reuse_address().unwrap());
-        let second = bind_free_port(own.local_addr().unwrap().as_socket().unwrap(), true);
-        assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+    fn a_port_can_be_bound_again_only_if_both_sockets_stay_shared() {
+        for (first, second) in [(false, false), (false, true), (true, false), (true, true)] {
+            let own = bind((Ipv4Addr::LOCALHOST, 0).into(), first).unwrap();
+            let again = bind(own.local_addr().unwrap().as_socket().unwrap(), second);
+            assert_eq!(again.is_ok(), first && second, "{first}, {second}");
+        }
     }
 }

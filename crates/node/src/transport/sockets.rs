@@ -15,10 +15,14 @@ pub(crate) enum Sockets {
 }
 
 impl Sockets {
-    pub(crate) async fn bind(address: SocketAddr, tcp_only: bool) -> Result<Sockets, NodeError> {
+    pub(crate) async fn bind(
+        address: SocketAddr,
+        tcp_only: bool,
+        may_probe: bool,
+    ) -> Result<Sockets, NodeError> {
         match tcp_only {
             true => Tcp::bind(address).await.map(Sockets::Tcp),
-            false => Udp::bind(address).await.map(Sockets::Udp),
+            false => Udp::bind_for(address, may_probe).await.map(Sockets::Udp),
         }
     }
 }

@@ -47,8 +47,13 @@ impl Udp {
     /// # Errors
     /// [`NodeError::Bind`] if the address cannot be bound.
     pub async fn bind(address: SocketAddr) -> Result<Udp, NodeError> {
+        Udp::bind_for(address, true).await
+    }
+
+    /// `may_probe`: the node uses fast crash detection, whose probes share the port.
+    pub(super) async fn bind_for(address: SocketAddr, may_probe: bool) -> Result<Udp, NodeError> {
         let attempts = if address.port() == 0 { PORT_ATTEMPTS } else { 1 };
-        let bind = || on_all_families(address, bind_both);
+        let bind = || on_all_families(address, |address| bind_both(address, may_probe));
         let mut bound = bind();
         for _ in 1..attempts {
             match &bound {
@@ -203,9 +208,12 @@ pub(crate) fn on_all_families<T>(
     }
 }
 
-fn bind_both(address: SocketAddr) -> io::Result<(net::UdpSocket, TcpListener, SocketAddr)> {
+fn bind_both(
+    address: SocketAddr,
+    may_probe: bool,
+) -> io::Result<(net::UdpSocket, TcpListener, SocketAddr)> {
     let (tcp, local) = listen(address)?;
-    let datagram = port_probe::bind_shareable(local)?;
+    let datagram = port_probe::bind_own(local, may_probe)?;
     // Best effort: a smaller buffer only drops more datagrams in a burst.
     let _ = datagram.set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
     Ok((datagram.into(), tcp, local))

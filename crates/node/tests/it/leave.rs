@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount::keys::Key;
 use headcount::testing::{Cluster, Network};
-use headcount::{Builder, Event, Node, Serving};
+use headcount::{Builder, Event, GossipMode, Node, Serving};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -189,6 +189,41 @@ async fn a_second_process_that_leaves_during_its_join_does_not_remove_the_owner_
                 !matches!(event, Event::Left(_) | Event::Restarted(_)),
                 "{after_ms} ms: {event}"
             );
+        }
+    }
+}
+
+/// The seed answers only when the second process is already leaving, which then sends its leave in ordinary pings.
+#[tokio::test(start_paused = true)]
+async fn a_second_process_that_leaves_while_its_seed_stalls_does_not_remove_the_owner_of_its_name()
+{
+    for gossip in [GossipMode::Changes, GossipMode::Tables] {
+        for (stall_ms, thaw_ms) in
+            [0, 300, 1_300, 2_200].into_iter().flat_map(|it| [(it, 0), (it, 50), (it, 450)])
+        {
+            let mut cluster = Cluster::new(1);
+            for name in ["n0", "n1", "n2"] {
+                cluster.add(name, |it| it.gossip(gossip)).await;
+            }
+            sleep(5 * SECOND).await;
+            let mut events = cluster.node("n1").events();
+            cluster.freeze("n0").await;
+            let second = cluster.add("second", |it| it.name("n2").gossip(gossip)).await;
+            cluster.cut(["second"], ["n1", "n2"]);
+            sleep(Duration::from_millis(stall_ms)).await;
+            let thaw = async {
+                sleep(Duration::from_millis(thaw_ms)).await;
+                cluster.thaw("n0");
+            };
+            tokio::join!(second.leave(3 * SECOND), thaw);
+            second.shutdown().await;
+            sleep(5 * SECOND).await;
+            while let Some(event) = events.try_next() {
+                assert!(
+                    !matches!(event, Event::Left(_) | Event::Restarted(_)),
+                    "{gossip:?}, {stall_ms} ms, {thaw_ms} ms: {event}"
+                );
+            }
         }
     }
 }

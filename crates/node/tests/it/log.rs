@@ -4,9 +4,11 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use headcount::Problem;
 use headcount::config::Detector;
-use headcount::testing::Cluster;
+use headcount::discovery::SeedFile;
+use headcount::keys::{Key, KeyList, Ticket};
+use headcount::testing::{Cluster, Network};
+use headcount::{Builder, Node, Problem};
 use serde_json::Value;
 use tokio::time::sleep;
 use tracing::subscriber::NoSubscriber;
@@ -108,4 +110,40 @@ async fn a_running_node_does_not_keep_the_span_of_its_caller_open() {
     assert!(
         lines.iter().any(|line| line["message"] == "close" && line["span"]["name"] == "caller")
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_error_problem_or_log_line_quotes_a_misplaced_secret() {
+    type Setting = fn(Builder, &str) -> Builder;
+    let settings: [Setting; 9] = [
+        |it, secret| it.advertise(secret),
+        |it, secret| it.seeds([format!("{secret}:x")]),
+        |it, secret| it.key_file(secret),
+        |it, secret| it.discover(SeedFile(secret.into())),
+        |it, secret| it.history_file(format!("/nonexistent/{secret}")),
+        |it, secret| it.state_file(format!("/nonexistent/{secret}")),
+        |it, secret| it.zone(format!("{secret}\n")),
+        |it, secret| it.tags([(format!("{secret}\n"), "")]),
+        |it, secret| it.ticket(format!("x{}", &secret[1..])),
+    ];
+    let key = Key::from_bytes(std::array::from_fn(|index| 7 * index as u8));
+    let keys = KeyList { keys: vec![key.clone()], ..KeyList::default() };
+    let ticket = Ticket { cluster: "c".to_owned(), seeds: Vec::new(), keys }.to_text();
+    for (index, setting) in settings.into_iter().enumerate() {
+        for secret in [&key.to_text(), &ticket] {
+            let mut text = String::new();
+            let start = async {
+                let transport = Network::new(0).bind(([127, 0, 0, 1], 7_946).into());
+                let started =
+                    setting(Node::builder("c").name("a"), secret).start_on(transport).await;
+                sleep(Duration::from_secs(15)).await;
+                text = format!("{:?}", started.as_ref().map(Node::problems));
+                started
+            };
+            let lines = logged(Level::TRACE, start).await;
+            assert_ne!(text, "Ok([])", "setting {index} is accepted");
+            let all = format!("{text} {lines:?}");
+            assert!(!all.contains(&secret[10..30]), "setting {index}: {all}");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 import argparse
 import os
 import sys
+from typing import NoReturn
 
 from . import HeadcountError, Members, NoAnswerError, __version__, _native, new_ticket
 from ._members import member_of
@@ -10,8 +11,13 @@ from ._process import start_threads
 from ._wait import result_blocking
 
 
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        super().error(_native.redact(message))
+
+
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="python -m headcount",
         description=__doc__,
         epilog="`members` asks a seed over TCP, without joining the cluster. It reads $HEADCOUNT_TICKET.",

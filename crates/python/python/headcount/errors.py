@@ -1,12 +1,17 @@
 """The exceptions of this package. Each message names the cause and the next step."""
 
+from . import _native
+
 
 class HeadcountError(Exception):
     """The base of all exceptions of this package."""
 
 
 class ConfigError(HeadcountError, ValueError):
-    """An argument is invalid. Nothing has changed."""
+    """An argument is invalid. Nothing has changed. The message quotes no encryption key and no ticket."""
+
+    def __init__(self, *args: object) -> None:
+        super().__init__(*(_native.redact(it) if isinstance(it, str) else it for it in args))
 
 
 class BindError(HeadcountError, OSError):

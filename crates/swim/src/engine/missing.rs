@@ -285,6 +285,16 @@ impl Engine {
         }
     }
 
+    /// Completes [`Engine::forget_members`] for a peer that only the state file knows, with the version from that file.
+    #[doc(hidden)]
+    pub fn forget_remembered(&mut self, now: Time, id: MemberId, version: Option<Version>) {
+        let unknown = || Some(Version::new(older::unknown_life()?, 0, Status::Left));
+        if let Some(version) = version.or_else(unknown) {
+            let claim = Claim { id, version, over: None }.with_status(Status::Left);
+            self.merge_member_fact(now, &Update::claim(claim));
+        }
+    }
+
     /// Marks the known failure of a member as forgotten, and stops contacting its address.
     pub(super) fn forget_failure(&mut self, now: Time, id: MemberId) {
         let shown = self.shared.lost.kept(id).map(|member| member.update(now).claim);

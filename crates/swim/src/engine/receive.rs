@@ -148,11 +148,8 @@ impl Engine {
         if is_introduction && self.shared.at(now).owner_of_name(update).is_some() {
             return SenderNeeds::Correction;
         }
-        // A leave in an ordinary ping is always applied, because the ack confirms it.
-        let may_be_joining = is_introduction || matches!(body, Body::Gossip { .. });
-        if may_be_joining
-            && sender.id == update.claim.id
-            && self.shared.at(now).owner_despite_leave(update).is_some()
+        // A real successor's leave is applied by the members that have admitted it, and they pass the leave on.
+        if sender.id == update.claim.id && self.shared.at(now).owner_despite_leave(update).is_some()
         {
             self.shared.stats.claims_refused += 1;
             return SenderNeeds::Nothing;

@@ -67,7 +67,10 @@ impl Refusal {
 }
 
 impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
+        for text in std::iter::once(&mut self.error.message).chain(&mut self.error.remedy) {
+            *text = headcount::text::redact(text).into_owned();
+        }
         (self.status, Json(ErrorAnswer { error: self.error })).into_response()
     }
 }

@@ -52,6 +52,8 @@ pub(crate) struct App {
     pub(crate) leases: Leases,
     /// True once the agent is to stop.
     pub(crate) stop: watch::Sender<bool>,
+    /// See [`AgentHealth::notes`](crate::api::health::AgentHealth::notes).
+    pub(crate) notes: watch::Sender<Vec<String>>,
     readers: Arc<Semaphore>,
     events: Feed<events::Change>,
     state_changes: state_changes::StateChanges,
@@ -75,6 +77,7 @@ impl App {
             serving,
             leases: Leases::default(),
             stop,
+            notes: watch::Sender::default(),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             events: Feed::default(),
             state_changes: state_changes::StateChanges::default(),

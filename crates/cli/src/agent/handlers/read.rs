@@ -184,7 +184,8 @@ async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
 
 /// Cluster health, and the quality of the links of this agent
 ///
-/// The answer also has `period_s`, the current time between two probes.
+/// The answer also has `period_s`, the current time between two probes. Unless they are empty, it has `notes` on the
+/// configuration file, and `remembered_peers`: absent members from the state file whose addresses serve as seeds.
 #[utoipa::path(get, path = "/v1/health", responses((status = 200, body = HealthView)))]
 pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
     let cluster = HealthView::of(&app.node);
@@ -195,6 +196,8 @@ pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
         cluster,
         warnings,
         period_s: Some(app.node.condition().period.as_secs_f64()),
+        notes: app.notes.borrow().clone(),
+        remembered_peers: app.node.remembered_peers(),
     })
 }
 

@@ -14,7 +14,7 @@ use tracing_subscriber::filter::Targets;
 use crate::agent::checks::{self, Header, Target};
 use crate::agent::log;
 use crate::agent::options::help::correction;
-use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX};
+use crate::agent::options::{HttpAddress, Options, SESSIONS_MAX, misplaced};
 use crate::failure::Failure;
 use crate::input;
 use crate::log_queue::Format;
@@ -24,11 +24,11 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// A key that is at least this similar to a known one is a misspelling of it.
 const SIMILAR: f64 = 0.8;
 
-/// Reads a file, and checks it.
+/// Reads a file, and checks it. Returns its keys, and a warning if it may not do what its author meant.
 ///
 /// # Errors
 /// The file cannot be read or is invalid. The error is one line, and names the file, its line and the key.
-pub(super) fn read(path: &Path) -> Result<Table, Failure> {
+pub(super) fn read(path: &Path) -> Result<(Table, Option<String>), Failure> {
     let file = path.display();
     let text = text::read_toml(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::input(&file, format!("cannot be read: {error}; give --config a TOML file"))
@@ -38,7 +38,9 @@ pub(super) fn read(path: &Path) -> Result<Table, Failure> {
         let problem = "expected_size and voter exclude each other; remove one of them";
         return Err(Failure::input(file, problem));
     }
-    text.parse().map_err(|error| Failure::input(file, error))
+    let table = text.parse().map_err(|error| Failure::input(file, error))?;
+    let warning = misplaced::warning(&text, &table);
+    Ok((table, warning))
 }
 
 fn parse(text: &str) -> Result<Options, String> {
@@ -68,8 +70,9 @@ fn without_secrets(line: &str) -> String {
 }
 
 /// At most about this many characters of a text, from its beginning and its end, without terminal escapes.
+/// Secrets are removed first, because their pieces would not be recognized.
 fn excerpt(text: &str, chars_max: usize) -> String {
-    let mut chars: Vec<char> = text.chars().collect();
+    let mut chars: Vec<char> = text::redact(text).chars().collect();
     if chars.len() > chars_max {
         chars.splice(chars_max / 2..chars.len() - chars_max / 2, "...".chars());
     }
@@ -208,6 +211,9 @@ pub(super) fn tags<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<(String, S
     tags.map(|(key, value)| match value {
         Value::String(text) => Ok((key, text)),
         Value::Integer(_) | Value::Boolean(_) => Ok((key, value.to_string())),
+        _ if misplaced::is_setting(&key) => Err(D::Error::custom(format!(
+            "the tag {key} is neither a text nor a number; if it is a setting, move it above [tag]"
+        ))),
         Value::Float(_) => Err(D::Error::custom(format!(
             "the tag {key} is a decimal number, so 1.10 would become 1.1; put it in quotes"
         ))),
@@ -333,6 +339,7 @@ mod tests {
             ("seeds = [\"a:1\"]", ["line 1", "unknown field `seeds`", "write seed"]),
             ("detection-time = \"2s\"", ["line 1", "detection-time`", "write detection_time"]),
             ("tag = { a = [] }", ["line 1", "tag", "neither a text nor a number"]),
+            ("[tag]\nseed = [\"a\"]", ["line 1", "seed", "above [tag]"]),
             ("tag = [\"role\"]", ["line 1", "tag", "key=value"]),
             ("tag = 3", ["line 1", "tag", "role=api"]),
             ("http = \"on\"", ["line 1", "http", "or off"]),

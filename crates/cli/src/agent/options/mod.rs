@@ -5,6 +5,8 @@ mod file;
 pub(crate) mod help;
 mod http_address;
 mod merge;
+mod misplaced;
+mod next_start;
 mod node;
 mod sources;
 

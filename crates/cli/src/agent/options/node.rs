@@ -31,11 +31,15 @@ impl Options {
         matches!(advertised, Some(Ok(Advertised::Address(Address { host: Some(_), .. }))))
     }
 
-    /// A builder for the agent's node.
-    pub(crate) fn builder(self) -> Builder {
+    pub(super) fn cluster_name(&self) -> String {
         let of_ticket = self.ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let cluster = self.cluster.clone().or(of_ticket.map(|ticket| ticket.cluster));
-        let builder = Node::builder(cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()));
+        cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
+    }
+
+    /// A builder for the agent's node.
+    pub(crate) fn builder(self) -> Builder {
+        let builder = Node::builder(self.cluster_name());
         let mut builder = self.with_protocol(builder).seeds(self.seed).tags(self.tag);
         if let Some(file) = self.seed_file {
             builder = builder.discover(SeedFile(file));

@@ -35,6 +35,8 @@ pub(crate) struct Configuration {
     fixed: Options,
     path: Option<PathBuf>,
     file: Table,
+    /// A probable mistake in the file, as it was last read.
+    pub(crate) warning: Option<String>,
     /// Names of environment variables that have the prefix of options, but match no option.
     pub(crate) unknown: Vec<String>,
 }
@@ -53,9 +55,11 @@ impl Args {
         let mut variables = environment::variables();
         let environment = environment::read(&mut variables)?;
         let path = self.config.or(environment.config);
+        let (file, warning) = path.as_deref().map(file::read).transpose()?.unwrap_or_default();
         Ok(Configuration {
             fixed: self.options.over(environment.options),
-            file: path.as_deref().map(file::read).transpose()?.unwrap_or_default(),
+            file,
+            warning,
             path,
             unknown: variables.into_keys().collect(),
         })
@@ -77,9 +81,10 @@ impl Configuration {
     ///
     /// # Errors
     /// It cannot be read or is invalid.
-    pub(crate) fn read_again(&self) -> Result<Option<Update>, Failure> {
+    pub(crate) fn read_again(&mut self) -> Result<Option<Update>, Failure> {
         let Some(path) = &self.path else { return Ok(None) };
-        let file = file::read(path)?;
+        let (file, warning) = file::read(path)?;
+        self.warning = warning;
         let (old, options) = (self.options(), self.with(&file));
         let mut keys: Vec<String> = self.file.keys().chain(file.keys()).cloned().collect();
         keys.sort_unstable();

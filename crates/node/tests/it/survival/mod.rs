@@ -2,6 +2,7 @@
 
 mod clocks;
 mod files;
+mod former_peers;
 mod images;
 mod maps;
 mod missing;

@@ -1,0 +1,74 @@
+//! Whether a node has caught up since its start.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::Node;
+
+type Check = Arc<dyn Fn() -> Option<String> + Send + Sync>;
+
+/// Says what this node's voter still waits for. The voter belongs to a crate that depends on this one.
+#[derive(Default)]
+pub(crate) struct VoterProgress(Mutex<Option<Check>>);
+
+impl VoterProgress {
+    fn waits_for(&self) -> Option<String> {
+        let check = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        check()
+    }
+}
+
+impl fmt::Debug for VoterProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("VoterProgress")
+    }
+}
+
+impl Node {
+    /// Describes what this node is still waiting for after startup, or returns `None` once the node has caught up. A
+    /// rolling restart should wait for `None` before it stops the next member.
+    ///
+    /// A node has caught up when all of these conditions hold:
+    /// - The node has joined the cluster and knows which members have failed.
+    /// - The node has received the shared maps of the key-value store.
+    /// - The node is in contact with every live voter. A voter is a member that counts towards the quorum.
+    /// - If the node is a voter in leader election, it has the entries of the Raft log that were committed when it first
+    ///   heard from the Raft leader.
+    /// - Either all voters are up, or the quorum can survive the loss of one more voter.
+    ///
+    /// A node without peers counts as caught up, so first wait for peers with [`Node::wait_for`].
+    ///
+    /// To check the shared maps, each call contacts up to eight peers. A call takes three seconds at most. Cancel safe.
+    pub async fn catching_up(&self) -> Option<String> {
+        if !self.is_ready() {
+            return Some("it has not joined its cluster".to_owned());
+        }
+        if self.members().live_len() > 1 && !self.inner.shared.knows_other_host() {
+            return Some("its only peers are sessions".to_owned());
+        }
+        if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
+            return Some("it has not learned yet which members are missing".to_owned());
+        }
+        let quorum = self.quorum();
+        let is_live = |name: &&String| self.member(name).is_some_and(|member| member.is_live());
+        if let Some(voter) = quorum.silent().iter().find(is_live) {
+            return Some(format!("the voter {voter} does not vote yet"));
+        }
+        if !quorum.silent().is_empty() && quorum.heard() <= quorum.need() {
+            let silent = quorum.silent().join(", ");
+            return Some(format!("the quorum cannot spare a voter while these are down: {silent}"));
+        }
+        if let Some(reason) = self.inner.voter_progress.waits_for() {
+            return Some(reason);
+        }
+        self.inner.store.lacks_entries().await
+    }
+
+    /// Makes [`Node::catching_up`] wait until `check` returns `None`.
+    #[doc(hidden)]
+    pub fn set_voter_progress(&self, check: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        *self.inner.voter_progress.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Arc::new(check));
+    }
+}

@@ -1,6 +1,7 @@
 //! The layout of `--help`: commands grouped by task, and lines that fit the terminal.
 
 use std::borrow::Cow;
+use std::ffi::OsString;
 use std::fmt::Write;
 use std::io;
 use std::process::ExitCode;
@@ -73,6 +74,24 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
     output::note(&text);
     crate::log_queue::flush();
     ExitCode::from(2)
+}
+
+/// An error begins with the name of a setting, such as `detection_time`. If the setting was typed as a flag, the result
+/// begins with that flag instead.
+pub(crate) fn with_typed_flag(
+    message: &str,
+    mut arguments: impl Iterator<Item = OsString>,
+) -> String {
+    let Some((setting, problem)) =
+        message.split_once(": ").filter(|(setting, _)| setting.contains('_'))
+    else {
+        return message.to_owned();
+    };
+    let flag = format!("--{}", setting.replace('_', "-"));
+    match arguments.any(|argument| argument.to_string_lossy().split('=').next() == Some(&flag)) {
+        true => format!("{flag}: {problem}"),
+        false => message.to_owned(),
+    }
 }
 
 /// Replaces the flat list of commands. Clap has headings only for flags.

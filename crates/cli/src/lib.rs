@@ -187,6 +187,7 @@ pub fn finish(result: Result<(), Failure>) -> ExitCode {
                 let terminal = Terminal::of(&io::stderr());
                 // Wrapping could split a secret, which would then go unnoticed.
                 let message = headcount::text::redact(message);
+                let message = help::with_typed_flag(&message, std::env::args_os());
                 output::note(&terminal.wrap(&format!("error: {message}"), 2));
             }
             failure.exit_code()

@@ -209,7 +209,7 @@ fn a_changed_detector_spreads_to_all_members() {
     eventually("all members use it", || [&a, &b, &c].into_iter().all(changed));
     let refused = headcount(&["set", "--detection-time", "1ms", "--agent", &b.http]);
     assert_eq!(refused.code, Some(2));
-    assert!(refused.stderr.contains("detection_time"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("--detection-time: "), "{}", refused.stderr);
     let origin = "Origin: http://page.example\r\n";
     assert_eq!(b.request("PUT", "/v1/parameters", origin).0, 403);
 }

@@ -62,7 +62,7 @@ fn a_setting_out_of_range_is_refused_with_its_range() {
     let endless = "18446744073709551615s";
     assert_refused(&[&agent[..], &["--period", endless]].concat(), &["period", "60s"]);
     let slow = ["--detection-time", "1s", "--period", "5s"];
-    assert_refused(&[&agent[..], &slow].concat(), &["detection_time: 1s", "20s"]);
+    assert_refused(&[&agent[..], &slow].concat(), &["--detection-time: 1s", "20s"]);
     assert_refused(&["local", "--period", endless], &["period", "60s"]);
     assert_refused(&[&agent[..], &["--name", ""]].concat(), &["name", "empty"]);
     assert_refused(&[&agent[..], &["--zone", &"z".repeat(40)]].concat(), &["zone", "32"]);
@@ -76,7 +76,7 @@ fn a_setting_out_of_range_is_refused_with_its_range() {
     );
     assert_refused(
         &[&agent[..], &["--expected-size", "0"]].concat(),
-        &["expected_size", "1 to 101"],
+        &["--expected-size: ", "1 to 101"],
     );
     let both = ["--voter", "a", "--expected-size", "3"];
     assert_refused(&[&agent[..], &both].concat(), &["--voter", "--expected-size"]);

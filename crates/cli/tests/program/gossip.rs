@@ -94,7 +94,7 @@ fn a_local_cluster_takes_a_longest_period_if_its_detector_has_one() {
     assert_refused(&[&local[..], &["1s"]].concat(), &["--detector lifeguard"]);
     assert_refused(
         &[&local[..], &["1h", "--detector", "swim"]].concat(),
-        &["period_max", "out of range"],
+        &["--period-max: ", "out of range"],
     );
     assert_eq!(headcount(&[&local[..], &["1s", "--detector", "swim"]].concat()).code, Some(0));
 }

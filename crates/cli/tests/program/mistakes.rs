@@ -136,7 +136,7 @@ fn the_url_of_an_agent_and_a_byte_order_mark_are_accepted() {
 fn the_error_for_a_tombstone_ttl_names_that_option_and_its_range() {
     for ttl in ["1ms", "2d"] {
         let agent = [&AGENT[..], &["--tombstone-ttl", ttl]].concat();
-        assert_refused(&agent, &["error: tombstone_ttl: ", "1s to 86400s"]);
+        assert_refused(&agent, &["error: --tombstone-ttl: ", "1s to 86400s"]);
     }
 }
 

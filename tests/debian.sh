@@ -25,6 +25,7 @@ for unit in headcount headcount-lead@ headcount-watch@; do
     sed s,/usr/local/bin/,/usr/bin/, "$root/deploy/systemd/$unit.service" | cmp - "deb/usr/lib/systemd/system/$unit.service"
 done
 cmp "$root/deploy/systemd/agent.toml" deb/usr/share/headcount/agent.toml
+cmp "$root/deploy/haproxy/haproxy-reload" deb/usr/share/headcount/haproxy-reload
 for file in man/man1/headcount{,-agent,-lead,-watch}.1.gz bash-completion/completions/headcount \
     fish/vendor_completions.d/headcount.fish zsh/vendor-completions/_headcount doc/headcount/{copyright,LICENSE-MIT}; do
     test -s "deb/usr/share/$file"
@@ -40,6 +41,7 @@ mkdir tarball
 tar --extract --file headcount-"$version"-*.tar.gz --directory tarball --strip-components=1
 cmp "$binary" tarball/headcount
 diff --recursive "$root/deploy/systemd" tarball/deploy/systemd
+diff --recursive "$root/deploy/haproxy" tarball/deploy/haproxy
 for file in LICENSE-{APACHE,MIT} man/headcount.1 completions/headcount deploy/docker/Dockerfile \
     deploy/kubernetes/kustomization.yaml; do
     test -s "tarball/$file"

@@ -1,4 +1,12 @@
-"""Prints the table of docs/measurements/python.md. Takes the folder with the wheels of both libraries."""
+"""Prints the table of docs/measurements/python.md. Takes the folder with the wheels of both libraries.
+
+Each node is a process on loopback, with encryption and default settings (`Config.lan` for kinship).
+Run the benchmark on an idle machine.
+
+- A round trip is a `call(repeatable=True)` in Headcount, and a `send` in each direction in kinship.
+- Both libraries gossip only the latest tags, so many changes cause only a few events at a peer.
+- Headcount's wheel includes the key-value store and leader election.
+"""
 
 import asyncio
 import base64

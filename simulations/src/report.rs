@@ -74,7 +74,22 @@ pub struct Report {
     pub trace_hash: String,
     /// Results of all checks.
     pub checks: Vec<Check>,
-    /// Measurements by name. Names end in their unit.
+    /// Measurements by name. Names end in their unit. The metrics that this table omits count messages and events over all
+    /// nodes, mostly like the counters of real nodes.
+    ///
+    /// | metric | meaning |
+    /// |---|---|
+    /// | `converged_s` | the time from the last change to the cluster until views are equal |
+    /// | `first_failed_s`, `all_failed_s` | the time from a crash until the first and the last node declare it; the median over all `crashes`, and with `_max_s` the maximum; likewise `first_suspected_s` |
+    /// | `false_failures`, `excused_failures` | reports that a running member has failed, without and with an excuse; `_at_healthy` counts the false reports by nodes without a fault |
+    /// | `bytes_per_node_s`, `peak_bytes_per_node_s` | the mean traffic that a node sends; that of the busiest node in its busiest 10 s |
+    /// | `calm_bytes_per_node_s`, `idle_*` | the mean in the last 10 s; the time and rates of `idle_within` |
+    /// | `views_judged`, `views_excused` | the running members whose views are compared at the end, and the other running members |
+    /// | `fault_traffic`, `fault_probes` | the rate of datagrams per process during faults of ten periods or more (if there is none, for ten periods after each fault), divided by the idle rate; the same without gossip |
+    /// | `faults_fired`, `fault_N_*`, `extra_fault_N_*` | the faults that took effect; the nodes and messages that fault N affected |
+    /// | `failures_proven`, `failures_checked` | failures found by fast crash detection; doubtful failures that were verified |
+    /// | `peak_*` (others) | the most entries that a bounded table or queue of any node held |
+    /// | `keys_*` | the delay and the cost of writes |
     pub metrics: BTreeMap<String, f64>,
     /// The states that nodes were in when faults affected them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -62,11 +62,6 @@ pub struct Readme;
 #[doc = include_str!("../../docs/state.md")]
 pub struct StateGuide;
 
-/// Compiles the example of the guide to leaders.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/leaders.md")]
-pub struct LeadersGuide;
-
 /// Compiles and runs the examples of the embedding guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embedding.md")]

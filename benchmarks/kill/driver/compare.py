@@ -1,4 +1,43 @@
-"""Compares the systems on start-up, idle cost, three planned changes, three kinds of failure, stalls, and a return."""
+"""Compares the systems on start-up, idle cost, three planned changes, three kinds of failure, stalls, and a return.
+
+docs/measurements/kill.md has the results. In each round, each system gets a new cluster. A time ends when the last
+member has reported the change to its application. A round has these steps:
+
+1. Start. One seed runs. The other processes wait until all are launched, and are then released at 100 a second. The
+   time counts from the last release. The CPU time counts from the first release until 8 s after all know all.
+2. Idle. After 20 s, CPU time and traffic are counted for 30 s. The figures are per member. Traffic includes IP headers,
+   and TCP handshakes and acknowledgements. PSS divides the shared code among the processes.
+3. A tag change, a leave and a join. Each time starts with a request to a running member: on standard input for the
+   libraries, by HTTP for Headcount's agent, and by RPC for Serf. A joining member first runs alone, so the start of its
+   process is not counted. For kinship and memberlist, the tag is the node's metadata. Changes are 3 to 4 s apart.
+   Headcount batches frequent changes, which then take longer.
+4. A killed process. One member gets `kill -9`, and a new member replaces it.
+5. A dead host. One member gets SIGSTOP, and all packets to its port are dropped. A new member replaces it.
+6. Stalls. One member after the other gets SIGSTOP, and SIGCONT 3.5 s later. A stall counts if any member reports the
+   stopped member as failed. This shows whether a shorter timeout causes false failures: `kinship-tuned` is kinship with
+   `suspicion_mult = 2` instead of 4.
+7. A third of the hosts. Of 50 hosts, 16 die at once. The time ends when every survivor has reported all 16. With fewer
+   than these 34 survivors, Headcount verifies more failures, which takes longer.
+8. A healed partition. One survivor is cut off three times for 20 s. The time runs from the third heal until all other
+   members list the survivor again, and is measured in steps of 0.05 s. During a cut, no member can open a TCP
+   connection, because loopback does not show which process opens it. The benchmark never tells a member to join again,
+   so this row shows what each system does by itself.
+
+A false failure is a running member that another member reports as failed, although neither of the two is cut off. Each
+such member counts once per round, and is logged. All false failures in the published table occurred in step 8.
+
+The libraries run in the minimal programs in ../members, which print each event with its time. The two Rust programs
+use a single-threaded tokio runtime. Headcount's agent is observed through its event stream, and Serf through its log,
+so their times include the benchmark's delay in reading. Later versions of memberlist and Serf than those of Debian 12
+were not measured.
+
+Idle CPU time varies with the machine, so compare figures only within one run. A Headcount node has more timers than a
+kinship node, and wakes more often.
+
+For the published table, each system had its own command (`--systems NAME`), and three commands ran side by side: first
+the libraries, and then the agents beside memberlist. For the last two rows (`--rows return`), all five ran at once on a
+busy machine.
+"""
 
 import asyncio
 import os

@@ -1,4 +1,12 @@
-"""One system's idle traffic and kills."""
+"""One system's idle traffic and kills.
+
+This is what the benchmark measures without `--compare`. The systems are Headcount's agent (plain, encrypted, and
+without fast crash detection), memberlist, and kinship's Python package. Each gets 50 kills:
+
+    pip install -r benchmarks/kill/requirements.txt
+    cargo build --release
+    benchmarks/kill/run    # 40 minutes; --systems selects rows
+"""
 
 import asyncio
 import math

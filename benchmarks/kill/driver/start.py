@@ -1,4 +1,16 @@
-"""Measures the start of a whole cluster through one seed."""
+"""Measures the start of a whole cluster through one seed.
+
+The figures for 400 processes in docs/measurements/kill.md are medians of five alternating rounds, or of three for the
+start of all processes at once. They have these causes:
+
+- Each Headcount member gossips the joins. It opens TCP connections to join, to check the ports of its changing
+  neighbors, and for fast crash detection. All members share the machine's cores, so this CPU time also decides the
+  duration. The simulator (`headcount-lab scale --only join`) gives each member its own host.
+- kinship's seed serves 64 connections, and closes the oldest for each further one. After three failed attempts, a
+  member retries by itself at its `rejoin_interval` of 60 s. Both limits are settings. kinship's documentation asks for
+  no retry by the program.
+- All members share one IP address, so the benchmark raises kinship's limit per address from 16 to those 64 connections.
+"""
 
 import asyncio
 import os

@@ -58,13 +58,17 @@ impl fmt::Display for HealthLevel {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
     /// The members that are down have probably crashed. A network partition is unlikely: they failed at different
-    /// times, or their processes are known to have ended.
+    /// times, their processes are known to have ended, or other members have taken their addresses.
     Failed,
     /// The failed members may still be running behind a network partition. Two signs suggest a partition rather than
     /// crashes: at least half of these members went silent at the same time, and this node saw no refused connections.
+    /// The silent members must be a tenth of the cluster, on at least two hosts, and replaced members do not count.
+    ///
+    /// This is also the cause if members are unreachable, and no other member confirms their failure.
     CutOff,
     /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
-    /// unknown.
+    /// unknown. A node concludes this after three periods of silence. With an adaptive period, it takes three times the
+    /// longest period, and a probe must have failed.
     Isolated,
 }
 
@@ -85,7 +89,12 @@ impl MissingCause {
 /// default). Until then, the member counts as failed even if it is no longer in the member table.
 ///
 /// A failed member is *replaced* while a live member has its address, zone and tag keys, and appeared after the failed
-/// member was last heard. A replaced member counts in `missing`, but does not lower the `level`.
+/// member was last heard. A replaced member counts in `missing`, but does not lower the `level`. While its successor is
+/// down for longer than a restart takes, it lowers the level again.
+///
+/// Each node detects replacements by itself, and remembers them until the failed member returns or is forgotten, or the
+/// successor changes its address. A state file keeps up to 1,024 replacements. A node that joined after the successor
+/// had restarted cannot tell whether the successor's name is new, so there the failed member still lowers the level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the

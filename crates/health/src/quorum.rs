@@ -8,7 +8,28 @@
 //! A lease starts when the request is sent, not when the answer arrives. A voter that answered was
 //! reachable when the request was sent, or later. So both sides of a partition cannot hold a lease
 //! for longer than the detection time after it begins. Gray and Cheriton (SOSP 1989) describe
-//! leases; `docs/quorum.md` has the proof for these.
+//! leases.
+//!
+//! # Why two sides never both have a majority
+//! Let D be the detection time. A majority is a lease that follows three rules:
+//!
+//! 1. **A vote is valid for D, counted from when the request was sent.** A late answer shows only that the voter was
+//!    reachable at some time after that.
+//! 2. **A process votes only after it has been running for D.** Otherwise a voter could answer one side, restart on the
+//!    other side, and count for both.
+//! 3. **Voters that have left or failed still count towards the total.** Otherwise, suppose that voters 4 and 5 leave,
+//!    only 1 and 2 learn of it, and 4 and 5 then restart on the side of 3. Then {1, 2} would be two of three, and
+//!    {3, 4, 5} would be three of five.
+//!
+//! Suppose that A and B both have a majority at time t, more than D after a partition between them began. Each of their
+//! votes answers a request sent at t - D or later, and comes from a process that had been running for D by t. So all
+//! these processes were running at the moment t - D.
+//!
+//! Two majorities of the same voter list have a name in common. As only one process runs under a name, they have a
+//! process in common. With an expected size E, at most E processes were running at that moment, so two sets of more
+//! than E/2 also have a process in common. That process answered requests that both A and B sent after the partition
+//! began. It is therefore on both sides, which is a contradiction. The proof does not depend on the member table, the
+//! failure detector or gossip.
 
 use std::time::Duration;
 

@@ -8,6 +8,17 @@
 //! All scores go from 0 (no problem) to 1. They are advisory; no member is removed because of them.
 //! Only changes count, so a link that was always slow raises no warning. `docs/measurements/health.md` has
 //! measured results.
+//!
+//! The warning has these limits:
+//!
+//! - A link that stays slow counts as normal after about a hundred pings.
+//! - A sudden crash gives no warning, and a steady delay of little more than a tenth of the period may give none.
+//! - A member can report any score it likes.
+//! - The detectors `swim` and `lifeguard` ping each link too rarely to see a trend, so with them only the member's own
+//!   symptoms count.
+//!
+//! Only the nodes that ping a member or get its table rounds learn its score. `headcount sim run` counts their
+//! `Degrading` events as `early_warnings`.
 
 use std::time::Duration;
 

@@ -6,6 +6,19 @@
 //!
 //! Type `KEY VALUE` to write, `KEY` to read, and Ctrl-D to shut down. The latest write wins, by the writers' clocks.
 //! In a rolling restart, stop the next member only when the restarted one has printed that it has its keys.
+//!
+//! These rules keep each key on its replicas:
+//!
+//! - **Hand over** each key to `change.new_replicas(key, 2)`, for each change from `watch_assignment`. The new replicas
+//!   include a member that has restarted, or has dropped out and returned. Send batches, or each key costs a round trip.
+//! - **Mark the last batch**, and send it to every member, even if it is empty. A member has its keys once it has
+//!   received the last batch of every other member, for the current assignment.
+//! - **In a rolling restart, wait until the restarted member has its keys.** `catching_up` does not know about your data.
+//! - **Skip a replica that does not have its keys yet** when you read.
+//! - **Repair periodically**, by copying each key to all its replicas. A hand-over alone is not enough: a copy can fail,
+//!   and a write from a node with an outdated assignment can arrive after the hand-over.
+//! - **Give each value a version**, so that a late copy does not replace a later write.
+//! - **To shut down**, drain, repair once more, and then leave.
 
 #![expect(clippy::print_stdout, reason = "it shows the outcome")]
 

@@ -8,6 +8,8 @@
 //!
 //! On several hosts, give each member the same `HEADCOUNT_TICKET`. `RUST_LOG=info,headcount::detector=debug` shows the
 //! decisions of the failure detector. `/members` needs the Cargo feature `serde`.
+//!
+//! The service tries the replicas of a key in turn, so a cut link or a frozen owner loses no request.
 
 use std::{env, error::Error, time::Duration};
 

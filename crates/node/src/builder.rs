@@ -121,8 +121,9 @@ impl Builder {
     /// cannot cause peers to declare this node failed. The price is that a hung application still looks alive to its
     /// peers. Default: off.
     ///
-    /// Handlers, discovery sources and the gossip of the key-value store stay on the runtime that calls
-    /// [`Builder::start`]. The thread ends when the node stops or that runtime shuts down.
+    /// Handlers, discovery sources, leader election and the gossip of the key-value store stay on the runtime that calls
+    /// [`Builder::start`], so blocking still delays them. The thread ends when the node stops or that runtime shuts down.
+    /// The thread also reads the store, so the closure of `SharedMap::update`, which locks the store, must never block.
     ///
     /// [`Builder::start_on`] rejects this option, and `testing::Cluster` ignores it.
     pub fn dedicated_thread(mut self) -> Builder {
@@ -281,7 +282,7 @@ impl Builder {
         self
     }
 
-    /// Sets how long a member may be silent before [`Detector::Observers`] declares it failed: 1 s to 60 s, default 5
+    /// Sets how long a member may be silent before [`Detector::Observers`] declares it failed: 800 ms to 150 s, default 5
     /// s. The other detectors add what exceeds five periods to their suspicion timeout. Use the same value on all members.
     ///
     /// This method also sets the protocol period to a fifth of the detection time. The resulting period is at least
@@ -389,7 +390,8 @@ impl Builder {
 
     /// Publishes this process's start time, so that other members can detect a restart. [Before it
     /// joins](Builder::initial_key), the node writes the time to the key-value store under `key`, in Unix milliseconds
-    /// as decimal text. The value never changes while the process runs, and increases with each restart.
+    /// as decimal text. The value increases with each restart. Unlike `life().generation`, it never changes while the
+    /// process runs.
     ///
     /// If the clock was set back, the value increases only under two conditions: the node has a [state
     /// file](Builder::state_file), and the previous process ran for ten seconds or shut down cleanly.

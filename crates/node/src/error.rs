@@ -142,8 +142,9 @@ pub enum CallError {
         /// Why the service call failed.
         failure: CallFailure,
     },
-    /// The called member closed the connection without giving a reason. The service's handler may have run. If the
-    /// member runs an older Headcount release, the cause may be an unknown service, a handler panic, or overload.
+    /// The called member closed the connection without giving a reason: its handler took too long, or it is stopping.
+    /// The handler may have run. If the member runs an older Headcount release, the cause may also be an unknown
+    /// service, a handler panic, or overload.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The name of the called member.
@@ -159,7 +160,8 @@ pub enum CallError {
         /// The name of the service.
         service: String,
     },
-    /// The called member is unknown or did not answer, or this node has stopped.
+    /// The called member is unknown, did not answer or has banned this node. Also returned if the request is too large,
+    /// or if this node has stopped.
     #[error(transparent)]
     Node(#[from] NodeError),
 }
@@ -173,7 +175,8 @@ impl std::fmt::Debug for CallError {
 
 impl CallError {
     /// Returns true if the service's handler may have run or may still run. This includes every case in which the
-    /// outcome is unknown. False means that the call had no effect and is safe to retry.
+    /// outcome is unknown, and always [`NodeError::Stopped`]. False means that the call had no effect and is safe to
+    /// retry, as when the call reached its deadline before it was sent.
     pub fn may_have_run(&self) -> bool {
         match self {
             CallError::Service { failure, .. } => *failure != CallFailure::UnknownService,

@@ -77,6 +77,8 @@
 //! where they apply: `event` (what happened, in lower case), `member` (a name), `address`, `status` (alive, suspect,
 //! failed, left), `peer` (an address), `direction` (send, receive, accept), `error` and `problem` (the kind of problem,
 //! as listed in [`Node::problems`]).
+//!
+//! The span has the level `error` and the target `headcount::span`. A filter that lists single targets must include it.
 
 mod builder;
 mod clock;

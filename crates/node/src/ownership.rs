@@ -48,6 +48,8 @@ const KEY_SEED: u64 = 0x68ea_dc07;
 ///
 /// Even if this node cannot reach a member, that member keeps its keys until it is declared failed.
 /// [`Member::is_unreachable`] tells whether this node could reach the member when the assignment was made.
+/// A member also owns keys during its recovery period after a failure. If a replica's [`Member::is_serving`] is false,
+/// prefer the next replica.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
     members: SortedMembers,
@@ -103,6 +105,10 @@ impl Assignment {
     ///
     /// Replicas are spread over the zones as evenly as possible. Members without a zone count as one zone. When one
     /// replica of a key fails or leaves, the key stays assigned to its other replicas.
+    /// The new owner is not always one of them.
+    ///
+    /// Uneven zones give uneven loads. With two replicas, a zone of five members and a zone of one, the lone member
+    /// holds a copy of every key.
     pub fn replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         let score = scores(key.as_ref());
         let mut replicas: Vec<&Member> = self.members().collect();

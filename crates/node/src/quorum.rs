@@ -79,7 +79,12 @@ impl QuorumSnapshot {
 /// - The quorum relies on a correct deployment. Never run two processes with the same voter name at once. Never run
 ///   more processes than the expected cluster size. All nodes must have the same voters or expected size.
 ///
-/// `docs/quorum.md` explains all of this in detail, and how to change the voters.
+/// # Cost
+/// Every ack counts as a vote. A node sends an extra ping when a voter's last vote is older than half the detection
+/// time, and repeats it each period while the voter is silent. Each voter therefore adds to every node's traffic.
+/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost -- --nocapture` prints the traffic.
+///
+/// `docs/quorum.md` explains how to define and change the voters.
 #[derive(Clone, Debug)]
 pub struct Quorum {
     snapshot: QuorumSnapshot,
@@ -135,6 +140,9 @@ impl Quorum {
     /// Number of known members in excess of the expected cluster size. Always 0 if no expected size is configured.
     /// Extra members could give both sides of a partition a majority. As a safeguard, this node reports no majority
     /// while the number is above 0.
+    ///
+    /// Missing members count as known. A node that joins or restarts also counts the members that its peers list as
+    /// missing.
     pub fn excess(&self) -> usize {
         self.snapshot.counted.excess
     }

@@ -17,6 +17,7 @@ import httpx
 EXAMPLES = Path(__file__).parent.parent / "examples"
 # `check` runs a copy of the tests outside the checkout.
 RELEASED = Path(os.environ.get("HEADCOUNT_RELEASED") or Path(__file__).parents[3] / "tests/released/python")
+GUIDE = RELEASED.resolve().parents[2] / "docs/python.md"
 
 # Below the ports that the kernel hands out.
 _ports = (21000 + number % 1000 for number in itertools.count(os.getpid() * 50))

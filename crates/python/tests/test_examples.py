@@ -6,7 +6,16 @@ import signal
 import socket
 
 import headcount
-from support import EXAMPLES, free_address, http, until_blocking
+from support import EXAMPLES, GUIDE, free_address, http, until_blocking
+
+
+def test_the_first_program_of_the_guide(python):
+    program = GUIDE.read_text().split("```python\n")[1].partition("```")[0]
+    assert program.count("127.0.0.1:7946") == 1
+    seed = free_address()
+    with headcount.blocking.Node(cluster="demo", name="first", bind=seed):
+        terminal = python("-c", program.replace("127.0.0.1:7946", seed))
+        terminal.expect("first")
 
 
 def test_three_terminals(python):

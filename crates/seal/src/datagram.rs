@@ -5,12 +5,18 @@
 //!   | 'H' | 2 | key id | member id | instance | number | sealed compact datagram | tag |
 //!   |  1  | 1 |   1    |  8, LE    |  8, LE   | 6, LE  |                         | 16  |
 //! ```
-//! The cipher is AES-256-GCM-SIV. The header is authenticated, the rest encrypted.
+//! The cipher is AES-256-GCM-SIV (RFC 8452). The header is authenticated, the rest encrypted. The encrypted payload
+//! does not repeat the sender and the number, so encryption adds only 10 bytes to a ping.
 //!
-//! - The cipher's key is derived from the cluster's key and id, the member id and the instance. So
-//!   a process needs neither random nonces nor a counter that survives restarts.
-//! - The nonce is `number`, a counter that never repeats within a process. Two processes that resume from one
-//!   snapshot reuse nonces, but this cipher then reveals only whether two datagrams are identical.
+//! - The key id is the first nonzero byte of the SHA-256 hash of the cluster's key.
+//! - The cipher's key is `HKDF-SHA256(key, salt = cluster id, info = "headcount datagram 2" | member id | instance)`,
+//!   with each id as 8 bytes, little endian. So a process needs neither random nonces nor a counter that survives
+//!   restarts.
+//! - The nonce is 4 zero bytes followed by `number` as 8 bytes, big endian. That counter never repeats within a
+//!   process. Two processes that resume from one snapshot reuse nonces, but this cipher then reveals only whether two
+//!   datagrams are identical.
+//! - To prevent replays, a node rejects the last 32 numbers that it has received from a process, and all older ones. It
+//!   stores nothing about a process until it has decrypted one of its datagrams.
 //!
 //! Each process has its own key, because random nonces under a shared key are safe for only 2^32
 //! datagrams, which a large cluster sends in days.

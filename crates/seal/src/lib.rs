@@ -9,7 +9,7 @@
 //! - [`Ticket`] is a join token: the cluster's name, seeds and keys in one line.
 //!
 //! All cryptography comes from the crates `aes-gcm-siv`, `hkdf`, `sha2` and `snow`. `docs/security.md`
-//! describes the formats, and what they protect.
+//! has the threat model. The modules `datagram`, `stream` and `ticket` specify the formats.
 //!
 //! This crate does no I/O, and reads no clock. Only the handshakes draw random numbers.
 //!

@@ -5,6 +5,14 @@
 //!            alive < suspect < failed   |   terminal: closed < left < evicted  (incarnation 0)
 //! ```
 //! The order is total, so the join of any set of claims is the largest one.
+//!
+//! | field | set by | when |
+//! |---|---|---|
+//! | generation | the member | when it starts (as Unix time in ms), refutes a failure, or receives a larger claim about its name |
+//! | instance | the member, as 64 random bits | when a process starts |
+//! | terminal? | the member, an operator, or any node | when the member leaves, is evicted, or is forgotten (`closed`), respectively |
+//! | incarnation | the member | when it refutes a suspicion |
+//! | status | any node | when probes go unanswered |
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -15,6 +23,11 @@ use crate::id::{Instance, MemberId};
 ///
 /// Generations start as the Unix time in milliseconds. Without this bound, a wild clock or a forged
 /// claim could raise the generation of a name so far that no honest process supersedes it.
+///
+/// The bound counts from the highest time that the receiver has used, so correcting the receiver's clock never excludes
+/// an admitted member. A joining node also accepts the generations of a peer whose clock agrees with its own.
+///
+/// A refused process takes a lower generation once its clock is corrected. In no other case does its version fall.
 pub const MAX_GENERATION_LEAD: u64 = 1 << 38;
 
 /// 1 December 2026, in Unix milliseconds. A clock that shows an earlier time is wrong.

@@ -16,8 +16,29 @@
 //!   evicted                                   stay out until the eviction expires, or until
 //!                                             another process took the name and died
 //! ```
-//! Two live processes of one name are a *name conflict*. If neither gave way, both would take
-//! larger generations for ever.
+//!
+//! # Why these reactions
+//! - A failure is refuted with a new generation, not a new incarnation, because a node that forgets the failed member
+//!   closes all incarnations of its generation.
+//! - The owner overrides a larger life of its name, because it may have restarted with a clock that is behind. It skips a
+//!   generation after a dead process, which may still run and refute its failure.
+//! - Two clones of one virtual machine have the same instance id, and would override each other forever. But only a
+//!   process itself raises its generation. A process that sees a generation of its own instance that it did not create
+//!   therefore knows that it has a clone, and generates a new instance id.
+//! - After leaving, the owner ignores larger claims. Otherwise `left` and the larger claim would answer each other forever.
+//! - An evicted owner still merges other lives of its name, so that its table agrees with the other tables.
+//!
+//! # Name conflicts
+//! Two live processes of one name are a *name conflict*. If neither gave way, both would take larger generations for
+//! ever. `docs/merge-rule.md` has the rules that choose the winner. These are the details:
+//!
+//! - A process counts as out of contact for 30 periods after it has heard nobody for three periods, as in a stall, or has
+//!   missed half of the members.
+//! - The field `over` of a claim names the other instance that its owner knew of. A dead process cannot know of its
+//!   successor, so it never wins by its larger instance id.
+//! - A displaced process takes the name if its side of a partition declares the winner failed.
+//! - A displaced process that hears neither the winner nor any member becomes a cluster of one, so that the name cannot
+//!   disappear. It keeps its old version, and joins again like a new process.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -11,7 +11,7 @@
 //! A process has no vote until it has been up for the detection time, not even its own vote. By
 //! then, all leases that rest on the vote of its predecessor are over, whichever side that was on.
 //! So at any moment, all votes that count come from processes that were up at the same time, one
-//! detection time earlier. The rest of the proof is in `docs/quorum.md`.
+//! detection time earlier. The rest of the proof is in `crates/health/src/quorum.rs`.
 //!
 //! The failure detector ignores these pings: silence opens no investigation. With a learned
 //! electorate there are none.

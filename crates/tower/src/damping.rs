@@ -21,8 +21,12 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// A member's penalty grows by one each time it goes away, and halves every `half_life`. When it
 /// reaches `suppress`, the member is held back until it has decayed to `reuse`.
 ///
-/// With the defaults, two flaps in a row have no effect. A third within one or two minutes delays
-/// the member by about a minute and a half. Each further flap delays it longer, up to `longest`.
+/// With the defaults, two flaps in a row have no effect. A third within 20 s delays the member by
+/// about 85 s. Each further flap delays it longer, up to `longest`.
+///
+/// Damping does not apply to the last remaining member, or to a member that was only unreachable
+/// from this node. Nor does it apply to a process that has restarted after fast crash detection
+/// proved its predecessor dead.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Damping {
     half_life: Duration,

@@ -39,6 +39,9 @@ const REPORTED_LOAD_MAX: f64 = 95.0;
 /// age, so a stalled member soon gets no more requests. A failed request counts as a slow one, so a
 /// member that refuses at once does not seem the fastest. Before the first response, the round-trip
 /// time of the node's own pings is used.
+///
+/// The reported load is the value that the member passes to [`headcount::Node::set_load`]. It is
+/// carried in acks, so a client knows it for only about eight members, and assumes 0 for the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadMetric {
     decay: Duration,

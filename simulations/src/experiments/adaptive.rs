@@ -1,6 +1,6 @@
 //! Compares adaptive protocol periods with a fixed one, over calm, slow, lossy and jittery links:
-//! false suspicions, time to detect a crash, and traffic. `docs/measurements/health.md` has the table that
-//! `headcount-lab adapt` prints.
+//! false suspicions, time to detect a crash, and traffic. In each run, one of 32 hosts dies.
+//! `headcount-lab adapt` prints the table.
 
 use std::time::Duration;
 

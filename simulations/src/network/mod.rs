@@ -3,6 +3,12 @@
 //! Every rule (loss, cut, latency, ...) yields a fate, and all of them are combined: a drop wins,
 //! delays add up. All random numbers are drawn for every datagram, whichever rules are in force. So
 //! removing a fault from a scenario changes nothing for datagrams that it did not affect.
+//!
+//! A stream opens in one round trip, or times out after ten periods (at least 5 s). Packet loss delays a stream by
+//! retransmission timeouts, which start at 200 ms and double. A process that dies resets its streams.
+//!
+//! A `bandwidth` link counts packet headers and TCP's acknowledgements, and a long transfer keeps its queue half full.
+//! Fragmentation is not modelled.
 
 mod bottlenecks;
 mod fate;

@@ -6,6 +6,10 @@
 //! seed has repeated outages of one node or several, and every twelfth ends with a partition that heals for one protocol
 //! only. Every sixth seed has a partial partition, and every 24th a link with a limited rate. Most seeds end with a calm
 //! phase, in which a host dies.
+//!
+//! Each seed generates a scenario with 2 to 200 nodes, random settings, and up to twelve overlapping faults within 75 s.
+//! The scenario must also pass the checks that always run, raise no alarm before its first fault, and keep the failure
+//! detector's guarantees. `headcount sim swarm --out` shrinks each failing scenario, and saves it as a regression test.
 
 mod bandwidth;
 mod calm;

@@ -1,10 +1,98 @@
-//! Enforces the layers in docs/architecture.md: a module imports only from lower layers, so there is no cycle.
+//! Enforces the layers of each crate: a module imports only from lower layers, so there is no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+/// Each paragraph names a folder, and then lists its layers from the top, one on each line.
+const LAYERS: &str = "\
+crates/swim/src
+    engine
+    detector spread stream_protocol quorum facts reconnect leave store_news view will
+    shared event
+    lifecycle member
+    config log stats timers transport
+
+crates/node/src
+    testing
+    start
+    driver
+    streams inspector
+    builder metrics ownership view
+    node compat
+    history join keys state_file store
+    discovery rpc
+    shared
+    problem
+    listing quorum random transport
+    error
+    clock lookup sort stats task text
+
+crates/node/src/rpc
+    client
+    dial
+    pool
+    attempt
+    request
+    capacity in_flight
+    admission service
+    answer_times backlog progress
+
+crates/node/src/streams
+    incoming outgoing
+    faults inspections unauthenticated
+
+crates/store/src
+    subscription
+    map_watch watch
+    store
+    news
+    message
+    forgotten shared snapshot topic
+    content error
+    item limits rules
+
+crates/arbiter/src
+    elections
+    published start
+    voter
+    client hand_over members progress
+    lag leader
+    shared
+    running
+    dialer storage
+    disk
+    heartbeat_tuner snapshots
+    network
+    contact message
+    age problem state voters
+
+crates/cli/src
+    help local ui
+    agent commands lead messaging report sim watch
+    client filter runner
+    show
+    api
+    output
+    child log_queue signals
+    failure input main version
+
+crates/failover/src
+    service watch
+    action duty record retry
+
+simulations/src/simulation
+    cluster
+    campaigns fault_log stores streams view_sampler wills
+    world
+    translation
+    node
+    frozen_processes slow_processes
+    action
+    addresses clock counters event_queue hooks trace_hash
+";
 
 type Segments = Vec<String>;
 
@@ -108,31 +196,24 @@ fn imports(folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
     imports
 }
 
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
-    text.split('`').skip(1).step_by(2)
-}
-
 #[test]
 fn modules_import_only_from_lower_layers() {
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let page = fs::read_to_string(project.join("docs/architecture.md")).expect("the page");
-    let table = page.lines().skip_while(|line| !line.starts_with("| folder | layers")).skip(2);
-    let rows: Vec<_> = table.map_while(|row| row.split_once("` | ")).collect();
-    assert!(!rows.is_empty(), "docs/architecture.md has no table of layers");
     let mut wrong = Vec::new();
-    for (folder, floors) in rows {
-        let folder = folder.trim_start_matches("| `");
-        let depth =
-            |module: &str| floors.split('>').position(|it| quoted(it).any(|it| it == module));
+    for paragraph in LAYERS.split("\n\n") {
+        let (folder, layers) = paragraph.split_once('\n').expect("a folder and its layers");
+        let depth = |module: &str| {
+            layers.lines().position(|layer| layer.split_whitespace().any(|name| name == module))
+        };
         let imports = imports(&project.join(folder));
-        let listed: BTreeSet<&str> = quoted(floors).collect();
+        let listed: BTreeSet<&str> = layers.split_whitespace().collect();
         assert_eq!(listed, imports.keys().map(String::as_str).collect(), "modules of {folder}");
         for (module, imported) in &imports {
             let not_lower = imported.iter().filter(|other| depth(other) <= depth(module));
             wrong.extend(not_lower.map(|other| format!("{folder}: {module} imports {other}")));
         }
     }
-    assert!(wrong.is_empty(), "against the layers in docs/architecture.md: {wrong:#?}");
+    assert!(wrong.is_empty(), "against the layers in `LAYERS`: {wrong:#?}");
 }
 
 #[test]

@@ -1,4 +1,11 @@
 //! Warns of detector settings that this agent was started with, and that have no effect in its cluster.
+//!
+//! The node itself reports further settings as the same problem, `setting_ignored`:
+//!
+//! - `--missing-ttl` or `--tombstone-ttl` is too short for the cluster, so the node has raised it.
+//! - `--missing-ttl` exceeds 49 days.
+//! - The cluster's detector does not use the setting. `observers` does not use `--period-max`. The other detectors use
+//!   neither `--will on`, nor a short `--detection-time` beside a long `--period`.
 
 use std::time::{Duration, UNIX_EPOCH};
 

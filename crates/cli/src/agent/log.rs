@@ -1,4 +1,10 @@
 //! The log of the agent: its filter and its format.
+//!
+//! - Logging never delays the protocol. Beyond 1,024 waiting lines, further ones are dropped and counted. Lines at
+//!   `debug` and `trace` are dropped beyond 512, so they displace no warning.
+//! - A burst of similar events is logged as one line with their count in `members`, except at the level `debug`.
+//! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The count of dropped lines
+//!   is the only exception.
 
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;

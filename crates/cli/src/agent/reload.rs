@@ -1,4 +1,13 @@
 //! SIGHUP makes an agent read its configuration file again.
+//!
+//! The agent applies `tag`, `seed`, `log_level`, `check` and the `check_` settings. An unchanged check keeps its state.
+//! A new check makes its first attempt at once, and a serving member keeps serving unless that attempt fails. If the
+//! same reload changes `tag`, the member is out of service until the new check passes.
+//!
+//! The agent then checks whether it would start again with the file, and `doctor` reports the result. That check opens
+//! no port and no file that the agent writes, so it misses a port in use and the contents of a newly named file. It is
+//! partial if a ticket, keys or seeds come through a pipe. `doctor` also adds a note if a key below a `[tag]` header is
+//! named like a setting.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Reads from any node over its gossip port, without joining its cluster.
+//!
+//! Only TCP is used. `diff`, `rtt`, `view --census`, `wait --converged` and the web UI connect to each member directly,
+//! also to members that are listed as down. If the user gives no cluster name, an unencrypted node tells its own, and
+//! counts a rejected frame.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

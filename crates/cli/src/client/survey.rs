@@ -1,6 +1,11 @@
 //! Collects the views of a cluster's members, for the census, `wait` and the web UI.
 //!
 //! A partition shows only in the answers of members that are listed as down, so a survey can ask them too.
+//!
+//! Only a survey with `--node` does that, because an agent is itself cut off from the other side. It asks the 32
+//! members that failed last, for 0.9 s, and then the live members of any side that it finds. An answer counts only if
+//! it comes from a joined member of that name and cluster, which has the listed generation or knows the inspected node.
+//! In the JSON of a census, `down_members` has the numbers `asked` and `not_asked`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

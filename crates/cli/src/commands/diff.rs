@@ -1,4 +1,7 @@
 //! `headcount diff`: how the views of two members differ.
+//!
+//! With `--json`, a difference has the two versions in `one_version` and `other_version`. `newer` is `one`, `other` or
+//! `both`.
 
 use std::collections::BTreeMap;
 

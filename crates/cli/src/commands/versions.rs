@@ -1,4 +1,6 @@
 //! Version vectors for `headcount view --versions` and the prompt of `local`: that of one node, and a comparison of many.
+//!
+//! With `--json`, `view` has the node's own vector in `versions`, and with `--census` the comparison in `vectors`.
 
 use std::collections::BTreeSet;
 

@@ -11,6 +11,22 @@
 //!
 //! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock too, then ends its
 //! own process group. The next guard ends the rest of the command before it runs a hook: see [`unfinished`].
+//!
+//! # Which descendants are killed
+//! These rules also apply to the commands of `watch`, `subscribe`, `serve` and `--seed-command`. The module
+//! `child::descendants` finds the processes.
+//!
+//! - A descendant is killed if it is in the hook's session or holds the hook's output, as under `timeout`, `su -c` and
+//!   `runuser -c`. If a command under `su -c` must end with the hook, do not redirect or capture both of its outputs.
+//! - A descendant is left running as a service if it has its own session and redirected output, as from
+//!   `pg_ctl -l FILE start`. It is still killed if it keeps a copy of the output, as after `exec 3>&1`.
+//! - A descendant that `lead` may not signal, as under `sudo`, is left running. The log and `doctor` name it. No
+//!   demotion or fence waits for it.
+//!
+//! Without `/proc`, as on macOS, only the hook's process group is killed.
+//!
+//! On a busy host, descendants may survive, because `lead` waits only 200 ms to find them. `watch`, `subscribe`, `serve`
+//! and the agent wait up to 3 s before they exit.
 
 use std::io;
 use std::os::fd::AsFd;

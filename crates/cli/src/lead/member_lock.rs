@@ -1,5 +1,12 @@
 //! Keeps away a second `headcount lead` that reaches the same member by another address, such as its port instead of
 //! its socket.
+//!
+//! A second `lead` for the same member and group exits with 2. The locks that detect it are in `/dev/shm`, where any
+//! user can take them.
+//!
+//! If the second `lead` names the agent by another address, it may run `--on-demote` before it exits. This happens if
+//! the agent is down, or if an earlier `lead` at that address was killed. The operator must then restart the first
+//! `lead`.
 
 use std::time::Duration;
 

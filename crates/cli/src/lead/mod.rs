@@ -2,6 +2,19 @@
 //!
 //! It runs as two processes. The *guard* runs the commands and holds the lease. `headcount lead` itself replaces a
 //! guard that dies or stalls. If `headcount lead` dies, the guard demotes the service and exits.
+//!
+//! The manual calls the guard the *watchdog*, and `ps` shows it as `headcount lead-guard`. It may stall for 0.1 s plus
+//! a tenth of the lease before it is replaced. After repeated stalls, or while the service changes its role, it may
+//! stall for longer. No demotion or fence waits for the log or the `--state` file.
+//!
+//! # If both processes die
+//! Nothing demotes the service then. A supervisor must restart `headcount lead` within half a lease, because the fence
+//! hook can be due after 65 % of the lease. If the lease was already running out without renewals, even a prompt restart
+//! of either process may come too late.
+//!
+//! # Stopping
+//! On SIGTERM, `headcount lead` demotes the service, and exits within `--command-timeout` plus one lease. If the
+//! demotion fails, it exits with 1, and the guard keeps trying.
 
 mod command;
 mod duty;

@@ -2,6 +2,10 @@
 //!
 //! Datagrams that cannot pass are dropped. Connections that cannot pass stall, and continue when the fault ends.
 //! On a connection, packet loss takes the form of retransmission delays.
+//!
+//! A node that joined from outside does not use this transport, so some faults look different to it. Its TCP
+//! connections to a powered-off or partitioned node open, but get no answer. It finds a killed node's ports closed even
+//! across a partition, and receives TCP data without loss or delay.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,7 @@
 //! Replaces the contents of a file, and keeps what else belongs to it: links, mounts, owner, mode and ACL.
+//!
+//! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a bind mount, has hard
+//! links, or is in a directory that the watcher cannot write to. The ACL is kept only on Linux.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};

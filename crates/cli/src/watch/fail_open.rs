@@ -2,6 +2,17 @@
 //!
 //! Evidence drops a member at once: it has left, its serving state says so, or its crash is proven. Silence does not,
 //! because the far side of a partition is silent too. A silent member that stays listed is *held*.
+//!
+//! - A listed member that leaves, drains, restarts as `starting`, fails its check, or is proven dead is dropped at once.
+//! - A member that is unreachable, or has failed without proof, is normally dropped at once too. It is held for up to
+//!   one detection time while another member is suspect, or while the agent hears few of its peers.
+//! - While more than half of the matching members are suspect, unreachable or failed, such a member is held for longer.
+//!   It is dropped two detection times after that outage ends, or after ten minutes.
+//!
+//! The watcher logs held members. A held member that returns stays listed throughout its recovery.
+//!
+//! In a partition, members fail one by one. So once most members are silent, those that failed within the last two
+//! detection times return to the file.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

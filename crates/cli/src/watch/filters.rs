@@ -1,4 +1,10 @@
 //! Template filters: quoting for proxies, and built-in filters that would otherwise hide a missing value.
+//!
+//! | filter | for | the template fails on |
+//! |---|---|---|
+//! | `haproxy_quote` | one HAProxy argument; a log format still expands `%` | control characters |
+//! | `nginx_quote` | one nginx argument | control characters, and `$`, which nginx cannot escape |
+//! | `tojson` | JSON only | |
 
 use minijinja::value::{Kwargs, StringInput, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters};

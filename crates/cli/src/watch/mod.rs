@@ -2,7 +2,11 @@
 //!
 //! It acts on state, not on events. An event only makes it read the agent's view again, and it compares the selection
 //! in that view with the last one that it has handled. So a lost event, an absent agent or a failed command can delay
-//! a change, but cannot lose it.
+//! a change, but cannot lose it. A change that is undone before the next run is not reported.
+//!
+//! A restarted agent does not list the members that failed or left before its start. If the watcher last saw such
+//! members as live or down, they get the status `forgotten`, and count as down. The watcher itself stores nothing, so it
+//! reports no removals after its own restart.
 
 mod disk;
 mod fail_open;

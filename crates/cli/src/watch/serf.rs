@@ -1,4 +1,11 @@
 //! Runs the command as Serf runs a handler of member events: once for each kind of event, with a line for each member.
+//!
+//! The command gets `SERF_EVENT` (`member-join`, `member-leave`, `member-failed` or `member-update`), `SERF_SELF_NAME`,
+//! `SERF_SELF_ROLE` and `SERF_TAG_*`, and reads Serf's columns. As in Serf, a failed run is logged and not repeated.
+//!
+//! - A live member that stops matching the filter counts as leaving.
+//! - There is no `member-reap`.
+//! - `--format serf` cannot be combined with `--status` or `--template`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,14 @@
 //! The shipped templates and those of the user.
+//!
+//! A file named `hosts` in the working directory takes precedence over the shipped template of that name.
+//!
+//! # Limits
+//! - There are no macros or includes.
+//! - Printing or comparing a missing value is an error, except in filters such as `selectattr` and `indent`.
+//! - A template has at most 1 MiB, and writes at most 64 MiB.
+//! - A user's template runs in a child process, which may use 10 s of CPU time and, on Linux, 512 MiB of memory.
+//!
+//! Past a limit the template fails, and the file stays as it is.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,8 @@
 //! Finds the addresses that this host has in a subnet or on an interface.
+//!
+//! Among several matches, the node prefers an interface other than `lo`, then an interface that is up, then IPv4, then
+//! (on Linux) an address that is neither temporary nor deprecated, and then the oldest address. If that address leaves the
+//! host, the node moves only to another match.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};

@@ -1,5 +1,11 @@
 //! The history file. Events are appended as lines. From time to time the file is rewritten with
 //! their sums. All functions here may block.
+//!
+//! - The file is compacted at each start, and whenever it has grown.
+//! - Unreadable lines are skipped, and the original file is kept as `FILE.unreadable-<Unix milliseconds>`.
+//! - A file with no history line in its first 128 KiB stays unchanged, unless it is empty, torn, or up to 16 MiB of
+//!   zeros. The node starts without that file, and reports the problem `history_file`.
+//! - If writes to the file fail, the history continues in memory.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};

@@ -1,5 +1,13 @@
 //! The lines of a history file. Each is a JSON object whose field `line` names its kind.
-//! `docs/analytics.md` describes the format for programs that read it.
+//!
+//! | `line` | fields |
+//! |---|---|
+//! | `head` | `version` (1), `cluster` |
+//! | `event` | `at_ms` (Unix time), `member`, `event`, `instance` (16 hexadecimal digits, if known) |
+//! | `observer` | `at_ms`, `event`: `started`, `watching` (each minute), `isolated`, `reconnected`, `stopped` |
+//! | `sum`, `member` | the state of the history and of each member when the file was compacted |
+//!
+//! A member's events are `joined`, `suspected`, `refuted`, `failed`, `recovered`, `restarted`, `left` and `forgotten`.
 
 use headcount_analytics::{History, HistoryLimits, SavedHistory, SavedMember, Unusable, What};
 use headcount_state::{Instance, Name};

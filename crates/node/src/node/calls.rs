@@ -19,9 +19,10 @@ use crate::rpc::service::{Call, CallScope, Service};
 impl Node {
     /// Registers the handler for a service that members can call. Replaces any previous handler for that service.
     ///
-    /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler is cancelled
-    /// at the time limit. A caller that gives up earlier does not cancel the handler. If this node calls its own
-    /// service, the handler may run past the limit while the caller is still waiting.
+    /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler is cancelled,
+    /// at any `await`, when that time is over or the node stops. A caller that gives up earlier does not cancel the
+    /// handler. If this node calls its own service, the handler may run past the limit while the caller is still
+    /// waiting. A handler that has panicked still receives later calls.
     ///
     /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
     /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
@@ -74,10 +75,10 @@ impl Node {
     /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request can be up
     /// to 4 MiB long, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
     /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
-    /// Cancel safe.
+    /// Only the named member runs the call, even if another member has taken its address. Cancel safe.
     ///
     /// If too many calls are in flight, this call waits for a free slot. The wait is limited to ten protocol periods or
-    /// five seconds, whichever is longer. `docs/embedding.md` lists the concurrency limits.
+    /// five seconds, whichever is longer. [`Node::try_call`] lists all limits.
     ///
     /// # Errors
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
@@ -92,6 +93,39 @@ impl Node {
 
     /// Calls a service of a member like [`Node::call`], but returns a [`CallError`], which distinguishes the causes of
     /// a failure. Prefer this method.
+    ///
+    /// # Limits
+    /// These limits apply to all methods that make calls. A node's calls to itself do not count as calls in flight.
+    ///
+    /// | what | limit |
+    /// |---|---|
+    /// | a request | 4 MiB |
+    /// | an answer | 64 MiB |
+    /// | time for a handler | 10 protocol periods, at least 5 s; 10 s by default |
+    /// | time that a call waits for a slot | the same |
+    /// | time for the whole call, unless you set a deadline | the same, plus the time to connect; 13 s by default |
+    /// | calls in flight between two members, for one service | 128 |
+    /// | calls in flight at a node, in each direction | 171 for one service, 171 for one peer, 192 in all |
+    /// | bytes of requests in flight at a node, in each direction | 52 MiB, and 5 MiB more for each level of nested calls |
+    /// | bytes of large requests that a node is still reading | 64 MiB |
+    ///
+    /// A call takes one slot for each 256 KiB of its request, which gives the limit in bytes. Answers take no slots.
+    /// The limits for one service and one peer shrink as the node fills up, so that a stuck handler or a dead member
+    /// cannot take all slots. Calls made by a handler have slots of their own: see [`CallScope`].
+    ///
+    /// # Overload
+    /// A call that exceeds a limit at either end waits for a slot, and keeps its request in memory. Waiting calls are
+    /// normally served in order. If they keep expiring or being cancelled, the node serves last those calls that are
+    /// likely to be abandoned. A call that has too little time left for any answer then fails with
+    /// [`CallError::Overloaded`].
+    ///
+    /// [`Node::stats`] counts the calls that have waited. After a second of waiting, [`Node::problems`] reports
+    /// `overloaded`.
+    ///
+    /// # Connections
+    /// Opening an encrypted connection takes two round trips, so the first call to a member can miss a short deadline.
+    /// The connection still opens, and later calls reuse it. Calls use at most 736 sockets. Membership, the key-value
+    /// store and the voters have separate capacity.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -26,6 +26,9 @@ impl Node {
     /// answered is [`NodeError::NoAnswer`], although its handler may have run. The result is [`CallError::Overloaded`]
     /// if the call could not start because too many calls were in flight. Cancel safe.
     ///
+    /// `Members::with_tag` also selects members that are draining. To call only those that take work, filter
+    /// `Members::serving` instead.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -48,6 +48,24 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`], [`Node::members`],
 /// [`Node::bans`], [`Node::parameters`] and [`Node::is_ready`].
+///
+/// # What ends when
+/// The table shows what happens to the work that a member has begun. Its writes are the keys, messages and entries of
+/// shared maps that it has not sent yet.
+///
+/// | after | running handlers | calls in flight | leases | writes | event streams |
+/// |---|---|---|---|---|---|
+/// | a drain | go on | go on | are renewed | are sent | go on |
+/// | [`Node::leave`] | are awaited until the deadline | go on | expire | are sent first | go on |
+/// | its eviction | go on | go on | expire | are ignored during the ban | go on |
+/// | it is declared failed | go on | calls to it end | are renewed if it reaches the voters | are sent when it returns | go on |
+/// | [`Node::shutdown`] | are cancelled | end | expire | are lost | end |
+///
+/// - A call that ends in this way may have run, if it was sent. Later calls to a failed member keep their deadlines.
+/// - A peer refuses the new calls of an evicted member once it knows of the ban.
+/// - A lease is never cut short. Call `Seat::resign` before you leave, so that the next leader need not wait.
+/// - Writes fail after a shutdown.
+/// - Dropping the last handle has the effect of a shutdown. A `Seat` holds a handle.
 #[derive(Clone, Debug)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -136,7 +154,8 @@ impl Node {
         self.inner.bound
     }
 
-    /// A snapshot of the members that this node sees. Takes constant time.
+    /// A snapshot of the members that this node sees. Taking the snapshot and looking up a member are cheap at any
+    /// cluster size, but iterating over a new snapshot copies the list.
     pub fn members(&self) -> Members {
         self.inner.shared.members()
     }
@@ -449,7 +468,7 @@ impl Node {
 
     /// Changes the failure detector and the detection time of the whole cluster.
     ///
-    /// The detection time is how long a member may be silent before it is declared failed: 1 s to 60 s. If that time
+    /// The detection time is how long a member may be silent before it is declared failed: 800 ms to 150 s. If that time
     /// changes, the protocol period becomes a fifth of it, limited to between 200 ms and 5 s.
     ///
     /// The change applies to this node at once, and to other members within a few protocol periods. Members that join
@@ -569,6 +588,14 @@ impl Node {
     ///
     /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most one protocol period
     /// on keys, and does not wait for suspect or unreachable peers.
+    ///
+    /// Pass four times your slowest handler's time, or that handler's writes may be lost. The method does not wait for
+    /// the calls that your own tasks make.
+    ///
+    /// Step 2 takes at most 30 s. It sends messages to all live members, and writes to shared maps to eight members,
+    /// which pass them on. Peers must confirm the keys of the last three protocol periods. Older keys are normally
+    /// assumed to have arrived by gossip; call [`Store::spread`] first to have every peer confirm them. The node logs a
+    /// warning if writes may be lost, and also if it is the last member and holds shared maps.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         self.flush_and_leave(deadline).instrument(self.span().clone()).await
     }

@@ -83,6 +83,38 @@ impl From<ProblemDocument> for Problem {
 
 impl Problem {
     /// All values of `kind` that a node or `headcount agent` can report.
+    ///
+    /// `docs/operations.md` says what each kind means. These kinds have conditions that it omits:
+    ///
+    /// - `address_lost`: the advertised address has left this host, and the node has no other to take.
+    /// - `cannot_lead`: this member's keys leave no room to announce it as a leader, or the lease requests of an
+    ///   embedded candidate keep failing.
+    /// - `clock`: this node's clock differs from most peers' clocks by more than a minute.
+    /// - `congested`: this node has been withholding messages for 30 periods.
+    /// - `cut_off`: a tenth of the cluster, on at least two hosts, fell silent together, or the cause of the health
+    ///   level is `cut_off`.
+    /// - `flapping`: ends three minutes after the member's last return.
+    /// - `isolated`: if no other member is left, this ends once no member is missing and no configured seed is silent,
+    ///   apart from this node's own address.
+    /// - `keys_differ`: a member has been behind for 20 s. That member tells a slow transfer from blocked TCP
+    ///   (`no_streams`) and from an MTU black hole (`mtu`). These three end at most 30 s after their cause.
+    /// - `local_address`: this node advertises a loopback or link-local address to other hosts, or waits for an address
+    ///   that matches `--advertise`.
+    /// - `lossy_link`: one or two outages do not count, however long they are. The problem ends after 12 acks in a row,
+    ///   or 48 periods without any ack.
+    /// - `maps_full`: shared maps have less than 1 MiB of space left.
+    /// - `mtu`: pings of the size of this node's largest datagrams are lost (with the default detector), or transfers
+    ///   to a member stall before any large packet. A lower datagram budget helps only in the first case.
+    /// - `no_datagrams`: at a TCP-only node, this means that the member uses another transport.
+    /// - `no_streams`: a member answers pings, but no TCP connection to it has opened for 15 periods.
+    /// - `none_serving`: every live member is `draining` or `not_serving`.
+    /// - `overloaded`: within the last 30 s, calls from or to this node found no room. The text names the service.
+    /// - `parameters_differ`: two clusters have merged, or this release cannot use the cluster's detector, period or
+    ///   detection time. After a merge, at least one side reports it if both run 0.1.8 or later.
+    /// - `seed_silent`: also if the seed closes the connection.
+    /// - `table_full`: the member table is 70 % full.
+    /// - `voters`: voters are silent, stopped, behind with their log, too slow for the shortest lease, or have
+    ///   different lists.
     pub const KINDS: &[&str] = &[
         "seed_refused",
         "seed_silent",

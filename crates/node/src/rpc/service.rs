@@ -49,9 +49,9 @@ impl Call {
 
 /// Marks outgoing calls as nested: made on behalf of a running service handler.
 ///
-/// Nested calls have a separate concurrency limit, so that handlers cannot use up all capacity and then deadlock. Calls
-/// from the handler's own task are marked automatically. If the handler waits for another task that makes calls, pass
-/// the scope to that task:
+/// Nested calls have reserved capacity, to a depth of eight, so that handlers that call each other do not deadlock.
+/// Calls from the handler's own task are marked automatically. If the handler waits for another task that makes calls,
+/// pass the scope to that task:
 ///
 /// ```
 /// # fn serve(node: headcount::Node) {

@@ -18,6 +18,29 @@ use crate::shared::{Shared, SharedEvent};
 ///
 /// A change is visible in [`crate::Node::members`] before its event arrives. The first few events after a snapshot may
 /// report changes that are already in the snapshot.
+///
+/// # Conditions
+/// `Joined` reports each new member after the snapshot. Most other events mark the beginning or the end of a condition:
+///
+/// | condition | begins with | ends with |
+/// |---|---|---|
+/// | a member may be dead | `Suspected` | `Refuted`, unless the member fails |
+/// | a member is declared dead | `Failed` | `Recovered`, or `Restarted` if it is a new process |
+/// | a member is back, but gets no work yet | `Recovered` or `Restarted`, with `recovering_until()` | `RecoveryEnded` |
+/// | this node cannot reach a live member | `Unreachable` | `Reachable` |
+/// | a member is degraded | `Degrading` | `Steady` |
+/// | only TCP reaches a member | `DatagramsLost` | `DatagramsPass` |
+/// | several members were lost together | `CutOff` | `Healed` |
+/// | this node receives nothing from any peer | `Isolated` | `Reconnected`, and `Healed` when all members are back |
+/// | another process took this node's name, or the node was evicted | `Displaced`, `Evicted` | `Returned` |
+/// | peers have a different view | `Diverged` | `Agreed` |
+///
+/// `Updated` reports new attributes of a live member, even if `Suspected` or `Refuted` is reported at the same time.
+/// `Left` can follow `Failed`.
+///
+/// A dead member leaves [`Members`] with `Forgotten`, or earlier with `Removed` if `missing_ttl` is shorter than the
+/// lifetime of its tombstone. A `View` also lists the members that only count as missing. `Missing` adds such a member,
+/// and `Removed` names each member that a `View` no longer lists.
 pub struct Events {
     shared: Arc<Shared>,
     started: bool,

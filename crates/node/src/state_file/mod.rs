@@ -3,6 +3,55 @@
 //!
 //! So it finds its cluster again without seeds, also at another address, and a cluster that was stopped as a
 //! whole still keeps out whom operators evicted, and misses the members that do not return.
+//!
+//! `docs/upgrading.md` has the table of what survives a restart.
+//!
+//! # How changes merge
+//!
+//! Members and state files merge bans, parameters and missing members as separate *facts*. The module `facts` of
+//! `headcount-swim` does the merge, with these guarantees:
+//!
+//! - A confirmed `evict`, `unban`, `forget` or `set` is never undone by a change to something else. This holds as long
+//!   as a member or a file that has the change survives, and the change is not doubtful (see below).
+//! - Connected members with equal `missing_ttl` and agreeing clocks end with the same facts.
+//! - A member is not missing while its leave is remembered, which is for `missing_ttl`.
+//!
+//! Clocks decide between independent changes to the same fact. All parameters are one fact, so of two simultaneous `set`
+//! commands only one takes effect, even if they set different parameters. If two sides evict each other, both bans hold.
+//!
+//! The file is written every ten seconds, so a crash can lose the latest changes if no peer has fetched them. A change
+//! that only an evicted member has spreads after that member's ban ends.
+//!
+//! A missing member keeps its age, so it expires at the same time on all members with the same `missing_ttl`. A member
+//! that comes from a file has no tags.
+//!
+//! After a graceful stop of all members, a member that does not return is not counted as missing. But a node whose peers
+//! were all silent when it stopped counts them as missing.
+//!
+//! # Doubtful facts
+//!
+//! A state file may be outdated, or come from another environment. So a node treats some of its facts as *doubtful*:
+//!
+//! - The file's live and missing members are always doubtful.
+//! - Its bans and parameters are doubtful if the node never had a peer other than a session, or if all its encryption
+//!   keys have changed. Running unencrypted counts as one key. In a file of release 0.1.3 or older, they are never
+//!   doubtful.
+//!
+//! The node and its sessions apply doubtful facts, but do not send them. What happens next depends on the first peer that
+//! the node meets. A process is *established* five seconds after it met its own first peer, or once it meets an
+//! established peer.
+//!
+//! - If the first peer is established, as in a running cluster, the node drops and logs the doubtful facts. So they never
+//!   change that cluster.
+//! - Otherwise, as after a full stop, they become ordinary facts three seconds later, unless the node meets an
+//!   established peer before that.
+//!
+//! A joining node also drops a stored ban of itself that its seed lacks. The file's missing members count as missing from
+//! the first meeting, and its live members have one detection time to appear. Peers learn of both only after that time,
+//! so a member without a file reports a healthy cluster until then.
+//!
+//! Only different cluster names keep environments apart reliably. Hosts that are moved together can meet each other
+//! first, and then spread their old facts.
 
 mod facts;
 mod file;

@@ -23,6 +23,9 @@ use crate::store::{Changes, Store};
 ///
 /// Entries outlive the process that wrote them. Each write replaces the whole value, so keep data that changes
 /// independently in separate entries.
+///
+/// Each write advances the entry's timestamp by at least 1 ms, and the timestamp may be at most an hour ahead of the
+/// clock. So an entry takes 1,000 writes a second on average.
 #[derive(Clone, Debug)]
 pub struct SharedMap {
     store: Store,

@@ -58,6 +58,22 @@ impl Store {
     /// A member's keys reach this node shortly after the member joins. All keys set with
     /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together. To wait for all of a member's initial
     /// keys, list any one initial key in `required`.
+    ///
+    /// A restart is reported as [`ServingChange::Removed`], and then [`ServingChange::Added`].
+    ///
+    /// ```
+    /// # use headcount::{Node, store::ServingChange};
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = Node::builder("doc").name("a").bind("127.0.0.1:0");
+    /// let node = builder.initial_key("grpc", "10.0.0.7:7281").process_number_key("process").start().await?;
+    /// let mut changes = node.store().watch_serving(&["grpc"]);
+    /// if let Some(ServingChange::Added(state)) = changes.next().await {
+    ///     println!("{} is process {:?}", state.member.name(), state.keys.get("process"));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn watch_serving(&self, required: &[&str]) -> Changes<ServingChange> {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };

@@ -17,6 +17,14 @@
 //! instead of a key.
 //!
 //! Keys are not locks: two members can claim the same resource before either sees the other's claim.
+//! [`Store::spread`] and [`Store::refresh`] reach only the members that are believed to be alive, and a quorum says
+//! nothing about keys. Choose an owner by leader election, or with leases as in the example `state`.
+//!
+//! | to wait until | await |
+//! |---|---|
+//! | a new node has received all keys and shared maps of its peers | [`Store::complete`] |
+//! | all live members have received a write | [`Store::spread`] |
+//! | this node has all earlier writes of the live members, except those to shared maps | [`Store::refresh`] |
 
 mod behind;
 mod compare;
@@ -182,7 +190,7 @@ impl Store {
     /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key` equals `expected`. Get
     /// the revision from [`Store::get_with_revision`], or pass `None` to require that the key does not exist. Returns
     /// the key's new revision. The result is `None` if the key is absent after the write, for example because `batch`
-    /// deleted it.
+    /// deleted it. A revision from before a restart never matches.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has a different revision, and the errors of [`Store::set`].
@@ -255,7 +263,8 @@ impl Store {
 
     /// Waits until this node has received all keys and shared maps of its peers. This usually takes a few round trips
     /// after the join, and longer if there is much data. In a new cluster, no peer can confirm yet that the data is
-    /// complete, so the wait lasts until about ten seconds after the join. Cancel safe.
+    /// complete, so the wait lasts until about ten seconds after the join. A node without seeds starts a cluster, and
+    /// is complete at once. The wait has no time limit, so put a timeout around it. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.

@@ -17,7 +17,8 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::TooFast`] if the rate limit is exceeded. The errors of [`Store::set`] also apply: messages are stored
-    /// as keys, so they count towards the size limit of this node's keys.
+    /// as keys, so they count towards the size limit of this node's keys. When a write needs their room, messages older
+    /// than five seconds are dropped, except for the newest.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         self.check_running()?;
         let now = self.inner.clock.now();
@@ -51,7 +52,12 @@ impl Store {
     /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order. If this node has just
     /// started, wait for [`Store::complete`] before you subscribe. Otherwise, the stream may include old messages.
     ///
-    /// Once a message has reached this node, you can read it even if the publisher fails, leaves or restarts.
+    /// Once a message has reached this node, you can read it even if the publisher fails, leaves or restarts. It stays
+    /// readable for as long as the node keeps the keys of that process, which is normally an hour.
+    ///
+    /// A subscriber that is too slow, or was cut off, gets [`Published::Missed`]. It cannot learn of messages that never
+    /// reached this node before their publisher died. With more than 1,024 publishers, the messages of a forgotten
+    /// process that returns can arrive twice.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
         let mut subscription = Subscription::new(&self.lock(), topic);
         self.follow(move |store| subscription.next(store))

@@ -37,7 +37,7 @@ use crate::transport::Transport;
 use crate::transport::cause::{Cause, Failure};
 use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
 
-/// At most this many open streams in each direction.
+/// At most this many open streams in each direction. Further streams are refused and counted. Joins may open 256 more.
 const STREAMS_MAX: usize = 128;
 
 /// A message from a stream task to the driver.

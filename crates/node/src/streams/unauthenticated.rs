@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+/// At most this many accepted connections wait for their first message.
 pub(crate) const UNPROVEN_MAX: usize = 128;
 
 #[derive(Debug)]

@@ -1,8 +1,14 @@
 //! How a node exchanges datagrams and streams with its peers.
 //!
 //! A node uses UDP and TCP unless it is started on another [`Transport`] with
-//! [`Builder::start_on`](crate::Builder::start_on). `docs/transports.md` says what the protocol expects of a transport,
-//! and has an example over QUIC.
+//! [`Builder::start_on`](crate::Builder::start_on). All members of a cluster must use the same transport.
+//!
+//! | transport | start a node with |
+//! |---|---|
+//! | UDP and TCP on the same port number (the default) | `builder.start()` |
+//! | TCP only, for networks that block UDP | `builder.tcp_only().start()` |
+//! | in memory, for tests | the module `testing` |
+//! | your own | `builder.start_on(transport)` |
 
 pub(crate) mod cause;
 pub(crate) mod connection;
@@ -34,6 +40,23 @@ pub(crate) fn is_tcp_only(transport: &dyn Any) -> bool {
 ///
 /// One task owns the transport. `readable` and `accept` must be cancel safe: the task waits for both at
 /// once, and drops the future that is not ready.
+///
+/// # Writing a transport
+/// Six methods are required. The repository's `examples/quic` implements them over QUIC. Besides each method's contract,
+/// the protocol expects the following:
+///
+/// - **A node must be reachable at the address that it advertises.** Its packets may come from another address, as long
+///   as a reply to that address reaches it.
+/// - **Datagrams** must hold at least 512 bytes. They may be lost, duplicated and reordered. It is better to drop a
+///   datagram than to delay it.
+/// - **`send` and `receive` must not block**, because the task that calls them also runs the protocol's timers. To receive
+///   in your own tasks, let them fill an [`Inbox`], and return its count of drops from `dropped`.
+/// - **`readable` must return while a datagram is waiting, and wait otherwise.** If it keeps returning without a datagram,
+///   the node spins.
+/// - **Streams** must be reliable and ordered. They carry up to a few megabytes.
+/// - **Fast crash detection needs [`Transport::refuses_datagrams`]**, and streams that close cleanly when a process dies.
+///   If you wrap another transport, forward this method. Without it, a crash takes the full detection time to detect,
+///   unless you turn the feature off with `Builder::will(false)`.
 pub trait Transport: Send + Sync + 'static {
     /// A stream to a peer.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;

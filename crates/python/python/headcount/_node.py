@@ -55,7 +55,7 @@ class Node(BaseNode):
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
         Running handlers may finish within that time. It goes on if it is cancelled. It also stops a node that is still
-        starting, and does nothing to a stopped one.
+        starting, and does nothing to a stopped one. Afterwards, writes to the store raise `NotRunningError`.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):

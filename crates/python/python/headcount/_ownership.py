@@ -36,7 +36,11 @@ class Assignment:
         raise NoOwnerError("no selected member is serving; try again when one is")
 
     def replicas(self, key: str | bytes, count: int) -> list[Member]:
-        """Return up to `count` members for a key: the owner first, and in as many different zones as possible."""
+        """Return up to `count` members for a key: the owner first, and in as many different zones as possible.
+
+        If a replica's `is_serving` is false, prefer the next. Uneven zones give uneven loads: a member that is alone
+        in one of two zones holds a copy of every key.
+        """
         return [self._member(name) for name in self._native.replicas(to_bytes(key), _checked(count))]
 
     def __len__(self) -> int:

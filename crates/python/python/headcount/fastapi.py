@@ -42,7 +42,10 @@ async def serving(app: FastAPI, node: Node, *, drain: float = 2.0) -> AsyncGener
 
     It starts and closes the node, unless that runs already. On SIGTERM the node shows as draining for `drain` seconds
     before uvicorn learns of the signal, so that peers and balancers stop sending while the port is still open.
-    Ctrl-C does not wait, and neither do servers other than uvicorn.
+    This needs uvicorn, alone or as gunicorn's worker class. Other servers and Ctrl-C do not wait, but the node still
+    leaves gracefully.
+
+    Give the lifespan to the outermost application. `CurrentNode` then also works in mounted applications.
     """
     async with AsyncExitStack() as stack:
         if not node.is_running:

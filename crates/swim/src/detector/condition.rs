@@ -2,6 +2,12 @@
 //!
 //! The opinions of other members and this condition are independent safeties: either alone keeps a frozen node from
 //! accusing anybody.
+//!
+//! For the detection time D and the period T, a node's condition is *normal*, unless it is:
+//!
+//! - *suppressed*, after 1.6 T without any message;
+//! - *stalled*, for T after one of its timers was 0.6 T late;
+//! - *partitioned*, while more than a fifth of the members are suspect or have failed within 3 D.
 
 use std::collections::VecDeque;
 use std::time::Duration;

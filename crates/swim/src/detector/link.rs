@@ -1,4 +1,16 @@
 //! The link to a member that this node pings: latency, loss, and whether its port accepts streams.
+//!
+//! A ping's timeout is the smoothed round-trip time plus four deviations, and at least D/25, for the detection time D
+//! and the period T. The scenario in parentheses fails without the rule.
+//!
+//! - The timeout's cap is the larger of 0.6 T and three round trips. If three round trips exceed 2 T, the cap is the
+//!   larger of 2 T and 1.5 round trips (`link-slower-than-two-periods`).
+//! - During queries, the cap is the larger of 0.6 T and two mean round trips of all links, so that a member's earlier
+//!   stalls do not delay its verdict (`stalls-slow-the-detection`).
+//! - An ack counts up to D after its ping, so that the timeout can follow a sudden rise
+//!   (`links-that-jump-past-two-periods`).
+//! - The timeout is reset if all acks within the last D were eight times faster than the mean
+//!   (`deaths-after-slow-links`, `link-that-is-slow-in-bursts`).
 
 use std::time::Duration;
 

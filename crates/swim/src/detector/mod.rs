@@ -19,7 +19,7 @@
 //! | detector | files |
 //! |---|---|
 //! | `swim`, `lifeguard` | `probe.rs` |
-//! | `observers` | `observers/`, above all `lost_ping.rs` |
+//! | `observers` | `observers/`, above all `lost_ping.rs`; `observers/mod.rs` lists the rules and their tests |
 //! | all | `suspicion.rs`, `local_health.rs`, `verification.rs`, `reach.rs`, `name_conflict.rs` |
 
 mod condition;

@@ -16,6 +16,9 @@
 //!
 //! The report is an attribute of the observer, because the member would have to refute a claim although
 //! it is not at fault.
+//!
+//! Only the member's own acks make it reachable again. The mark also ends if the member restarts or is declared failed,
+//! and if the cluster's detector settings change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

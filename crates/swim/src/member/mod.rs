@@ -258,6 +258,8 @@ impl Member {
 
     /// The evidence on which the member was suspected or declared failed. All nodes show the same evidence. `None` if
     /// the member is neither suspect nor failed. Always `None` with the detectors `swim` and `lifeguard`.
+    ///
+    /// The evidence names the reason, the age of the last ack, and up to four witnesses.
     pub fn evidence(&self) -> Option<&Evidence> {
         self.evidence.as_ref()
     }

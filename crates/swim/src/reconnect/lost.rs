@@ -8,6 +8,11 @@
 //! | faded | all others | together as often as a few active members |
 //!
 //! No address fades entirely: a firewall may refuse connections too, and a process without seeds may restart there.
+//!
+//! A node keeps the addresses of 1,024 lost members for 24 hours, whatever `--missing-ttl` is. The times that
+//! `docs/detection.md` guarantees hold for the latest 100 silent addresses, and for the latest four at which the process
+//! is known to be gone. They also hold for each missing member in its first ten minutes, while there are fewer than 100
+//! addresses in all. All other addresses share about five pings a minute.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -14,6 +14,13 @@
 //! full. So the budgets always refill, and allow a burst that is enough to detect and report a failure.
 //! A long, lossy route delivers far more acks than a full queue. So acks pay for the rechecks that decide whether a
 //! silent peer is unreachable.
+//!
+//! The budgets allow a burst of 13 kB, and then 210 bytes per period. Acks, join requests, leaves, quorum leases and
+//! calls are not limited. Key-value traffic is limited only in tunnels. A route that becomes much longer during heavy
+//! loss or a partition can start the limit too.
+//!
+//! A host that dies during congestion is detected by its own site as usual. A killed process or an expired session may
+//! take as long as a dead host to be known everywhere.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -7,6 +7,25 @@
 //!   proofs.rs    the secrets of the dead, which travel with the claims of their failure
 //! ```
 //! The verdict is the detector's: `detector/observers/closed_ports.rs`.
+//!
+//! A watcher probes the ports only if the stream was closed cleanly, and not by a reset or a timeout. Unless the host
+//! rejects both UDP and TCP, the member has the full detection time to answer. The feature uses about six file
+//! descriptors per node.
+//!
+//! # Limits
+//! `docs/detection.md` lists what the feature does not cover. These are the details:
+//!
+//! - A watcher does nothing if the port has never answered, or if the watcher has stalled or suspects a partition
+//!   (`detector/condition.rs`). So among up to four members, a second crash within three detection times takes longer
+//!   to detect.
+//! - A rejected UDP probe is ignored if the member has recently been reachable only by TCP.
+//! - Where ICMP "port unreachable" is filtered, a crash takes the full detection time. On Windows, and with the
+//!   mirrored networking of WSL, closed ports reportedly do not refuse connections.
+//! - The kernel closes the sockets only after it has freed the process's memory and written any core dump.
+//! - The UDP probe briefly shares the node's port (`crates/node/src/transport/port_probe.rs`). If that fails, the node
+//!   logs a warning, and normal detection applies.
+//! - A process that is wrongly declared dead this way reports the problem `will_used`, and runs without fast crash
+//!   detection until it restarts.
 
 mod proofs;
 mod watched;

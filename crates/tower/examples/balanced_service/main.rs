@@ -4,7 +4,7 @@
 //! the failed requests are counted for each way of balancing.
 //!
 //! Run it from the root of the repository: `cargo run --release --example balanced_service`. It
-//! takes 45 seconds. `docs/balancing.md` has results.
+//! takes 45 seconds.
 
 mod cluster;
 mod load;

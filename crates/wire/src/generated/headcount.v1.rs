@@ -95,6 +95,11 @@ pub struct Attributes {
     pub keys: ::prost::alloc::vec::Vec<u8>,
 }
 /// One claim about one member, with or without its attributes.
+///
+/// All information about members has this form, so there is a single merge path. A record that exceeds the datagram
+/// budget is sent over a stream.
+///
+/// The accuser and the evidence are not part of any hash. A node keeps the first that it receives.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Update {
     /// The member's id. Absent if the update has attributes: then it is the hash of their name.
@@ -263,6 +268,8 @@ impl ServingState {
     }
 }
 /// The sender's state, in every datagram and every stream frame.
+///
+/// Acks and stream frames add the sender's health, its period clock and its epoch. Table rounds add only the health.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {
     /// The sender's member id. Required, never 0.
@@ -278,7 +285,7 @@ pub struct Heartbeat {
     #[prost(fixed32, tag = "4")]
     pub view: u32,
     /// A hash of all versions of live records in the sender's table. If it differs, an exchange is
-    /// due.
+    /// due. It has 64 bits, because a collision would leave a difference unrepaired.
     #[prost(fixed64, tag = "5")]
     pub sync: u64,
     /// The low 32 bits of a hash of the recent dead claims in the sender's table. Absent: none.
@@ -315,6 +322,9 @@ pub struct Heartbeat {
     pub store: u32,
 }
 /// A direct probe. The receiver answers with an Ack.
+///
+/// A probe identifies the process that it is meant for, so a new process at an old address answers `not_me`. If the
+/// identifiers of two processes collide, detection is delayed by one period.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ping {
     /// A random number. The ack repeats it.
@@ -360,6 +370,13 @@ pub struct Nack {
     pub nonce: u32,
 }
 /// A round of gossip.
+///
+/// A table round (`--gossip tables`) sends each peer at most 16 of these datagrams. The first has the newest records and
+/// their crash proofs. The other records follow in id order, from where the last round stopped. Rounds ask for no reply,
+/// and do not count against the limit on table transfers.
+///
+/// Among N live members, a round includes a tombstone for 2 * floor(log2 N) + 6 periods after its arrival, and never past
+/// half its lifetime. A peer that has missed the tombstone still sends the live record, and gets the tombstone in reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Gossip {
     /// Present: the updates in this datagram are the sender's table, or a part of it. Absent: they are
@@ -379,6 +396,18 @@ pub struct TablePart {
 }
 /// Coded symbols of the sender's live records. The receiver subtracts its own symbols and recovers
 /// the differences of the two tables.
+///
+/// Each live record is represented by a key and a mark. The key is the upper half of the member id. The mark has 8 bits
+/// of rank, and the upper 24 bits of the hash of the record's version. The rank is twice the incarnation, plus one if the
+/// member is suspect, plus the attribute counter, modulo 256. It suggests which of two versions is newer. A wrong guess
+/// only costs extra bytes.
+///
+/// An exchange has these steps:
+///
+/// 1. The initiator sends its first symbols. If both nodes initiate, the one with the smaller id is answered.
+/// 2. The receiver answers `More` if it needs more symbols, or `More` with `count` 0 to ask for a stream.
+/// 3. Otherwise the receiver answers `Wants`, with its newer records and the keys of its older ones.
+/// 4. The initiator sends the requested records in a `Gossip`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sketch {
     /// The index of the first symbol in this message, from 0.
@@ -413,6 +442,8 @@ pub struct Wants {
 }
 /// Lets the receiver compare hashes. If they differ, the receiver answers with the updates that the
 /// sender misses, as far as the hash reveals them, and with its own hashes otherwise.
+///
+/// Two nodes whose tables stay different answer each other at most once per gossip interval.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Compare {}
 /// Asks another member about the subject. The receiver answers with an Opinion, from what it knows
@@ -459,17 +490,22 @@ pub struct Datagram {
     /// The sender's state. Required.
     #[prost(message, optional, tag = "1")]
     pub heartbeat: ::core::option::Option<Heartbeat>,
-    /// Piggybacked claims about members, the most urgent ones first.
+    /// Piggybacked claims about members, the most urgent ones first. At most 64.
+    ///
+    /// Every datagram or frame to a member that the sender believes dead includes that claim, so that a running member can
+    /// refute it. The detectors `lifeguard` and `observers` do the same with suspicions.
     #[prost(message, repeated, tag = "15")]
     pub updates: ::prost::alloc::vec::Vec<Update>,
     /// In some acks: the exclusive or of the two hashes in Facts. Absent: not sent, or the sender has no facts.
     #[prost(fixed32, tag = "16")]
     pub facts_hash: u32,
-    /// Enlarges a ping that tests the path's MTU. Receivers ignore it.
+    /// Enlarges a ping that tests the path's MTU. Receivers ignore it. A node sends such a ping every half hour, and after
+    /// it has sent a larger datagram than before.
     #[prost(bytes = "vec", tag = "17")]
     pub padding: ::prost::alloc::vec::Vec<u8>,
     /// In the acks that may have `facts_hash`: a hash of the sender's detector, detection time and period. Absent: they are
-    /// the defaults, an operator has set them, or the sender has only just met its first peer.
+    /// the defaults, an operator has set them, or the sender has only just met its first peer. A receiver whose own hash
+    /// differs reports the problem `parameters_differ`.
     #[prost(fixed32, tag = "18")]
     pub parameters_hash: u32,
     /// The message. Required.
@@ -514,7 +550,7 @@ pub mod datagram {
         /// The answer to a question.
         #[prost(message, tag = "12")]
         Opinion(super::Opinion),
-        /// News about the members' keys: a StoreMessage.
+        /// News about the members' keys: a StoreMessage. Such a datagram has no updates.
         #[prost(bytes, tag = "13")]
         Store(::prost::alloc::vec::Vec<u8>),
     }
@@ -640,6 +676,27 @@ pub struct BanFact {
 ///
 /// A Hello has the sender's state, and the server's Hello also has its bans and parameters. A Ping with this message
 /// asks for the facts that differ, and its Ack has one page of them.
+///
+/// Each fact has its own version. The higher version wins, and the contents break a tie.
+///
+/// | fact | which wins | kept |
+/// |---|---|---|
+/// | a name's ban or its lifting | the later stamp | until every ban seen for that name would have ended |
+/// | the parameters of a `set` | the later stamp | always |
+/// | a member's failure, return or leave | the newer version, as in the member table | for `missing_ttl` after that event |
+/// | the whole settings of a member or file of protocol version 1 | the larger epoch | always |
+///
+/// The settings of protocol version 1 override only facts with smaller epochs. A stamp is the cluster's time at a change,
+/// and always exceeds the previous stamp.
+///
+/// `forget` and bans turn a member's failure into a leave. A failure fact never enters the member table. A live member is
+/// never missing, and takes a new generation if a fact says that it has failed or left.
+///
+/// A node takes facts only over a stream that it has opened. It fetches them after its start, and when an ack has a
+/// larger epoch or another `facts_hash`.
+///
+/// An agent's HTTP session keeps a return or a leave only if it replaces a failure that the session knows. So the hashes
+/// that a session sends and receives cover the failures alone.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Facts {
     /// The sender has been in a cluster for long enough that doubtful facts of state files yield to it.
@@ -684,6 +741,8 @@ pub struct Facts {
 }
 /// Refuses a Hello. The stream ends after this frame. The updates of the frame are other members to
 /// ask, at most 16.
+///
+/// A busy node names up to six other members. A joining node follows three such redirections.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refuse {
     /// The reason, for programs.
@@ -711,6 +770,10 @@ pub struct StreamFrame {
     pub facts: ::core::option::Option<Facts>,
     /// Whole datagrams of the sender, each with its header, for a peer that UDP does not reach. A Ping
     /// has those of the caller, and its Ack has the answers to them. Empty in all other frames.
+    ///
+    /// Such a stream is a tunnel, and its `Ping` carries up to 48 KiB of datagrams. A node uses tunnels to a peer that has
+    /// answered over TCP after two pings were lost, and to all peers after three answers in a row came over TCP alone. An
+    /// ack over UDP ends this, unless its peer has needed TCP since that ping was sent.
     #[prost(bytes = "vec", repeated, tag = "14")]
     pub datagrams: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     /// The records of a Chunk, or the members named by a Refuse. Empty in all other frames.
@@ -841,6 +904,12 @@ pub struct StoreEntry {
     pub value: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 /// What takes the keys of a process from one revision to another.
+///
+/// The receiver applies a delta only if the result has the hash `sum`. It gets the whole state instead if the hash does
+/// not match, or if it has missed a deletion that the owner has forgotten.
+///
+/// An owner remembers 1,024 deletions, or half the size of its keys if that is more. Receivers refuse a delta of more
+/// than twice the limit of a member's keys, so the owner forgets deletions earlier if necessary.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoreDelta {
     /// The process. Required.
@@ -962,6 +1031,13 @@ pub struct CallRequest {
 }
 /// The will of a process. It has no reply: a receiver that takes it keeps the stream open, and any other closes it. The
 /// caller takes it back by sending one more byte.
+///
+/// For fast crash detection, each process generates a secret, derives its instance from it, and sends this request to
+/// each of its watchers. Any member can check a secret, but none can compute it.
+///
+/// A watcher that accepts sends nothing, because unread bytes would turn the FIN of a dying process into a reset. The
+/// stream then carries only TCP keepalives, every two minutes. A watcher probes the UDP port with an empty datagram,
+/// which nodes ignore. It proves a crash with the field `secret` of a failed `Update`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Will {
     /// The id of the caller. Required.

@@ -10,6 +10,15 @@
 //! ```
 //! Every run also has disturbances that are not a decline: pauses, a burst of loss, a route change.
 //! The parameters were tuned with seeds below 1,000; `docs/measurements/health.md` uses others.
+//!
+//! One of 24 nodes degrades for two minutes and then dies. There are four kinds of degradation:
+//!
+//! - `slow-leak`: the node processes messages more and more slowly.
+//! - `growing-pauses`: the node stalls for longer and longer.
+//! - `dying-link`: the node loses more and more packets.
+//! - `overload`: the node gets less and less CPU time.
+//!
+//! Each kind runs with 40 seeds. The rows `all` also include 40 runs without any degradation.
 
 mod decline;
 

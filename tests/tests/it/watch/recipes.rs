@@ -13,6 +13,7 @@ use headcount_tests::{Host, eventually, in_namespace, program};
 use super::{Running, has};
 
 const PAGE: &str = include_str!("../../../../docs/watch.md");
+const HAPROXY_RELOAD: &str = include_str!("../../../../deploy/haproxy/haproxy-reload");
 const HOSTS: [(&str, &str); 4] =
     [("lb", "10.99.0.9"), ("w1", "10.99.0.1"), ("w2", "10.99.0.2"), ("w3", "10.99.0.3")];
 const PROXY: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 9);
@@ -81,16 +82,22 @@ struct Recipe {
     request: fn() -> Option<(String, String)>,
 }
 
-fn proxy_recipe(heading: &str, configuration: &str, file: &'static str) -> Recipe {
+/// `setup` does what the page asks for in prose, before its commands run.
+fn proxy_recipe(heading: &str, configuration: &str, file: &'static str, setup: &str) -> Recipe {
     let [text, commands, ..] = blocks(heading)[..] else { panic!("{heading} lacks a block") };
     let folder = configuration.rsplit_once('/').expect("a path").0;
     let mounts = format!("for it in {folder} /var/log/nginx; do mount -t tmpfs tmpfs $it; done");
     Recipe {
-        script: format!("{mounts}\ncat >{configuration} <<'END'\n{text}END\n{commands}"),
+        script: format!("{mounts}\ncat >{configuration} <<'END'\n{text}END\n{setup}{commands}"),
         file,
         is_up: || get(PROXY, 80).is_some(),
         request: || get(PROXY, 80),
     }
+}
+
+fn haproxy_recipe() -> Recipe {
+    let setup = format!("cat >/etc/haproxy/reload <<'END'\n{HAPROXY_RELOAD}END\n");
+    proxy_recipe("HAProxy", "/etc/haproxy/haproxy.cfg", "/etc/haproxy/api.cfg", &setup)
 }
 
 /// Runs the deploy of the page on a host. The new service listens only after `undrain`.
@@ -170,7 +177,7 @@ fn run(test: &str, server: &str, recipe: &Recipe) {
 
 #[test]
 fn the_nginx_recipe_loses_no_request() {
-    let recipe = proxy_recipe("nginx", "/etc/nginx/nginx.conf", "/etc/nginx/api.servers");
+    let recipe = proxy_recipe("nginx", "/etc/nginx/nginx.conf", "/etc/nginx/api.servers", "");
     run("the_nginx_recipe_loses_no_request", "nginx", &recipe);
 }
 
@@ -179,7 +186,7 @@ fn the_haproxy_recipe_loses_no_request() {
     if !has(&["socat"]) {
         return;
     }
-    let recipe = proxy_recipe("HAProxy", "/etc/haproxy/haproxy.cfg", "/etc/haproxy/api.cfg");
+    let recipe = haproxy_recipe();
     run("the_haproxy_recipe_loses_no_request", "haproxy", &recipe);
 }
 
@@ -200,7 +207,7 @@ fn the_haproxy_recipe_confirms_each_of_several_simultaneous_reloads() {
     program(); // A build may need the network.
     in_namespace("the_haproxy_recipe_confirms_each_of_several_simultaneous_reloads", |net| {
         let [lb] = net.hosts([HOSTS[0]]);
-        let recipe = proxy_recipe("HAProxy", "/etc/haproxy/haproxy.cfg", "/etc/haproxy/api.cfg");
+        let recipe = haproxy_recipe();
         let (start, watch) = recipe.script.trim_end().rsplit_once('\n').expect("several lines");
         let reload = watch.split_once(" -- ").expect("a command").1;
         let script = format!("{start}\nreload() {{ timeout 60 {reload}; }}{RELOADS}");

@@ -1,4 +1,8 @@
 //! One attempt of a service check.
+//!
+//! An HTTP attempt sends a GET request. The headers of the reply (up to 300 KiB) and the first 10 KiB of its body must
+//! arrive within the timeout. A configured header replaces the default header of that name, and `user:password@` in the
+//! URL is sent as basic authentication.
 
 use std::future::pending;
 

@@ -1,4 +1,8 @@
 //! `GET /v1/events`: what happens, as server-sent events.
+//!
+//! The snapshot and the events give a client the member list. The event `missing` adds a member that had failed before
+//! this agent learned of it. A failed member stays listed for `--missing-ttl`, whether that ends before or after the
+//! event `forgotten`. Only the event `removed` ends the listing.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,10 @@
 //! A process creates and renews a session over HTTP, and the agent runs a node on its behalf. If
 //! the session expires, the agent stops the node without a leave, so that the cluster detects a
 //! failure as it does for a crashed process.
+//!
+//! A session is not an independent peer. Still, an agent that hears its sessions is not isolated: it shows silent peers
+//! as failed. An agent without another peer takes longer to declare an expired session failed, and reports meanwhile
+//! that it is isolated.
 
 mod routes;
 

@@ -1,4 +1,4 @@
-//! The table "What ends when" of `docs/embedding.md`, row by row. The tests of `headcount-arbiter` check its leases.
+//! The table "What ends when" in the docs of `Node`, row by row. The tests of `headcount-arbiter` check its leases.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,7 +2,7 @@
 //! drains, leaves, evictions, crashes, restarts at reused addresses and network faults, all at once.
 //!
 //! A run has rounds. Each begins with faults, during which the safety promises of `docs/state.md` and
-//! `docs/embedding.md` are checked after every step. Then the network heals, and the cluster must converge and deliver.
+//! the docs of `Node` are checked after every step. Then the network heals, and the cluster must converge and deliver.
 
 mod calls;
 mod endings;

@@ -6,6 +6,10 @@
 //!   failed for any other reason ──────────────────────────> refutes at once; damping.rs counts the outage
 //! ```
 //! While it waits it pings the members in turn, at least twice a period, and neither observes nor accuses.
+//!
+//! A lossy member that rejoined at once would fail again. Its link counts as lossy if it loses more than a fifth of its
+//! own pings. The link must then be good for 10 s, or for up to 50 s after repeated outages. The node waits at most 30
+//! minutes, or ten minutes if no member reaches it. `Event::BackingOff` and an agent's `/readyz` report the wait.
 
 use std::collections::VecDeque;
 use std::time::Duration;

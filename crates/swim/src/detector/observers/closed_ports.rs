@@ -6,6 +6,9 @@
 //!
 //! For the same reason, a node that keeps the will of a member objects when that member is to be failed early for a
 //! refused stream alone. A firewall that reloads, or a proxy in front of a paused process, looks the same.
+//!
+//! That objection lets a member survive a short firewall reload on its host. Without a will, two members that see the
+//! refusal and can still communicate declare the member failed.
 
 use std::net::SocketAddr;
 

@@ -11,6 +11,9 @@
 //! The member itself decides, so that equal tables give equal key assignments, also on older releases. A node that stayed
 //! in contact with any member, or lost members itself, was on one side of a partition or was accused wrongly. Neither
 //! counts.
+//!
+//! So a member that is alone in its pool is never damped. Neither are the members of a cluster of two, because each
+//! loses the other. Damping that has ended early stays off until the next outage, and `doctor` reports `flapping`.
 
 use std::collections::VecDeque;
 

@@ -6,6 +6,13 @@
 //!   whose fault the loss is, and abstains.
 //! - This node marks the member as unreachable if its other links work, or if no ack of any kind has arrived. Wherever
 //!   the fault is, no work gets through a dead link. Loss that congestion explains causes no mark.
+//!
+//! *Clearly worse* means a loss that is 40 percentage points above the loss on the other links. A node votes against a
+//! member only once its first unanswered ping is one detection time old, because a stalled member answers late
+//! (`stalls-twice`).
+//!
+//! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
+//! count as lost (`unreachable-after-stalls-without-udp`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

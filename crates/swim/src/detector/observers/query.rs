@@ -7,6 +7,12 @@
 //!          ├─ ack ──────────────────────────────────────────────────> vouch, to everyone who asked
 //!          └─ silence ── this node may not accuse: abstain; otherwise ─> confirm
 //! ```
+//!
+//! A member that receives a query does not forward it, because each query would then cause eight more. It drops the
+//! query if the subject refutes meanwhile (`a_witness_does_not_confirm_a_silence_after_the_refutation`).
+//!
+//! Source addresses may differ from the advertised ones. The guarantee of completeness then still holds, as long as
+//! replies to those addresses arrive.
 
 use std::net::SocketAddr;
 use std::time::Duration;

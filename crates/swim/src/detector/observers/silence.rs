@@ -10,6 +10,9 @@
 //! ```
 //! A verdict needs a witness, and the rules in `lost_ping.rs` wait for one however long it takes. The rule here needs
 //! no peer and is no verdict: it changes no member table.
+//!
+//! Most nodes do not normally ping a given member, and must first hear of the doubt. That is why the guarantee of
+//! completeness allows 12 detection times.
 
 use headcount_state::{MemberId, Standing, Time};
 

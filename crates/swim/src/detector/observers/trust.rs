@@ -12,6 +12,9 @@
 //!    accusations have reached running members, which refute them, and refutations are gossiped first. A dead zone
 //!    refutes nothing.
 //! 3. This side usually suspects the accuser too.
+//!
+//! An observer is *credible* if it is among the 32 members before the accused one, and this node has shown it as alive
+//! since the accused one fell silent.
 
 use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 

@@ -447,6 +447,17 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn only_an_inspector_that_asks_for_the_history_gets_it() {
+        let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0");
+        let node = settings.clone().start().await.unwrap();
+        let plain = Inspector::new(&settings).await.unwrap();
+        for (inspector, has_history) in [(plain.with_history(None), true), (plain, false)] {
+            let found = inspector.inspect_at(&[node.address()], Duration::from_secs(30)).await;
+            assert_eq!(found.unwrap().history.is_some(), has_history);
+        }
+    }
+
     #[test]
     fn no_text_of_a_document_keeps_a_control_character() {
         let mut document = json!({"problems": [{"text": "a\u{1b}[2Jb", "number": 1}]});

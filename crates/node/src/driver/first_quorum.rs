@@ -69,4 +69,15 @@ mod tests {
             [false, true, false]
         );
     }
+
+    #[test]
+    fn neither_a_learned_quorum_nor_an_excess_of_members_is_excused() {
+        let learned = QuorumCount::lost(Basis::Learned, 3);
+        let mut too_many = QuorumCount::lost(Basis::Voters, 3);
+        too_many.excess = 1;
+        for quorum in [learned, too_many] {
+            let event = Event::QuorumChanged { verdict: QuorumVerdict::Minority, quorum };
+            assert!(!FirstQuorum::default().excuses(&event, &engine(), Time::ZERO));
+        }
+    }
 }

@@ -348,8 +348,10 @@ pub(crate) mod tests {
         let (mut engine, end) = (engine_with_peers(2, Time::ZERO), Time::from_millis(15_000));
         let (publisher, _events) = publisher(&mut engine);
         (0..15_000).step_by(50).for_each(|ms| engine.tick(Time::from_millis(ms)));
-        publisher.publish_health(&engine, end, **publisher.shared.report.load());
+        let old = DriverReport { lost_together: 99, ..**publisher.shared.report.load() };
+        publisher.publish_health(&engine, end, old);
         let report = publisher.shared.report.load();
+        assert_eq!(report.lost_together, engine.lost_together());
         assert_eq!((report.health.missing, report.isolated), (2, true));
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::net::{self, Net, address, config, id, identity, name};
-use headcount_state::{OwnAttributes, Serving, Standing, Status, Time};
+use headcount_state::{Name, OwnAttributes, Serving, Standing, Status, Time};
 use headcount_swim::{Config, Engine, Event, SeedError};
 use headcount_wire::{Body, ClusterId};
 
@@ -362,4 +362,43 @@ fn a_restart_at_the_same_address_is_not_reported_as_a_name_takeover() {
     net.run(Duration::from_secs(20));
     assert!(net.events_at(0).any(|event| matches!(event, Event::Restarted(_))));
     assert!(!net.events_at(0).any(|event| matches!(event, Event::NameTaken { .. })));
+}
+
+#[test]
+fn only_a_verdict_against_the_present_life_of_a_member_counts_as_refuted() {
+    // The claim's subject, how many generations it lies back, its status, and whether the node has left.
+    for (subject, back, status, has_left, counts) in [
+        (0, 0, Status::Failed, false, true),
+        (0, 0, Status::Suspect, false, false),
+        (0, 1, Status::Failed, false, false),
+        (0, 0, Status::Failed, true, false),
+        (9, 0, Status::Failed, false, false),
+    ] {
+        let mut net = Net::converged(3, &config());
+        let (now, mut life) = (net.now, net.engine(0).table().own_life());
+        life.generation -= back;
+        let claim =
+            net::update(net::attributes(&name(subject), address(subject), life, 0), 0, status);
+        let body = Body::Gossip { table: None };
+        let datagram = net::datagram(net.engine(1), config().cluster, &body, &[claim]);
+        if has_left {
+            net.engine(0).leave(now);
+        }
+        net.engine(0).receive(now, address(1), &datagram);
+        assert_eq!(
+            net.engine(0).take_refuted_failure(),
+            counts,
+            "{subject} {back} {status} {has_left}"
+        );
+    }
+}
+
+#[test]
+fn a_missing_member_of_the_state_file_keeps_its_address_and_its_zone() {
+    let mut net = Net::new(1, &config());
+    let missing = Name::new(&name(9)).expect("a name");
+    net.engine(0).restore_member((missing, address(9), "east".to_owned(), Duration::ZERO), None);
+    net.run(config().detection_time * 4);
+    let member = net.engine(0).missing_members().next().expect("a missing member");
+    assert_eq!((member.address(), member.zone()), (address(9), "east"));
 }

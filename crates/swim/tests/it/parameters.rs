@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::net::{Net, address, config, identity, name};
-use headcount_state::Status;
-use headcount_swim::{Config, Detector, Engine, Event};
+use crate::net::{Net, address, config, datagram, identity, name};
+use headcount_state::{Name, Status};
+use headcount_swim::{Config, Detector, Engine, Event, Parameters};
+use headcount_wire::{Body, DatagramMessage};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -179,4 +180,49 @@ fn a_detection_time_too_short_for_slow_links_is_refused() {
     assert!(error.contains("links take up to 5"), "{error}");
     assert_eq!(net.engine(2).parameters(), before);
     net.engine(2).set_parameters(now, Detector::Observers, SECOND * 3).expect("slow enough");
+}
+
+#[test]
+fn members_that_cannot_use_new_parameters_keep_their_own_and_request_them_once() {
+    let mut net = Net::converged(3, &config());
+    let usual = net.engine(0).parameters();
+    for (epoch, unusable) in [
+        (5, Parameters { detector: 99, ..usual }),
+        (6, Parameters { period: SECOND * 600, ..usual }),
+    ] {
+        let (now, before) = (net.now, net.engine(2).stats().parameters_refused);
+        net.engine(0).restore_settings(
+            now,
+            Vec::new(),
+            (epoch, Some(Parameters { epoch, ..unusable })),
+        );
+        net.run(SECOND * 60);
+        let refused = net.engine(2).stats().parameters_refused;
+        assert!(refused > before && net.engine(2).parameter_conflict().is_some());
+        net.run(SECOND * 300);
+        assert_eq!(net.engine(2).stats().parameters_refused, refused);
+        let in_force = net.engine(2).config();
+        assert_eq!((in_force.detector, in_force.period), (config().detector, config().period));
+    }
+}
+
+#[test]
+fn acks_carry_a_hash_only_of_other_than_the_default_parameters_even_after_a_ban() {
+    for (config, has_hash) in [(config(), false), (lifeguard(), true)] {
+        let mut net = Net::converged(2, &config);
+        let (now, stranger) = (net.now, Name::new("stranger").expect("a name"));
+        net.engine(0).evict(now, stranger, SECOND * 600, String::new()).expect("there is room");
+        net.run(SECOND * 60);
+        // The ack to this nonce always carries the hashes.
+        let ping =
+            datagram(net.engine(1), config.cluster, &Body::Ping { nonce: 0, target: None }, &[]);
+        let now = net.now;
+        net.engine(0).receive(now, address(1), &ping);
+        let sent = std::iter::from_fn(|| net.engine(0).poll_transmit(now));
+        let mut sent = sent.map(|it| {
+            DatagramMessage::decode(config.cluster, &it.bytes, None).expect("a datagram")
+        });
+        let ack = sent.find(|it| matches!(it.body, Body::Ack { nonce: 0, .. })).expect("an ack");
+        assert_eq!(ack.parameters_hash != 0, has_hash);
+    }
 }

@@ -24,6 +24,7 @@ __all__ = [
     "inspect",
     "new_ticket",
     "pause",
+    "redact",
     "start",
     "start_runtime",
 ]

@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard};
 
+use headcount_seal::KeyList;
 use tokio::io::{AsyncWriteExt, DuplexStream, copy_bidirectional, duplex};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

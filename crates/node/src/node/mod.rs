@@ -3,6 +3,7 @@
 mod calls;
 pub(crate) mod catching_up;
 pub(crate) mod group_calls;
+mod stopping;
 mod watch;
 
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tracing::{Instrument, Span};
 
+pub use self::stopping::Leave;
 use crate::discovery::with_ports;
 use crate::error::NodeError;
 use crate::history::SharedHistory;
@@ -37,9 +39,6 @@ use crate::shared::remote_view::RemoteView;
 use crate::stats::{Condition, NodeStats, Parameters, Part};
 use crate::store::Store;
 use crate::task::boxed;
-
-/// Upper bound of a shutdown, even if the driver hangs.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One member of a cluster, running in this process.
 ///
@@ -104,23 +103,6 @@ pub(crate) struct Inner {
     pub(crate) voter_progress: catching_up::VoterProgress,
     /// Closes once the history and the state file are written, and a dedicated thread has ended.
     pub(crate) written: tokio::sync::watch::Receiver<()>,
-}
-
-/// The outcome of [`Node::leave`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Leave {
-    /// Number of peers that acknowledged the leave. These peers gossip it to the rest of the cluster.
-    pub acknowledged: usize,
-    /// Whether enough peers acknowledged the leave: 8 peers, or all peers in a smaller cluster. Also true if this node
-    /// was the only member. False if the deadline passed first or the node has stopped.
-    pub complete: bool,
-    /// Whether the peers have received all of this node's writes: keys, [messages](Store::publish) and entries of
-    /// [shared maps](Store::map). Also true if there are no live peers.
-    ///
-    /// If false, some writes may be lost. There are three possible causes: a peer did not confirm the writes in time,
-    /// this node was no longer a member, or the application wrote more data while the node was leaving.
-    pub writes_delivered: bool,
 }
 
 impl Node {
@@ -576,83 +558,11 @@ impl Node {
         Ok(RemoteView::new(reply, details.as_deref(), self.now()))
     }
 
-    /// Leaves the cluster gracefully, so that peers mark this node as `left` instead of `failed`. Returns by the
-    /// deadline. The node keeps answering its peers until it is shut down. The method takes four steps:
-    ///
-    /// 1. It waits for running [service handlers](Node::serve) to finish, for at most a quarter of the deadline.
-    /// 2. It delivers pending writes to its peers: keys of the key-value store, [messages](Store::publish), and entries
-    ///    of [shared maps](Store::map). This step takes at most half the deadline.
-    /// 3. It announces the departure, and waits until enough peers have acknowledged.
-    /// 4. It waits until all handlers have finished and 250 ms have passed without a new service call. A node that has
-    ///    never received a call skips this step.
-    ///
-    /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most one protocol period
-    /// on keys, and does not wait for suspect or unreachable peers.
-    ///
-    /// Pass four times your slowest handler's time, or that handler's writes may be lost. The method does not wait for
-    /// the calls that your own tasks make.
-    ///
-    /// Step 2 takes at most 30 s. It sends messages to all live members, and writes to shared maps to eight members,
-    /// which pass them on. Peers must confirm the keys of the last three protocol periods. Older keys are normally
-    /// assumed to have arrived by gossip; call [`Store::spread`] first to have every peer confirm them. The node logs a
-    /// warning if writes may be lost, and also if it is the last member and holds shared maps.
-    pub async fn leave(&self, deadline: Duration) -> Leave {
-        self.flush_and_leave(deadline).instrument(self.span().clone()).await
-    }
-
-    async fn flush_and_leave(&self, deadline: Duration) -> Leave {
-        let (Inner { shared, store, requester, .. }, start) =
-            (&*self.inner, tokio::time::Instant::now());
-        let (time_left, handler_time) =
-            (|| deadline.saturating_sub(start.elapsed()), requester.handler_time());
-        // Before the flush, because peers ignore what a handler writes after the departure.
-        let _ = timeout(handler_time.min(deadline / 4), self.requester().calls.running.finished())
-            .await;
-        let (writes, is_flushed) = (store.last_writes(), store.flush(deadline / 2).await);
-        let (acknowledged, complete) =
-            match timeout(time_left(), self.execute(Command::Leave)).await {
-                Ok(Ok(acknowledged)) => (acknowledged, true),
-                _ => (shared.departed_acks(), false),
-            };
-        let _ =
-            timeout(handler_time.min(time_left()), self.requester().calls.running.quiet()).await;
-        let writes_delivered = is_flushed && store.last_writes() == writes;
-        if !writes_delivered {
-            // Not a `Problem`: the node is about to stop.
-            tracing::event!(
-                tracing::Level::WARN,
-                "not all peers have confirmed this node's last keys, messages and map entries, so some may be lost; stop \
-                 writing before the leave, wait until restarted members have caught up, and allow more time for the leave"
-            );
-        }
-        Leave { acknowledged, complete, writes_delivered }
-    }
-
     /// Lets a new session apply the bans and parameters that its agent has from a state file and does not gossip.
     #[doc(hidden)]
     pub async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
         let settings = agent.execute(Command::DoubtfulSettings).await?;
         self.command(Command::BorrowSettings(Box::new(settings))).await
-    }
-
-    /// Waits until the node has stopped for any reason and its port is free. Cancel safe.
-    pub async fn stopped(&self) {
-        self.inner.shared.stopped().await;
-    }
-
-    /// Stops the node, frees its port, and writes its state and history files. Takes at most 5 seconds. Call
-    /// [`Node::leave`] first, or peers will declare this node failed.
-    pub async fn shutdown(&self) {
-        let stopped = async {
-            // Fails only if the driver has already ended.
-            let _ = self.command(Command::Shutdown).await;
-            self.inner.shared.stopped().await;
-            let mut written = self.inner.written.clone();
-            while written.changed().await.is_ok() {}
-        };
-        if timeout(SHUTDOWN_TIMEOUT, stopped).await.is_err() {
-            self.inner.driver.abort();
-        }
     }
 
     /// The span that names this node in the log.

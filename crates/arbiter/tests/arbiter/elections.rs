@@ -383,14 +383,18 @@ async fn a_restarted_voter_has_caught_up_only_when_it_can_replace_another_voter(
         // The node itself has caught up before its voter starts.
         sleep(LEASE * 3).await;
         assert_eq!(node.catching_up().await, None);
+        // The missed entries take several round trips, during which the voter already follows the Raft leader.
+        cluster.delay(Duration::from_millis(10), ["n0", "n1"], ["n2"]);
         let restarted = voter(&cluster, &disk, "n2").await.unwrap();
-        assert!(node.catching_up().await.is_some());
+        let mut has_waited_for_log = false;
         let caught_up = async {
-            while node.catching_up().await.is_some() {
+            while let Some(reason) = node.catching_up().await {
+                has_waited_for_log |= reason.contains("the Raft log up to entry");
                 sleep(Duration::from_millis(1)).await;
             }
         };
         timeout(Duration::from_secs(60), caught_up).await.unwrap();
+        assert!(has_waited_for_log, "loses its disk: {loses_disk}");
         cluster.kill("n1").await;
         let granted = timeout(LEASE * 5, restarted.group("g").lease(LEASE).campaign()).await;
         assert!(granted.is_ok(), "loses its disk: {loses_disk}");

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use headcount::NodeError;
 use headcount::transport::{Transport, Udp};
-use headcount_wire::{REQUEST_HEAD_BYTES, Request, is_request};
+use headcount_wire::{ClusterId, FrameMessage, REQUEST_HEAD_BYTES, Request, is_request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -137,7 +137,7 @@ impl Transport for FaultyTransport {
             let mut first = [0; VIEW_REQUEST_BYTES];
             let length = tcp.peek(&mut first).await?;
             let peer = match network.take_caller(from, local) {
-                None if is_view_request(&first[..length]) => Peer::Inspector,
+                None if is_inspection(&first[..length]) => Peer::Inspector,
                 caller => Peer::Host(caller),
             };
             Ok(Stream {
@@ -179,7 +179,15 @@ impl Transport for FaultyTransport {
     }
 }
 
-/// Whether a connection begins with a request for the node's view, as that of `headcount members --node` does.
+/// Whether a connection begins as those of `headcount members --node` do. Without `--cluster`, that command first learns
+/// the cluster's name, with a frame for the cluster id 0.
+fn is_inspection(first: &[u8]) -> bool {
+    let asks_for_name = first.split_first_chunk::<4>().is_some_and(|(_, frame)| {
+        FrameMessage::decode(ClusterId::from_u64(0), frame, None).is_ok()
+    });
+    asks_for_name || is_view_request(first)
+}
+
 fn is_view_request(first: &[u8]) -> bool {
     let body = first.get(REQUEST_HEAD_BYTES..).unwrap_or_default();
     first.first_chunk().is_some_and(|prefix| is_request(*prefix))

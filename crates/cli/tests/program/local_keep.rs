@@ -137,8 +137,10 @@ fn the_suggested_node_joins_and_stays_with_the_nodes_that_no_partition_names() {
     });
     // Inspection crosses the partition.
     let n4 = cluster["nodes"][3]["address"].as_str().expect("an address");
-    let view = headcount(&["members", "--node", n4, "--cluster", "local", "--json"]).json();
-    assert_eq!(view["node"], "n4");
+    for cluster_name in [&["--cluster", "local"][..], &[]] {
+        let view = headcount(&[&["members", "--node", n4, "--json"], cluster_name].concat()).json();
+        assert_eq!(view["node"], "n4");
+    }
     local.act("heal", json!({}));
     local.sees("n4", "mine", "alive");
 }

@@ -21,8 +21,8 @@
 //! For steady writes, each node rewrites 20 keys every 5 s, and 300 of these writes are timed. Each node must receive
 //! about 50,000 bytes of keys and values per second. A write of this size does not fit into one of Headcount's
 //! datagrams, so nodes fetch it over TCP, with up to ten requests per second. That is faster than chitchat's gossip,
-//! but takes more CPU time and bytes. The 100 nodes need 1.6 cores together, so expect longer times if less is
-//! available.
+//! but takes more CPU time, and more bytes than V1. The 100 nodes need 1.9 cores together, so expect longer times if
+//! less is available.
 
 mod cluster;
 mod node;

@@ -111,7 +111,7 @@ mod event;
 mod facts;
 mod leave;
 mod lifecycle;
-mod log;
+mod logging;
 mod member;
 mod quorum;
 mod reconnect;

@@ -11,7 +11,7 @@ use crate::engine::receive::Source;
 use crate::event::{Event, SeedError};
 use crate::facts::members::Scope;
 use crate::facts::older;
-use crate::log;
+use crate::logging;
 use crate::shared::hosts::has_only_own_sessions;
 use crate::shared::pings::Via;
 use crate::shared::streams::Role;
@@ -55,7 +55,7 @@ impl Engine {
         let Some((role, address)) = self.shared.streams.get(id) else { return };
         match FrameMessage::decode(self.shared.config.cluster, frame, Some(&self.attributes)) {
             Ok(message) => {
-                log::frame_received(
+                logging::frame_received(
                     &self.shared.table,
                     &message.frame,
                     message.heartbeat.sender.id,
@@ -137,7 +137,7 @@ impl Engine {
             Step::Tunnel(frame, datagrams) => (frame, datagrams, None),
             Step::Frame(frame) => (frame, Vec::new(), None),
         };
-        log::frame_sent(&frame, self.shared.streams.get(id).map(|(_, address)| address));
+        logging::frame_sent(&frame, self.shared.streams.get(id).map(|(_, address)| address));
         let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
         (message.datagrams, message.facts) = (datagrams, facts);
         StreamStep::Send(message.encode(self.shared.config.cluster))
@@ -306,11 +306,11 @@ impl Engine {
             matches!(self.shared.streams.get(id), Some((Role::Join { skip_gossip: true, .. }, _)));
         self.spread.set_muted(skip_gossip);
         for update in updates {
-            let before = log::before_merge(&self.shared.table, update.claim.id);
+            let before = logging::before_merge(&self.shared.table, update.claim.id);
             if self.apply_update(now, update) == SenderNeeds::Correction {
                 self.stream_handlers.outdated(id, update.claim.id);
             }
-            log::after_merge(&self.shared.table, update.claim.id, before, sender);
+            logging::after_merge(&self.shared.table, update.claim.id, before, sender);
         }
         self.spread.set_muted(false);
     }

@@ -13,7 +13,7 @@ use headcount_wire::{Body, DatagramBuilder, Heartbeat, TablePart, Vitals};
 
 use crate::config::Detector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
-use crate::log;
+use crate::logging;
 use crate::shared::outbox::{GOSSIP, Outgoing, Tunnel};
 use crate::spread::dissemination::PackResult;
 use crate::transport::Transmit;
@@ -39,7 +39,7 @@ impl Engine {
             }
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
-            log::datagram_sent(
+            logging::datagram_sent(
                 &self.shared.table,
                 &outgoing.body,
                 outgoing.peer,
@@ -73,7 +73,7 @@ impl Engine {
         let transmit = self.spread.table_rounds.pop(&self.shared.at(now), seq)?;
         self.seq = seq;
         let body = Body::Gossip { table: Some(TablePart { complete: false, reply: false }) };
-        log::datagram_sent(&self.shared.table, &body, None, transmit.to, transmit.bytes.len());
+        logging::datagram_sent(&self.shared.table, &body, None, transmit.to, transmit.bytes.len());
         self.count_sent(transmit.bytes.len());
         Some(transmit)
     }

@@ -189,4 +189,7 @@ upgrades! {
     from_0_1_7_with_the_seeds_last_and_no_state_files: "0.1.7", Last, false;
     from_0_1_7_with_the_seeds_first_and_state_files: "0.1.7", First, true;
     from_0_1_7_with_the_seeds_together: "0.1.7", Together, false;
+    from_0_1_8_with_the_seeds_last_and_no_state_files: "0.1.8", Last, false;
+    from_0_1_8_with_the_seeds_first_and_state_files: "0.1.8", First, true;
+    from_0_1_8_with_the_seeds_together: "0.1.8", Together, false;
 }

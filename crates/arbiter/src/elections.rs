@@ -81,8 +81,8 @@ impl Elections {
         let (directory, deadline) = (directory.as_ref(), Instant::now() + UNLOCK_TIME);
         let voter = loop {
             let network = Streams(node.downgrade());
-            let start = Voter::start(node.name(), voters.clone(), directory, network);
-            match start.instrument(node.span().clone()).await {
+            let span = node.span().clone();
+            match Voter::start_in(span, node.name(), voters.clone(), directory, network).await {
                 Err(StartError::File { source, .. })
                     if source.kind() == io::ErrorKind::ResourceBusy
                         && Instant::now() < deadline =>

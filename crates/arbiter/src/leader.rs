@@ -10,6 +10,7 @@ use headcount_state::Time;
 use openraft::Raft;
 use openraft::error::{Fatal, RaftError};
 
+use crate::log_isolation::raft_call;
 use crate::message::{Ask, Reply, Request};
 use crate::network::{CallError, Network};
 use crate::running::Running;
@@ -120,7 +121,7 @@ impl<N: Network> SharedState<N> {
             // A majority confirms the Raft leadership. An unchanged term shows that it was not interrupted.
             let term = self.leader_term(raft).await?;
             running.catch_up(term).await?;
-            raft.ensure_linearizable().await?;
+            raft_call(raft.ensure_linearizable()).await?;
             if self.leader_term(raft).await? != term {
                 continue;
             }

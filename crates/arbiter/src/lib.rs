@@ -6,6 +6,8 @@
 //! consensus with [openraft](https://docs.rs/openraft), and keep their log on disk. [`Voter`] and [`Client`] work
 //! without a node, over a [`Network`] of your own.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 /// Compiles and runs the example of the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
@@ -21,6 +23,7 @@ mod hand_over;
 mod heartbeat_tuner;
 mod lag;
 mod leader;
+mod log_isolation;
 mod members;
 mod message;
 mod network;

@@ -15,6 +15,7 @@ use crate::dialer::Dialer;
 use crate::heartbeat_tuner::MEASURE_INTERVAL;
 use crate::lag::Lag;
 use crate::leader::Failure;
+use crate::log_isolation::raft_call;
 use crate::message::{Reply, Request, VoterRequest};
 use crate::network::{Network, format_silent};
 use crate::problem::VoterProblem;
@@ -202,7 +203,7 @@ impl<N: Network> SharedState<N> {
             }
         }
         if members.len() == self.voters.names.len() && self.voters.names[0] == self.name {
-            self.running().raft.initialize(members).await?;
+            raft_call(self.running().raft.initialize(members)).await?;
         }
         Ok(())
     }
@@ -235,7 +236,7 @@ impl<N: Network> SharedState<N> {
             if !obsolete.is_empty() {
                 // The voter's log has changed again during its admission.
                 let removal = ChangeMembers::RemoveNodes(obsolete);
-                self.running().raft.change_membership(removal, false).await?;
+                raft_call(self.running().raft.change_membership(removal, false)).await?;
             }
             if new_id != *id {
                 if self.has_caught_up(new_id) {
@@ -247,12 +248,12 @@ impl<N: Network> SharedState<N> {
                         tracing::Level::WARN,
                         "the voter {name} has lost its log, and gets it from the others"
                     );
-                    self.running().raft.add_learner(new_id, name.clone(), false).await?;
+                    raft_call(self.running().raft.add_learner(new_id, name.clone(), false)).await?;
                 }
             }
         }
         if new != old {
-            self.running().raft.change_membership(new, false).await?;
+            raft_call(self.running().raft.change_membership(new, false)).await?;
         }
         Ok(())
     }

@@ -10,13 +10,14 @@ use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use crate::age::{AGE_KEY, Age};
 use crate::contact::Contact;
 use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::heartbeat_tuner::{HeartbeatTuner, measure};
+use crate::log_isolation::outside_caller_span;
 use crate::members::{maintain, measure_disk};
 use crate::message::Request;
 use crate::network::{Network, Peers};
@@ -100,10 +101,21 @@ impl<N: Network> Voter<N> {
         directory: impl AsRef<Path>,
         network: N,
     ) -> Result<Voter<N>, StartError> {
+        Voter::start_in(Span::none(), name, voters, directory.as_ref(), network).await
+    }
+
+    /// Starts a voter whose tasks log in `span`.
+    pub(crate) async fn start_in(
+        span: Span,
+        name: &str,
+        voters: Voters,
+        directory: &Path,
+        network: N,
+    ) -> Result<Voter<N>, StartError> {
         if !voters.names.iter().any(|voter| voter == name) {
             return Err(StartError::NotListed { name: name.to_owned(), voters });
         }
-        let file = directory.as_ref().join("arbiter.redb");
+        let file = directory.join("arbiter.redb");
         let failed = |source| StartError::File { file: file.clone(), source };
         let new = Identity {
             id: SysRng.try_next_u64().map_err(|error| failed(io::Error::other(error)))?,
@@ -128,7 +140,8 @@ impl<N: Network> Voter<N> {
         let peers = Arc::new(Peers::new(network, voters.heartbeat));
         let contact = Arc::new(Contact::new());
         let dialer = Dialer { peers: peers.clone(), contact: contact.clone() };
-        let running = Running::start(identity.id, disk.clone(), dialer, voters.heartbeat).await;
+        let running = Running::start(identity.id, disk.clone(), dialer, voters.heartbeat);
+        let running = outside_caller_span(span.clone(), running).await;
         let tuner = Arc::new(HeartbeatTuner::new(voters.heartbeat, disk.writes.clone()));
         for other in voters.names.iter().filter(|other| **other != identity.name) {
             let hello = Request::Hello { voters: voters.names.clone() };
@@ -151,8 +164,8 @@ impl<N: Network> Voter<N> {
             node: OnceLock::new(),
             is_stopping: tokio::sync::RwLock::new(false),
         });
-        tokio::spawn(maintain(Arc::downgrade(&voter)).in_current_span());
-        tokio::spawn(measure_disk(Arc::downgrade(&voter)).in_current_span());
+        tokio::spawn(maintain(Arc::downgrade(&voter)).instrument(span.clone()));
+        tokio::spawn(measure_disk(Arc::downgrade(&voter)).instrument(span));
         Ok(Voter(voter))
     }
 }

@@ -13,6 +13,7 @@ use tokio::task::spawn_blocking;
 
 use crate::client::ask_voters;
 use crate::leader::Failure;
+use crate::log_isolation::raft_call;
 use crate::message::{Ask, Reply, Request, SnapshotPart, VoterRequest};
 use crate::network::{CallError, Network, UNREADABLE};
 use crate::problem::VoterProblem;
@@ -147,7 +148,7 @@ impl<N: Network> SharedState<N> {
             VoterRequest::Append(request) => {
                 self.contact.record_contact();
                 let committed = request.leader_commit;
-                let response = raft.append_entries(request).await;
+                let response = raft_call(raft.append_entries(request)).await;
                 let is_outdated = matches!(response, Ok(AppendEntriesResponse::HigherVote(_)));
                 if let Some(entry) = committed.filter(|_| !is_outdated) {
                     self.first_commit_index.get_or_init(|| entry.index);
@@ -155,7 +156,7 @@ impl<N: Network> SharedState<N> {
                 response.map(Reply::Append)
             }
             VoterRequest::Vote(request) => {
-                let voted = raft.vote(request).await;
+                let voted = raft_call(raft.vote(request)).await;
                 voted.map(|vote| Reply::Vote(vote, self.contact.silence()))
             }
             VoterRequest::Snapshot(vote, state) => return self.install_snapshot(vote, state).await,
@@ -187,7 +188,8 @@ impl<N: Network> SharedState<N> {
 
     async fn install_snapshot(&self, vote: Vote<u64>, state: State) -> Reply {
         self.incoming.clear();
-        let installed = self.running().raft.install_full_snapshot(vote, snapshot(state)).await;
+        let installed =
+            raft_call(self.running().raft.install_full_snapshot(vote, snapshot(state))).await;
         installed.map_or_else(|error| stopped(&error), Reply::Snapshot)
     }
 

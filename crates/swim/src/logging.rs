@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 
 use headcount_state::{MemberId, Table, Update, Version};
 use headcount_wire::{Body, Frame};
+use tracing::level_filters::LevelFilter;
 
 /// The target of the failure detector's decisions, at the level `debug`.
 pub(crate) const DETECTOR: &str = "headcount::detector";
@@ -45,10 +46,10 @@ pub(crate) fn verdict(table: &Table, update: &Update) {
 /// The version of a member's claim, and the counter of its attributes.
 pub(crate) type Versions = Option<(Version, u32)>;
 
-/// The versions of a member before a merge, if adopted updates are logged.
+/// The versions of a member before a merge, if adopted updates may be logged.
 #[inline]
 pub(crate) fn before_merge(table: &Table, id: MemberId) -> Option<Versions> {
-    tracing::enabled!(target: MERGE, tracing::Level::TRACE).then(|| versions(table, id))
+    (LevelFilter::current() == LevelFilter::TRACE).then(|| versions(table, id))
 }
 
 /// Logs the record of a member if a merge has changed it.

@@ -13,7 +13,7 @@ crates/swim/src
     detector spread stream_protocol quorum facts reconnect leave store_news view will
     shared event
     lifecycle member
-    config log stats timers transport
+    config logging stats timers transport
 
 crates/node/src
     testing
@@ -67,7 +67,7 @@ crates/arbiter/src
     heartbeat_tuner snapshots
     network
     contact message
-    age problem state voters
+    age log_isolation problem state voters
 
 crates/cli/src
     help local ui

@@ -26,7 +26,13 @@ pub struct NotANumber(String);
 #[serde(untagged)]
 enum Number {
     Whole(i64),
-    Decimal(f64),
+    Decimal(#[serde(deserialize_with = "decimal")] f64),
+}
+
+/// With serde_json's feature `arbitrary_precision`, only serde_json's own type can read a decimal in an untagged enum.
+fn decimal<'de, D: serde::Deserializer<'de>>(input: D) -> Result<f64, D::Error> {
+    let number = serde_json::Number::deserialize(input)?;
+    number.as_f64().ok_or_else(|| serde::de::Error::custom(NotANumber(number.to_string())))
 }
 
 impl Fitness {

@@ -9,6 +9,8 @@
 //!
 //! The state machines ([`Campaign`], [`Desk`], [`ledger`]) do no I/O. The feature `runtime` adds the async API.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 /// Compiles the example of the README.
 #[cfg(all(doctest, feature = "runtime"))]
 #[doc = include_str!("../README.md")]

@@ -1,5 +1,7 @@
 //! Helpers of the end-to-end tests and of the CLI's tests: the program, agent processes and network namespaces.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod agent;
 #[cfg(target_os = "linux")]
 mod capture;
@@ -66,3 +68,18 @@ pub struct StateGuide;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embedding.md")]
 pub struct EmbeddingGuide;
+
+/// Compiles the examples of the guide to load balancing, one of which needs tonic.
+#[cfg(all(doctest, feature = "system-tests"))]
+#[doc = include_str!("../../docs/balancing.md")]
+pub struct BalancingGuide;
+
+/// Compiles the example of the guide to quorum.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/quorum.md")]
+pub struct QuorumGuide;
+
+/// Compiles the example of the guide to local clusters.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/local.md")]
+pub struct LocalGuide;

@@ -19,6 +19,8 @@
 //! outage counts towards the mean time to recovery if the observer saw all of it.
 //! `docs/analytics.md` has the definitions as formulas, and a worked example.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod estimate;
 mod event;
 mod member;

@@ -9,6 +9,8 @@
 //!
 //! This crate has no I/O and reads no clock: `now` is always an argument.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod interval;
 mod link;
 mod monitor;

@@ -80,6 +80,8 @@
 //!
 //! The span has the level `error` and the target `headcount::span`. A filter that lists single targets must include it.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod builder;
 mod clock;
 mod compat;

@@ -14,6 +14,8 @@
 //! 2024). There a changed version counts as two differences. Here it counts as one, because symbols are
 //! sums in a prime field.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod decoder;
 mod field;
 mod mapping;

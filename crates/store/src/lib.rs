@@ -15,6 +15,8 @@
 //! - Any member writes the entries of a shared map ([`MapName`]). The latest write wins. Entries may have a lifetime.
 //! - Messages ([`Store::publish`]) are keys of their sender, which [`Subscription`]s read once and in order.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 /// Compiles and runs the example of the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -48,6 +48,8 @@
 //! [`Rendezvous`] maps keys to members, for caches and partitions. When a member comes or goes,
 //! only its keys move.
 
+#![doc(test(attr(allow(unused), deny(unused_must_use))))]
+
 mod damping;
 mod filter;
 mod latency;

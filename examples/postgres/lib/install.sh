@@ -14,7 +14,7 @@ command_new() {
     [[ ! $(printf '%s\n' "${hosts[@]}" | sort | uniq -d) ]] || refuse "name each host once"
     [[ ! -e $kit ]] || refuse "$kit exists, and may have the secrets of a group: name another folder"
     [[ -d $units ]] || refuse "run this from examples/postgres of Headcount's source"
-    program=$(command -v headcount) || refuse "headcount is not in the PATH: cargo install --path crates/cli"
+    program=$(command -v headcount) || refuse "headcount is not in the PATH: cargo install --locked --path crates/cli"
     umask 077
     mkdir "$kit"
     cp -rL "$SELF" "$HERE"/{lib,headcount-postgres.service} "$program" "$units"/{headcount.service,agent.toml} "$kit"

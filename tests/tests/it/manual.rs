@@ -13,7 +13,7 @@ const FIRST_PAGES: [&str; 2] =
     [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
 
 /// Commands that this test skips, because they only run the tests or build the program.
-const ELSEWHERE: [&str; 2] = ["tests/run", "cargo install --path crates/cli"];
+const ELSEWHERE: [&str; 2] = ["tests/run", "cargo install --locked --path crates/cli"];
 
 #[cfg(feature = "system-tests")]
 #[test]
@@ -171,4 +171,33 @@ fn every_path_that_a_page_names_exists() {
         }
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// A crate compiles the recipes of its README, and this package compiles those of all other pages.
+#[test]
+fn every_rust_recipe_is_compiled_with_unused_results_denied() {
+    let mut checked = 0;
+    for page in pages(&project()) {
+        let text = fs::read_to_string(&page).expect("text");
+        let fences = Vec::from_iter(text.lines().filter(|line| line.trim().starts_with("```rust")));
+        if fences.is_empty() {
+            continue;
+        }
+        let name =
+            page.strip_prefix(project()).expect("a page of the project").display().to_string();
+        assert!(
+            !fences.iter().any(|fence| fence.contains("ignore")),
+            "{name} has an ignored recipe"
+        );
+        let (source, path) = match name.as_str() {
+            "docs/testing.md" => (project().join("tests/tests/it/testing_guide.rs"), &*name),
+            _ if name.starts_with("crates/") => (page.with_file_name("src/lib.rs"), "README.md"),
+            _ => (project().join("tests/src/lib.rs"), &*name),
+        };
+        let source = fs::read_to_string(source).expect("text");
+        assert!(source.contains(&format!("../{path}\")")), "nothing compiles {name}");
+        assert!(source.contains("deny(unused_must_use)"), "{name} may ignore results");
+        checked += 1;
+    }
+    assert!(checked >= 13, "only {checked} pages have recipes");
 }

@@ -1,5 +1,7 @@
 //! The examples of `docs/testing.md`, which are tests themselves.
 
+#![deny(unused_must_use)]
+
 use headcount::Serving;
 use headcount::testing::Cluster;
 

@@ -1,5 +1,16 @@
 //! The basic design: nodes send their whole tables over UDP to random peers that have not failed, and adopt newer
 //! versions. Run it with `cargo run -p headcount-fanout --example gossip`.
+//!
+//! A copy of this file in a project next to your clone needs:
+//!
+//! ```toml
+//! [dependencies]
+//! headcount-fanout = { path = "../headcount/crates/fanout" }
+//! headcount-state = { path = "../headcount/crates/state" }
+//! headcount-wire = { path = "../headcount/crates/wire" }
+//! rand = "0.10"
+//! tokio = { version = "1", features = ["macros", "net", "rt", "time"] }
+//! ```
 
 #![expect(clippy::print_stdout, reason = "it shows the outcome")]
 

@@ -7,9 +7,25 @@
 //! ```
 //!
 //! On several hosts, give each member the same `HEADCOUNT_TICKET`. `RUST_LOG=info,headcount::detector=debug` shows the
-//! decisions of the failure detector. `/members` needs the Cargo feature `serde`.
+//! decisions of the failure detector.
 //!
 //! The service tries the replicas of a key in turn, so a cut link or a frozen owner loses no request.
+//!
+//! A copy of this file in a project next to your clone needs:
+//!
+//! ```toml
+//! [dependencies]
+//! axum = "0.8"
+//! headcount = { path = "../headcount/crates/node", features = ["serde"] }
+//! tokio = { version = "1", features = ["macros", "net", "rt-multi-thread", "signal", "sync", "time"] }
+//! tracing = "0.1"
+//! tracing-subscriber = "0.3"
+//!
+//! [dev-dependencies]
+//! headcount = { path = "../headcount/crates/node", features = ["testing"] }
+//! serde_json = "1"
+//! tokio = { version = "1", features = ["test-util"] }
+//! ```
 
 use std::{env, error::Error, time::Duration};
 

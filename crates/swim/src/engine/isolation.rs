@@ -5,7 +5,7 @@
 //!                                            └─ no member or seed is missing ─> alone, but not isolated
 //! ```
 //! With `swim` and `lifeguard`, the periods are the longest adaptive ones, and a probe must have failed in the silence.
-//! An agent that hears its own sessions is not isolated, because it still judges members and its view stays valid.
+//! An agent that hears its own sessions is not isolated, because it still judges members.
 
 use headcount_state::Time;
 

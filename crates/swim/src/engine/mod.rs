@@ -21,6 +21,7 @@ mod bootstrap;
 #[cfg(feature = "calibration")]
 mod calibration;
 pub(crate) mod facts;
+mod host_contact;
 mod inspect;
 mod isolation;
 mod missing;
@@ -109,6 +110,7 @@ pub struct Engine {
     /// Whether this process has known another live member since it started, or started over.
     met_others: bool,
     isolation: Isolation,
+    host_contact: host_contact::HostContact,
     refuted_verdicts: RefutedVerdicts,
     #[cfg(feature = "calibration")]
     calibration: Calibration,
@@ -175,6 +177,7 @@ impl Engine {
             reconnect: Reconnect::default(),
             met_others: false,
             isolation: Isolation::default(),
+            host_contact: host_contact::HostContact::default(),
             refuted_verdicts: RefutedVerdicts::default(),
             leaving: Leaving::default(),
             stream_handlers: StreamHandlers::default(),

@@ -19,7 +19,7 @@ use crate::timers::Timer;
 use crate::view::agreement::AGREEMENT_PERIODS;
 
 /// A node that knows other members is isolated if it hears none of them for this many of its longest periods.
-const ISOLATED_PERIODS: u32 = 3;
+pub(super) const ISOLATED_PERIODS: u32 = 3;
 
 /// A node that was out of contact yields its name for this many periods. It learns of a successor from its first table
 /// exchange, which takes far less.
@@ -92,6 +92,7 @@ impl Engine {
         let is_silent = self.shared.last_heard + patience < now
             && self.detector.has_probed_in_vain(&self.shared.at(now));
         self.check_isolation(now, is_silent);
+        self.check_host_contact(now);
         let (live, missing) = self.shared.independent_members();
         if missing >= live {
             self.expect_successor(now);

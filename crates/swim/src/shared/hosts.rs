@@ -80,6 +80,11 @@ impl SessionCount {
         self.agents.contains_key(&id)
     }
 
+    /// Whether a live member names this agent.
+    pub(crate) fn has_live_session_of(&self, table: &Table, agent: MemberId) -> bool {
+        self.agents.iter().any(|(id, named)| *named == agent && table.live_life(*id).is_some())
+    }
+
     pub(crate) fn update(&mut self, table: &Table, lost: &LostMembers) {
         let state = (table.summary(), lost.len());
         if self.counted.replace(state) == Some(state) {

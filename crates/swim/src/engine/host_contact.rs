@@ -1,0 +1,103 @@
+//! Whether this node hears another host, and which of the silent hosts may still run.
+//!
+//! An agent that hears its own sessions is never [isolated](super::isolation). Among many sessions, it can also go for
+//! periods without probing another host. So such an agent pings other hosts before their silence counts.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use headcount_state::{MemberId, Reason, Status, Time};
+use rand::seq::IndexedRandom;
+
+use crate::engine::Engine;
+use crate::engine::upkeep::ISOLATED_PERIODS;
+use crate::member::{Member, agent_of};
+use crate::reconnect::ping_address;
+use crate::shared::hosts::{is_session, other_hosts};
+
+/// A silence counts after this many rounds of pings. So the hosts also get a period to answer after a stall of this node.
+const SILENT_ROUNDS: u32 = 2;
+
+const PINGS_PER_ROUND: usize = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct HostContact {
+    /// When a live member other than this node's sessions was last heard.
+    heard: Option<Time>,
+    /// The rounds of pings since then.
+    rounds: u32,
+}
+
+impl Engine {
+    /// A frame of a live member has arrived.
+    pub(super) fn note_host_contact(&mut self, now: Time, sender: MemberId) {
+        let table = &self.shared.table;
+        let is_own_session = self.shared.session_count.contains(sender)
+            && table.get(sender).and_then(|record| agent_of(record.attributes))
+                == Some(table.own_attributes().name.as_str());
+        if !is_own_session {
+            self.host_contact = HostContact { heard: Some(now), rounds: 0 };
+        }
+    }
+
+    /// Once per period.
+    pub(super) fn check_host_contact(&mut self, now: Time) {
+        let table = &self.shared.table;
+        let has_sessions = self.shared.session_count.has_live_session_of(table, table.own_id());
+        let is_silent = self.host_contact.heard < Some(now - self.shared.config.longest_period());
+        let is_active =
+            table.is_member() && !self.shared.leaving && self.independent_live_len() > 1;
+        // An isolated node counts its rounds too, so that its first session does not end the silence.
+        if !is_silent || !is_active || !(has_sessions || self.shared.isolated) {
+            self.host_contact.rounds = 0;
+            return;
+        }
+        self.host_contact.rounds = self.host_contact.rounds.saturating_add(1);
+        if has_sessions {
+            let hosts =
+                Vec::from_iter(other_hosts(table).filter_map(|id| Some((id, table.address(id)?))));
+            for (id, address) in hosts.sample(&mut self.shared.rng, PINGS_PER_ROUND) {
+                ping_address(&mut self.shared.at(now), Some(*id), *address);
+            }
+        }
+    }
+
+    /// Whether another host is live, and this node is in contact with at least one.
+    #[doc(hidden)]
+    pub fn hears_other_host(&self, now: Time) -> bool {
+        let HostContact { heard, rounds } = self.host_contact;
+        let patience = self.shared.config.longest_period() * ISOLATED_PERIODS;
+        let is_silent = rounds >= SILENT_ROUNDS && heard < Some(now - patience);
+        self.independent_live_len() > 1 && !self.shared.isolated && !is_silent
+    }
+
+    /// The other hosts that are live, or have failed since this node last heard any host.
+    #[doc(hidden)]
+    pub fn hosts_of_last_contact(&self) -> Vec<(MemberId, SocketAddr)> {
+        let table = &self.shared.table;
+        let failed =
+            self.shared.lost.latest().take_while(|(_, at)| Some(*at) > self.host_contact.heard);
+        let hosts =
+            other_hosts(table).chain(failed.map(|(id, _)| id)).filter_map(|id| table.get(id));
+        let hosts = hosts.filter(|record| !is_session(table, record.attributes));
+        hosts.map(|record| (record.id(), record.attributes.address)).collect()
+    }
+
+    /// Returns a test of whether a member is known to be gone: it has left or is banned, or its process has ended.
+    #[doc(hidden)]
+    pub fn gone_members(&self) -> impl Fn(MemberId) -> bool {
+        let table = &self.shared.table;
+        let refused = BTreeSet::from_iter(table.refused_losses().map(|(id, _)| id));
+        let has_crashed = |member: &Member| {
+            member.is_proven_dead()
+                || member.evidence().is_some_and(|evidence| evidence.reason == Reason::Refused)
+        };
+        move |id| {
+            table.live_life(id).is_none()
+                && (refused.contains(&id)
+                    || self.facts.settings.is_banned(id)
+                    || table.get(id).is_some_and(|record| record.claim.status() == Status::Left)
+                    || self.missing_member(id).is_some_and(|(member, _)| has_crashed(&member)))
+        }
+    }
+}

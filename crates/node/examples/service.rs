@@ -31,8 +31,9 @@ use std::{env, error::Error, time::Duration};
 
 use axum::extract::{Path, State};
 use axum::{Json, Router, http::StatusCode, routing::get};
+use headcount::ownership::Assignment;
 use headcount::view::{HealthView, ReportView};
-use headcount::{Members, Node, Serving, keys::Ticket};
+use headcount::{Doubt, Members, Node, Serving, keys::Ticket};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
@@ -54,12 +55,23 @@ fn offer_work(node: &Node) {
     node.serve(SERVICE, |key| async move { key.to_ascii_uppercase().into() });
 }
 
+/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded assigns none.
+fn go_on_alone(node: &Node) -> Assignment {
+    match node.doubt() {
+        None => node.assignment(|_| true),
+        Some(Doubt::Alone { .. }) => {
+            node.assignment(|member| member.name().as_str() == node.name())
+        }
+        Some(_) => Assignment::default(),
+    }
+}
+
 /// Tries the replicas of the key in turn, the owner first.
 async fn work(
     State(node): State<Node>,
     Path(key): Path<String>,
 ) -> Result<String, (StatusCode, &'static str)> {
-    let assignment = node.assignment(|_| true);
+    let assignment = go_on_alone(&node);
     let mut replicas = assignment.replicas(&key, REPLICAS);
     // A member that this node cannot reach keeps its keys, so it comes last.
     replicas.sort_by_key(|member| !member.is_serving());
@@ -112,7 +124,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The node gets no work before its handler exists.
     let node = builder.serving(Serving::Starting).start().await?;
     offer_work(&node);
-    node.set_serving(Serving::Serving).await?;
 
     let routes = Router::new()
         .route("/work/{key}", get(work))
@@ -125,7 +136,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let server =
         axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
     let server = tokio::spawn(server.into_future());
+    // Until the node has joined, /work answers 503, and /health says why.
+    let joining = async {
+        node.ready().await?;
+        node.set_serving(Serving::Serving).await
+    };
     tokio::select! {
+        Err(error) = joining => return Err(error.into()),
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
@@ -166,5 +183,21 @@ mod tests {
         }
         let listed = serde_json::to_value(members(State(n0)).await.0).unwrap();
         assert_eq!(listed.as_array().map(Vec::len), Some(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_last_survivor_answers_every_request_and_a_node_that_has_not_joined_answers_none() {
+        let mut cluster = Cluster::start(5).await;
+        cluster.cut(["n0"], ["n1", "n2", "n3", "n4"]);
+        for is_answered in [true, false] {
+            offer_work(cluster.node("n0"));
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            for key in 0..30 {
+                let answer = work(State(cluster.node("n0").clone()), Path(key.to_string())).await;
+                assert_eq!(answer.is_ok(), is_answered, "{key}");
+            }
+            cluster.kill("n0").await;
+            cluster.add("n0", |builder| builder).await;
+        }
     }
 }

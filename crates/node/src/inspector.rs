@@ -30,6 +30,7 @@ use crate::transport::connection::{
 };
 use crate::transport::udp::without_delay;
 use crate::view::details::{BanDocument, Details};
+pub use crate::view::doubt::DoubtView;
 pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
 use crate::view::{HealthView, RemoteDocument, View};
@@ -67,6 +68,8 @@ pub struct Inspection {
     pub vitals: BTreeMap<String, VitalsView>,
     /// The current time between two probes, in seconds. `None` if the node runs 0.1.7 or older.
     pub period_s: Option<f64>,
+    /// Also `None` if the node runs 0.1.8 or older.
+    pub doubt: Option<DoubtView>,
     /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
     pub history: Option<HistoryDocument>,
 }
@@ -327,12 +330,13 @@ impl Inspector {
                 release,
                 vitals,
                 period_s: None,
+                doubt: None,
                 history: None,
             });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, vitals, period_s, history, .. } =
+        let Details { mut view, health, bans, vitals, period_s, doubt, history, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -356,6 +360,7 @@ impl Inspector {
             release,
             vitals,
             period_s,
+            doubt,
             history,
         })
     }

@@ -86,6 +86,7 @@ mod builder;
 mod clock;
 mod compat;
 pub mod discovery;
+mod doubt;
 mod driver;
 mod error;
 mod history;
@@ -123,6 +124,7 @@ pub use builder::Builder;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use compat::*;
+pub use doubt::Doubt;
 pub use error::{CallError, NodeError};
 pub use headcount_analytics as analytics;
 pub use headcount_state::{Name, Serving, Status};

@@ -290,8 +290,28 @@ impl Node {
     ///
     /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
     /// for these attributes.
+    ///
+    /// A node that has not joined yet assigns every key to itself. Use [`Node::owns`] to decide whether to act on a key.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
         Assignment::select(self.shared().key_holders(), select)
+    }
+
+    /// Whether this node owns `key` in [`Node::assignment`], and has no [doubt](Node::doubt) about its member list. Call
+    /// it for each request: it takes time proportional to the number of members, and copies no list.
+    ///
+    /// This is not a lock. While member lists differ, as in a partition with several members on each side, a key can have
+    /// two owners.
+    #[must_use]
+    pub fn owns(&self, key: impl AsRef<[u8]>, select: impl Fn(&Member) -> bool) -> bool {
+        if self.doubt().is_some() {
+            return false;
+        }
+        let (holders, score) = (self.shared().key_holders(), scores(key.as_ref()));
+        let selected = holders.iter().filter(|(_, member)| select(member));
+        let owner = selected.max_by_key(|(id, _)| score(*id));
+        // A doubt may have begun before the members were read.
+        owner.is_some_and(|(_, owner)| owner.name().as_str() == self.name())
+            && self.doubt().is_none()
     }
 
     /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for sharding. Use the stream to

@@ -43,6 +43,7 @@ impl<T: Transport> Driver<T> {
             }
             Command::Forget(names, reply) => {
                 let forgotten = self.engine.forget_members(now, names);
+                self.silent_peers.forget(&forgotten);
                 let shared = &self.answers.shared;
                 self.seeds.drop_old_peers(&self.old_peers.forget(
                     &forgotten,

@@ -15,6 +15,7 @@ pub(crate) mod old_peers;
 pub(crate) mod publisher;
 mod seed_search;
 pub(crate) mod settings;
+pub(crate) mod silent_peers;
 pub(crate) mod wills;
 
 use std::io;
@@ -36,6 +37,7 @@ use self::join_attempts::JoinAttempts;
 use self::old_peers::OldPeers;
 use self::publisher::Publisher;
 use self::settings::SettingsWatch;
+use self::silent_peers::SilentPeers;
 use self::wills::{WillInput, Wills};
 use crate::clock::{Clock, WallSteps};
 use crate::discovery::address_watch::AddressWatch;
@@ -78,6 +80,7 @@ pub(crate) struct Driver<T: Transport> {
     pub(crate) wills: Wills,
     pub(crate) seeds: Seeds,
     pub(crate) old_peers: OldPeers,
+    pub(crate) silent_peers: SilentPeers,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
     pub(crate) kept: Kept,
@@ -427,6 +430,8 @@ impl<T: Transport> Driver<T> {
             }
             self.handle_event(event);
         }
+        let may_have_changed = self.publisher.has_pending_events() || instant >= self.next_report;
+        self.silent_peers.update(&self.engine, now, may_have_changed);
         self.search_seeds(instant, now);
         self.event_log.flush_due(instant);
         if instant >= self.next_report {
@@ -448,8 +453,13 @@ impl<T: Transport> Driver<T> {
             self.publisher.publish_report(&self.engine, now, report);
             self.publisher.publish_problems(self.join_attempts.problems());
         }
+        self.publisher.set_doubt(!self.is_member(), self.silent_peers.len());
         self.publisher.publish_changes(&mut self.engine, now);
         self.update_readiness();
+    }
+
+    fn is_member(&self) -> bool {
+        self.engine.standing() == Standing::Member && !self.departure.started
     }
 
     fn open_streams(&mut self, now: Time) {
@@ -486,9 +496,8 @@ impl<T: Transport> Driver<T> {
         // A node that is itself a session counts, together with its agent.
         let independent = self.engine.independent_live_len().max(2);
         self.join_attempts.sees_members(live.min(if is_alone { 1 } else { independent }));
-        let is_member = self.engine.standing() == Standing::Member && !self.departure.started;
         let ready =
-            is_member && self.join_attempts.has_joined() && !self.address_watch.is_waiting();
+            self.is_member() && self.join_attempts.has_joined() && !self.address_watch.is_waiting();
         if ready != self.publisher.is_ready() {
             self.publisher.set_ready(ready);
             match ready {
@@ -531,7 +540,12 @@ impl<T: Transport> Driver<T> {
                 self.engine.join(now, *address);
                 return self.open_streams(now);
             }
-            Event::Seed { address, result } => self.join_attempts.end(*address, result),
+            Event::Seed { address, result } => {
+                if let Err(SeedError::Refused | SeedError::Myself) = result {
+                    self.silent_peers.refused(*address);
+                }
+                self.join_attempts.end(*address, result);
+            }
             Event::Census(census) => {
                 for waiting in self.census_replies.drain(..) {
                     // The caller may have stopped waiting.

@@ -26,6 +26,8 @@ pub(crate) struct Publisher {
     pending_events: Vec<Event>,
     /// When the contacts and the parts are published next.
     next_contacts: Time,
+    /// The next value of [`Shared::silent_peers`].
+    silent_peers: usize,
 }
 
 impl Publisher {
@@ -42,6 +44,7 @@ impl Publisher {
             snapshots,
             pending_events: Vec::new(),
             next_contacts: Time::ZERO,
+            silent_peers: 0,
         }
     }
 
@@ -51,6 +54,17 @@ impl Publisher {
 
     pub(crate) fn set_ready(&self, ready: bool) {
         self.ready.send_replace(ready);
+    }
+
+    /// A doubt begins at once, but ends only when [`Publisher::publish_changes`] has published the members that end it.
+    pub(crate) fn set_doubt(&mut self, is_excluded: bool, silent_peers: usize) {
+        self.shared.is_excluded.store(is_excluded, Ordering::Release);
+        self.shared.silent_peers.fetch_max(silent_peers, Ordering::Release);
+        self.silent_peers = silent_peers;
+    }
+
+    pub(crate) fn has_pending_events(&self) -> bool {
+        !self.pending_events.is_empty()
     }
 
     pub(crate) fn ticked(&self, now: Time) {
@@ -79,6 +93,7 @@ impl Publisher {
         self.publish_bans(engine);
         let changed = self.snapshots.update(engine, time);
         self.publish_members(engine, time, &changed);
+        self.shared.silent_peers.store(self.silent_peers, Ordering::Release);
         self.shared.awaits_restored.store(engine.awaits_restored_members(), Ordering::Release);
         self.shared.knows_missing.store(engine.knows_missing_members(), Ordering::Release);
         self.send_events(engine, time);

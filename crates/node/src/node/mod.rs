@@ -22,6 +22,7 @@ use tracing::{Instrument, Span};
 
 pub use self::stopping::Leave;
 use crate::discovery::with_ports;
+use crate::doubt::Doubt;
 use crate::error::NodeError;
 use crate::history::SharedHistory;
 use crate::join::{JoinReport, join};
@@ -321,6 +322,16 @@ impl Node {
     /// process.
     pub fn is_ready(&self) -> bool {
         self.inner.shared.is_ready()
+    }
+
+    /// Why [`Node::members`] may not show the cluster, or `None` if the node knows of no reason. Cheap enough for each
+    /// request.
+    ///
+    /// Nodes that are cut off together have no doubt; only [`Node::quorum`] covers that case. A restarted node without
+    /// other seeds and without a [state file](crate::Builder::state_file) has none either: it is a cluster of one until a
+    /// peer finds it.
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.inner.shared.doubt()
     }
 
     /// Waits until [`Node::is_ready`], without a time limit. Cancel safe.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount_health::MissingCause;
 use headcount_state::{Serving, Status};
-use headcount_swim::{ClusterHealth, Member, Members};
+use headcount_swim::{ClusterHealth, HealthLevel, Member};
 
 use crate::listing::Listing;
 use crate::problem::Problem;
@@ -79,13 +79,23 @@ pub(super) fn fell_silent_with_others(
 }
 
 /// No live member serves, or is about to.
-pub(super) fn of_serving(members: &Members) -> Option<Problem> {
+///
+/// A minority stays quiet while a missing server may still run. If the servers are really dead, all survivors have a
+/// critical health level, which raises its own alert.
+pub(super) fn of_serving(health: &ClusterHealth, listing: &Listing) -> Option<Problem> {
+    let Listing { recorded: members, missing, .. } = listing;
     let mut draining = 0;
     for member in members.live() {
         match member.serving() {
             Serving::Serving | Serving::Starting => return None,
             state => draining += usize::from(state == Serving::Draining),
         }
+    }
+    let silent = || missing.members().iter().filter(|member| missing.may_run(member));
+    let is_minority =
+        health.level >= HealthLevel::Critical && members.live_len() <= silent().count();
+    if is_minority && silent().any(|member| member.serving() == Serving::Serving) {
+        return None;
     }
     let not_serving = members.live_len() - draining;
     let message = format!("no member takes work: {draining} draining, {not_serving} not serving");

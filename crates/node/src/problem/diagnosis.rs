@@ -78,7 +78,7 @@ impl Diagnosis<'_> {
         if self.condition.ready {
             let Diagnosis { health, lost_together, listing, address, .. } = *self;
             problems.extend(cluster::of_partition(&health, lost_together, listing, address));
-            problems.extend(cluster::of_serving(self.members));
+            problems.extend(cluster::of_serving(&health, listing));
         }
         problems.extend_from_slice(self.reported);
         problems.extend(self.parts.iter().filter_map(of_table));

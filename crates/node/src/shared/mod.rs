@@ -26,6 +26,7 @@ use tokio::sync::{Notify, watch};
 use self::contact::Contact;
 use self::key_holders::{KeyHolders, SortedMembers};
 use crate::clock::{Clock, WallClock, WallSteps};
+use crate::doubt::Doubt;
 use crate::listing::{Listing, Missing};
 use crate::problem::ReportedProblems;
 use crate::problem::seeds::SeedProblems;
@@ -56,6 +57,10 @@ pub(crate) struct Shared {
     pub(crate) knows_missing: AtomicBool,
     /// Whether the members of the state file still have time to appear, and so are neither live nor missing.
     pub(crate) awaits_restored: AtomicBool,
+    /// See [`Doubt::Excluded`].
+    pub(crate) is_excluded: AtomicBool,
+    /// See [`Doubt::Alone`]. It is 0 while this node hears a peer.
+    pub(crate) silent_peers: AtomicUsize,
     pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
     /// Notified when the directory shows that a member has failed.
@@ -150,6 +155,8 @@ impl Shared {
             missing: ArcSwap::default(),
             knows_missing: AtomicBool::new(false),
             awaits_restored: AtomicBool::new(true),
+            is_excluded: AtomicBool::new(false),
+            silent_peers: AtomicUsize::new(0),
             wall,
             unix_origin_ms: AtomicU64::new(0),
             parts: ArcSwap::default(),
@@ -283,9 +290,20 @@ impl Shared {
         self.is_running() && *self.ready.borrow()
     }
 
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        if !self.is_running() || self.is_excluded.load(Ordering::Acquire) {
+            return Some(Doubt::Excluded);
+        }
+        if !self.is_ready() {
+            return Some(Doubt::Joining);
+        }
+        let silent_peers = self.silent_peers.load(Ordering::Acquire);
+        (silent_peers > 0).then_some(Doubt::Alone { silent_peers })
+    }
+
     /// Whether the node has joined, and hears other members.
     pub(crate) fn has_peers(&self) -> bool {
-        self.is_ready() && self.knows_other_host() && !self.report.load().isolated
+        self.doubt().is_none() && self.knows_other_host()
     }
 
     /// Whether another member is live. Sessions do not count, because they end with their agent.

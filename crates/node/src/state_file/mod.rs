@@ -229,6 +229,13 @@ impl Saved {
         })
     }
 
+    /// The names and addresses of the peers that a restarted node expects. Peers that joined and failed between two writes
+    /// are only among the members.
+    pub(crate) fn expected_peers(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
+        let members = self.members.as_ref().filter(|_| self.known.is_empty());
+        members.unwrap_or(&self.known).iter().map(|peer| (&*peer.name, peer.address))
+    }
+
     /// The state of a node now. A lost peer is kept for `missing_ttl`.
     fn update(&mut self, shared: &Shared, missing_ttl: Duration) {
         let awaits_restored = shared.awaits_restored.load(Ordering::Acquire);

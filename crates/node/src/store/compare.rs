@@ -62,6 +62,21 @@ impl Store {
         None
     }
 
+    /// Whether this node holds all keys and entries that its nearest peers hold now. False without peers.
+    pub(super) async fn has_all_of_peers(&self) -> bool {
+        let mut comparisons = JoinSet::new();
+        for peer in self.nearest_peers().into_iter().take(PEERS) {
+            let (store, replies_by) = (self.clone(), Instant::now() + REPLY_TIME);
+            comparisons
+                .spawn(async move { store.compare_with(&peer, FIRST_SYMBOLS, replies_by).await });
+        }
+        let replies = comparisons.join_all().await;
+        let is_held = |reply: &Option<Message>| {
+            reply.as_ref().is_some_and(|reply| self.lock().has_all_of(reply))
+        };
+        !replies.is_empty() && replies.iter().all(is_held)
+    }
+
     async fn compare_with(
         &self,
         peer: &Member,

@@ -29,6 +29,7 @@
 mod behind;
 mod compare;
 mod downloads;
+mod first_sync;
 mod flush;
 mod initial;
 mod link;
@@ -61,6 +62,7 @@ use crate::shared::Shared;
 use crate::sort::sort_by_key;
 use crate::transport::meter::Meter;
 use downloads::Downloads;
+use first_sync::FirstSync;
 pub(crate) use initial::InitialKeys;
 pub(crate) use link::Link;
 pub use map::SharedMap;
@@ -87,6 +89,7 @@ struct Inner {
     shared: Arc<Shared>,
     link: Link,
     downloads: Mutex<Downloads>,
+    first_sync: FirstSync,
     /// Wakes the task that spreads keys.
     work: Notify,
     /// Wakes all readers. True once the node has stopped.
@@ -125,6 +128,7 @@ impl Store {
                 shared,
                 link,
                 downloads: Mutex::new(Downloads::new()),
+                first_sync: FirstSync::default(),
                 work: Notify::new(),
                 changed: watch::Sender::new(false),
                 hash: AtomicU32::new(0),

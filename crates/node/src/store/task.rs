@@ -100,10 +100,14 @@ impl StoreTask {
         }
     }
 
-    /// Failed members count as peers: this node may be cut off from them.
+    /// Failed members count as peers while this node may be cut off from them.
     fn complete_if_alone(&self, ready_since: Instant) {
         let own = self.store.lock().owner().member;
-        let is_peer = |member: &Member| member.id() != own && member.status() != Status::Left;
+        let may_be_cut_off = self.shared.doubt().is_some();
+        let is_peer = |member: &Member| {
+            member.id() != own
+                && (member.is_live() || (may_be_cut_off && member.status() != Status::Left))
+        };
         if ready_since.elapsed() >= ALONE_AFTER
             && !self.shared.directory.iter().any(|it| is_peer(&it))
         {

@@ -16,6 +16,7 @@ use super::{HealthView, View};
 use crate::node::Node;
 use crate::problem::Problem;
 use crate::shared::remote_view;
+use crate::view::doubt::DoubtView;
 
 /// The JSON document in a reply to an inspector. It may only gain fields.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,6 +32,8 @@ pub(crate) struct Details {
     pub(crate) vitals: BTreeMap<String, VitalsView>,
     #[serde(default)]
     pub(crate) period_s: Option<f64>,
+    #[serde(default)]
+    pub(crate) doubt: Option<DoubtView>,
     /// Only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<HistoryDocument>,
@@ -54,8 +57,16 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
     let bans = node.bans().into_iter().map(ban).collect();
     let period_s = Some(node.condition().period.as_secs_f64());
     let release = remote_view::RELEASE.to_owned();
-    let details =
-        Details { view, health, bans, release, vitals: VitalsView::all(node), period_s, history };
+    let details = Details {
+        view,
+        health,
+        bans,
+        release,
+        vitals: VitalsView::all(node),
+        period_s,
+        doubt: DoubtView::of(node),
+        history,
+    };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();

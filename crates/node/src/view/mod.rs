@@ -12,6 +12,7 @@
 //! ```
 
 pub(crate) mod details;
+pub(crate) mod doubt;
 mod health;
 pub(crate) mod history;
 mod keys;

@@ -2,22 +2,11 @@
 
 use std::time::Duration;
 
-use headcount::ownership::Assignment;
 use headcount::testing::Cluster;
 use headcount::{Event, Node};
 use tokio::time::{sleep, timeout};
 
-/// Goes on alone: an isolated node owns every key.
-fn go_on_alone(node: &Node) -> Assignment {
-    let is_alone = node.condition().isolated;
-    node.assignment(|member| !is_alone || member.name().as_str() == node.name())
-}
-
-/// Stops: an isolated node assigns no keys, so `owner` returns `None`.
-fn stop_when_alone(node: &Node) -> Assignment {
-    let is_alone = node.condition().isolated;
-    node.assignment(|_| !is_alone)
-}
+use crate::doubt::owned_keys;
 
 async fn wait_for(node: &Node, is_wanted: impl Fn(Event) -> bool) {
     let mut events = node.events();
@@ -30,21 +19,20 @@ async fn a_lone_survivor_takes_all_keys_or_none_until_its_peers_return() {
     let cluster = Cluster::start(3).await;
     sleep(Duration::from_secs(15)).await;
     let node = cluster.node("n0");
-    let sizes = || [go_on_alone(node), stop_when_alone(node)].map(|it| it.members().len());
-    assert_eq!(sizes(), [3, 3]);
+    let shares = owned_keys(node);
+    assert!(shares[0] == shares[1] && (1..64).contains(&shares[0]), "{shares:?}");
 
     cluster.cut(["n0", "n1", "n2"], ["n1", "n2"]);
     wait_for(node, |event| matches!(event, Event::Isolated)).await;
-    assert_eq!(sizes(), [1, 0]);
+    assert_eq!(owned_keys(node), [0, 64]);
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(sizes(), [1, 0]);
-    assert_eq!(go_on_alone(node).owner("key").expect("an owner").name().as_str(), "n0");
+    assert_eq!(owned_keys(node), [0, 64]);
     assert_eq!(node.assignment(|_| true).members().len(), 3);
 
     cluster.heal();
     wait_for(node, |event| matches!(event, Event::Reconnected)).await;
     assert!(!node.condition().isolated);
-    cluster.until(|| sizes() == [3, 3]).await;
+    cluster.until(|| owned_keys(node) == shares).await;
 }
 
 #[tokio::test(start_paused = true)]

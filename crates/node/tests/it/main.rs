@@ -13,6 +13,7 @@ mod dedicated_thread;
 mod delivery;
 #[cfg(feature = "system-tests")]
 mod distant_calls;
+mod doubt;
 mod failed_joins;
 mod isolation;
 mod last_writes;

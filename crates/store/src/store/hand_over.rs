@@ -93,6 +93,14 @@ impl Store {
         !reply.more && self.lacked_entries(&reply.held).next().is_none()
     }
 
+    /// As [`Store::has_entries_of`], but also for the keys of live members.
+    #[doc(hidden)]
+    pub fn has_all_of(&self, reply: &Message) -> bool {
+        let lacks =
+            |theirs: &Held| self.local_digest(theirs.item).is_some_and(|own| own.lacks(theirs));
+        !reply.more && !reply.held.iter().any(lacks)
+    }
+
     /// The local digests of the shared entries for which `theirs` shows a later write.
     pub(super) fn lacked_entries(&self, theirs: &[Held]) -> impl Iterator<Item = Held> {
         let entries = theirs.iter().filter(|theirs| matches!(theirs.item, Item::Entry(_)));

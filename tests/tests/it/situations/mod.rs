@@ -105,6 +105,8 @@ situations! {
     a_partition_has_healed: "start 12345; cut 123 45; await 15 cut_off; heal" =>
         '1': [["log event=healed"], AGREE, WELL], '5': [WELL];
     a_member_is_isolated: "start 12345; cut 5 1234" => '1': [DOWN, BOTH_SIDES], '5': [IN_DOUBT, BOTH_SIDES];
+    a_member_has_restarted_behind_a_cut: "start 12345; cut 5 1234; await 1 failed; stranger --seed 127.0.0.11" =>
+        '1': [["census@node exit=0 down_members.not_joined=a5"]], '5': [IN_DOUBT, ["members exit=1 doubt.reason=joining"]];
     one_link_is_cut: "start 12345; cut 1 5" => '1': [CUT_LINK, ["health problems.kind=unreachable"]], '2': [CUT_LINK];
     one_link_is_lossy: "start 12345; lose 5 1" => '1': [LOSSY], '5': [LOSSY], '2': [["health !problems.kind=lossy_link"]];
     a_member_has_no_udp: "start 12345; cut 5 1234 udp" => '1': [["doctor kind=no_datagrams !kind=lossy_link"], AGREE];

@@ -1,0 +1,42 @@
+//! Why a node may not know its cluster.
+
+use std::fmt;
+
+/// Why a node's member list may not show its cluster. See [`Node::doubt`](crate::Node::doubt).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Doubt {
+    /// The node is not a member: it is evicted, has lost its name to another process, waits to rejoin, is leaving, or
+    /// has stopped.
+    Excluded,
+    /// The node has not joined its cluster yet.
+    Joining,
+    /// The node expects peers, but has heard none for three protocol periods. They may be dead, or run behind a network
+    /// partition. An agent's own HTTP sessions are not peers.
+    ///
+    /// A node expects the peers that were live at its last contact, and those of its
+    /// [state file](crate::Builder::state_file). It stops expecting a peer that has left, is evicted or forgotten, is
+    /// proven dead, refuses connections, or has been missing for `missing_ttl`.
+    #[non_exhaustive]
+    Alone {
+        /// The number of expected peers.
+        silent_peers: usize,
+    },
+}
+
+impl Doubt {
+    /// `excluded`, `joining` or `alone`, as in the HTTP API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Doubt::Excluded => "excluded",
+            Doubt::Joining => "joining",
+            Doubt::Alone { .. } => "alone",
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}

@@ -1,0 +1,248 @@
+//! What a node answers in each state in which it may not know its cluster.
+
+use std::time::Duration;
+
+use headcount::config::Detector;
+use headcount::ownership::Assignment;
+use headcount::testing::Cluster;
+use headcount::{Builder, Doubt, Node, Serving};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+const PEERS: [&str; 2] = ["b", "c"];
+
+/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded assigns none.
+fn go_on_alone(node: &Node) -> Assignment {
+    match node.doubt() {
+        None => node.assignment(|_| true),
+        Some(Doubt::Alone { .. }) => {
+            node.assignment(|member| member.name().as_str() == node.name())
+        }
+        Some(_) => Assignment::default(),
+    }
+}
+
+/// How many of 64 keys the node takes if it stops in doubt, and if it goes on alone.
+pub(crate) fn owned_keys(node: &Node) -> [usize; 2] {
+    let (keys, assignment) = (|| (0..64).map(|key| key.to_string()), go_on_alone(node));
+    let is_assigned =
+        |key: &String| assignment.owner(key).is_some_and(|owner| owner.name() == node.name());
+    [keys().filter(|key| node.owns(key, |_| true)).count(), keys().filter(is_assigned).count()]
+}
+
+/// The node `a`, with a state file, and its peers.
+struct Scene {
+    cluster: Cluster,
+    folder: TempDir,
+    detector: Detector,
+}
+
+impl Scene {
+    async fn after(steps: &str, detector: Detector) -> Scene {
+        let mut scene = Scene {
+            cluster: Cluster::new(1),
+            folder: tempfile::tempdir().expect("a folder"),
+            detector,
+        };
+        scene.step("start").await;
+        for step in steps.split_whitespace() {
+            scene.step(step).await;
+        }
+        scene
+    }
+
+    fn node(&self) -> &Node {
+        self.cluster.nodes().filter(|node| node.name() == "a").last().expect("a runs")
+    }
+
+    async fn step(&mut self, step: &str) {
+        let Scene { cluster, folder, detector } = self;
+        let plain = |builder: Builder| builder.detector(*detector);
+        let with_file = |builder: Builder| plain(builder).state_file(folder.path().join("state"));
+        match step {
+            // A builder of the cluster has all running nodes as its seeds.
+            "start" => {
+                _ = cluster.add("a", |_| with_file(Node::builder("testing").name("a"))).await
+            }
+            "start-with-seeds" => _ = cluster.add("a", plain).await,
+            "namesake" => _ = cluster.add("z", |builder| plain(builder).name("a")).await,
+            "peers" => {
+                for name in PEERS {
+                    cluster.add(name, plain).await;
+                }
+                cluster.node("b").store().map("flags", None).put("dark", "chosen").expect("room");
+            }
+            "session" => {
+                let name = format!("session-{}", cluster.nodes().count());
+                cluster.add(&name, |builder| plain(builder).tag("session", "a").will(false)).await;
+            }
+            "cut" => cluster
+                .cut(cluster.nodes().map(Node::name).filter(|name| !PEERS.contains(name)), PEERS),
+            "heal" => cluster.heal(),
+            "wait" => sleep(30 * SECOND).await,
+            "hours" => sleep(3 * 3_600 * SECOND).await,
+            "day" => sleep(24 * 3_600 * SECOND).await,
+            "evict" => cluster.node("b").evict("a", 3_600 * SECOND, "test").await.expect("a ban"),
+            "forget" => _ = cluster.node("a").forget(&PEERS).await.expect("it runs"),
+            _ => match step.split_once('-').expect("a step") {
+                ("kill", name) => cluster.kill(name).await,
+                ("freeze", name) => cluster.freeze(name).await,
+                ("leave", name) => {
+                    cluster.node(name).leave(3 * SECOND).await;
+                    cluster.kill(name).await;
+                }
+                _ => panic!("{step} is no step"),
+            },
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_state_has_its_doubt_and_its_keys() {
+    let share = owned_keys(Scene::after("peers wait", Detector::Observers).await.node())[0];
+    assert!((10..32).contains(&share));
+    let (healthy, sole, alone) = (("", [share; 2]), ("", [64; 2]), ("alone", [0, 64]));
+    let (joining, excluded) = (("joining", [0; 2]), ("excluded", [0; 2]));
+    let mut wrong = Vec::new();
+    for (steps, expected) in [
+        ("", sole),
+        ("wait kill-a start", sole),
+        ("peers wait kill-a start wait", healthy),
+        ("peers wait cut kill-a start-with-seeds wait", joining),
+        ("peers wait cut kill-a start", joining),
+        ("peers wait cut kill-a start wait", alone),
+        ("peers wait cut kill-a start wait kill-a start wait", alone),
+        ("peers wait leave-a freeze-b freeze-c start wait", alone),
+        ("peers wait cut kill-a start wait forget", sole),
+        ("peers wait cut kill-a start wait heal wait wait", healthy),
+        ("peers wait kill-a kill-b kill-c start wait", sole),
+        ("peers wait cut wait", alone),
+        ("peers wait cut hours", alone),
+        ("peers session wait cut wait", alone),
+        ("peers wait cut wait session cut wait", alone),
+        ("peers wait leave-b leave-c", sole),
+        ("peers wait kill-b kill-c wait", sole),
+        ("peers wait freeze-b wait leave-c wait", sole),
+        ("peers wait leave-b freeze-c wait", alone),
+        ("peers wait leave-b freeze-c wait day", sole),
+        ("peers wait evict wait", excluded),
+        ("peers wait namesake wait", excluded),
+    ] {
+        let scene = Scene::after(steps, Detector::Observers).await;
+        let found = (scene.node().doubt().map_or("", Doubt::as_str), owned_keys(scene.node()));
+        wrong.extend((found != expected).then_some((steps, found)));
+    }
+    assert_eq!(wrong, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_with_sessions_is_in_doubt_only_when_cut_off_and_before_it_fails_a_peer() {
+    for detector in Detector::ALL {
+        for sessions in [1, 20] {
+            let mut scene =
+                Scene::after(&format!("peers {} wait", "session ".repeat(sessions)), detector)
+                    .await;
+            for _ in 0..600 {
+                assert_eq!(scene.node().doubt(), None, "{detector:?} {sessions}");
+                sleep(SECOND / 10).await;
+            }
+            scene.step("cut").await;
+            let node = scene.node();
+            scene
+                .cluster
+                .until(|| PEERS.iter().any(|peer| !node.member(peer).unwrap().is_serving()))
+                .await;
+            let doubt = node.doubt();
+            assert!(
+                matches!(doubt, Some(Doubt::Alone { silent_peers: 2, .. })),
+                "{detector:?} {sessions}: {doubt:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_the_first_synchronization_is_as_short_as_each_state_allows() {
+    for (steps, seconds, has_entry) in [
+        ("", 0, false),
+        ("peers wait kill-a start-with-seeds", 0, true),
+        ("peers wait leave-a start", 0, true),
+        ("peers wait cut wait", 0, true),
+        ("peers wait evict wait", 0, true),
+        ("peers wait kill-b kill-c wait", 0, true),
+        ("peers wait cut kill-a start-with-seeds", 10, false),
+        ("peers wait cut kill-a start", 10, false),
+        ("peers wait cut kill-a start-with-seeds wait", 0, false),
+        ("peers wait kill-a kill-b kill-c start", 5, false),
+    ] {
+        let scene = Scene::after(steps, Detector::Observers).await;
+        let (store, begun) = (scene.node().store(), Instant::now());
+        store.first_sync().await;
+        let found = (begun.elapsed().as_secs(), store.map("flags", None).get("dark").is_some());
+        assert_eq!(found, (seconds, has_entry), "{steps}");
+    }
+}
+
+/// Two nodes, neither of which has begun the cluster.
+async fn new_cluster() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.add("a", |builder| builder.seeds(["127.0.0.2:7946"])).await;
+    cluster.add("b", |builder| builder).await;
+    cluster.until(|| cluster.nodes().all(Node::is_ready)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_synchronizes_long_before_it_is_complete() {
+    let cluster = new_cluster().await;
+    for node in cluster.nodes() {
+        timeout(SECOND / 20, node.store().first_sync()).await.unwrap();
+        assert!(node.store().is_synchronized());
+        assert!(timeout(SECOND, node.store().complete()).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_is_complete_without_a_crashed_peer_but_waits_for_a_silent_one() {
+    for has_crashed in [true, false] {
+        let mut cluster = new_cluster().await;
+        sleep(3 * SECOND).await;
+        match has_crashed {
+            true => cluster.kill("b").await,
+            false => cluster.cut(["a"], ["b"]),
+        }
+        assert_eq!(
+            timeout(30 * SECOND, cluster.node("a").store().complete()).await.is_ok(),
+            has_crashed
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_critical_minority_whose_servers_may_run_does_not_report_none_serving() {
+    let names = ["n0", "n1", "n2", "n3", "n4"];
+    for (drained, survivors, have_crashed, is_reported) in
+        [(2, 2, false, false), (2, 2, true, true), (5, 2, false, true), (3, 3, false, true)]
+    {
+        let mut cluster = Cluster::start(5).await;
+        for node in cluster.nodes().take(drained) {
+            node.set_serving(Serving::Draining).await.unwrap();
+        }
+        sleep(15 * SECOND).await;
+        for lost in &names[survivors..] {
+            match have_crashed {
+                true => cluster.kill(lost).await,
+                false => cluster.cut(&names[..survivors], [lost]),
+            }
+        }
+        // The second check comes after the records of the lost members have expired.
+        for wait_s in [30, 900] {
+            sleep(wait_s * SECOND).await;
+            let node = cluster.node("n0");
+            let has_problem = node.problems().iter().any(|problem| problem.kind == "none_serving");
+            assert_eq!(has_problem, is_reported, "{drained} {survivors} {have_crashed} {wait_s}");
+            assert!(node.health().level >= headcount::health::HealthLevel::Critical);
+        }
+    }
+}

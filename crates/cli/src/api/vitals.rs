@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use headcount::Node;
-use headcount::inspector::VitalsView;
+use headcount::inspector::{DoubtView, VitalsView};
 use headcount::view::View;
 use serde::{Deserialize, Serialize};
 
-/// A view with the vitals of its members. It extends [`View`], a public type that cannot gain fields.
+/// A view with the vitals of its members, and its node's doubt. It extends [`View`], a public type that cannot gain
+/// fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ViewWithVitals {
     #[serde(flatten)]
@@ -15,6 +16,9 @@ pub(crate) struct ViewWithVitals {
     /// Older nodes send none.
     #[serde(default)]
     pub(crate) vitals: Vitals,
+    /// Older nodes send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) doubt: Option<DoubtView>,
 }
 
 /// The vitals that a node knows, by the names of the members.
@@ -28,7 +32,7 @@ impl ViewWithVitals {
 
     /// Adds the vitals that `node` knows to its view.
     pub(crate) fn new(view: View, node: &Node) -> ViewWithVitals {
-        ViewWithVitals { view, vitals: Vitals(VitalsView::all(node)) }
+        ViewWithVitals { view, vitals: Vitals(VitalsView::all(node)), doubt: DoubtView::of(node) }
     }
 }
 

@@ -13,22 +13,25 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
+use headcount::store::Store;
 use headcount::text::shell_word;
 use headcount::view::RemoteDocument;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::header::{CONTENT_TYPE, ETAG, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+use crate::api::DOUBT_HEADER;
 use crate::api::error::{Code, ErrorAnswer};
 use crate::api::{AGENT_VARIABLE, DEFAULT_HTTP, SOCKET_REMEDY, default_paths};
 use crate::client::connect::{AgentAddress, AgentConnection, FROZEN, connect, find_socket};
 use crate::failure::Failure;
+use crate::output;
 
 /// Deadline for an answer, in addition to any time that the agent itself waits for the cluster.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
@@ -51,6 +54,8 @@ pub(crate) struct Agent {
 
     #[arg(skip)]
     is_socket_only: bool,
+    #[arg(skip)]
+    reads_store: bool,
 }
 
 /// Why a request has failed.
@@ -87,6 +92,12 @@ impl Agent {
         Ok(Agent { is_socket_only: true, ..self })
     }
 
+    /// The same agent, for reading its key-value store. Requests allow for the agent's first synchronization, and print a
+    /// warning if the answer may be incomplete.
+    pub(crate) fn store_reader(&self) -> Agent {
+        Agent { reads_store: true, ..self.clone() }
+    }
+
     /// The address of `--agent`, unless the environment has the same address.
     fn typed_address(&self) -> Option<&AgentAddress> {
         let variable = std::env::var(AGENT_VARIABLE).ok();
@@ -118,10 +129,7 @@ impl Agent {
     /// because it names files that must be found again after an upgrade.
     pub(crate) fn keys(&self) -> BTreeSet<String> {
         let spellings = self.address.iter().flat_map(AgentAddress::spellings);
-        spellings
-            .map(|it| Agent { address: Some(it), is_socket_only: false }.key())
-            .chain([self.key()])
-            .collect()
+        spellings.map(|it| Agent { address: Some(it), ..*self }.key()).chain([self.key()]).collect()
     }
 
     /// Sends a GET request for `path` and parses the answer.
@@ -256,11 +264,21 @@ impl Agent {
         };
         let host = host.parse().map_err(|error| Failure::input(&address, error))?;
         request.headers_mut().insert(HOST, host);
+        let deadline =
+            if self.reads_store { deadline + Store::FIRST_SYNC_TIMEOUT } else { deadline };
         let exchange = async {
             let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
             // This task does the I/O. It ends with the answer, or with an error that the answer reports too.
             tokio::spawn(connection);
             let response = sender.send_request(request).await?;
+            // Only a value that was found has an ETag.
+            let may_lack_keys = self.reads_store && !response.headers().contains_key(ETAG);
+            if may_lack_keys && let Some(doubt) = response.headers().get(DOUBT_HEADER) {
+                let (reason, flags) = (doubt.as_bytes().escape_ascii(), self.flags());
+                output::note(&format!(
+                    "warning: the agent is {reason}, so keys may be missing; run `headcount doctor{flags}`"
+                ));
+            }
             let status = response.status();
             if status.is_success() {
                 return Ok(Ok(response));

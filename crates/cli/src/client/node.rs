@@ -227,6 +227,10 @@ impl NodeClient {
         self.ask_member(view, member).await
     }
 
+    async fn inspect_down(&self, member: &MemberView) -> Option<Inspection> {
+        self.inspector().inspect_own_cluster(member.address, DOWN_DEADLINE).await.ok()
+    }
+
     /// Asks another member than the node that holds `view`.
     async fn ask_member(&self, view: &View, member: &MemberView) -> Result<Inspection, Failure> {
         let name = member.name.as_str();
@@ -235,10 +239,9 @@ impl NodeClient {
                 return Err(Failure::Input(format!("{name} has left; only live members answer")));
             }
             State::Down => {
-                let found =
-                    self.inspector().inspect_own_cluster(member.address, DOWN_DEADLINE).await;
-                return found
-                    .ok()
+                return self
+                    .inspect_down(member)
+                    .await
                     .filter(|found| still_runs(member, view, &found.view))
                     .ok_or_else(|| {
                         Failure::Input(format!(
@@ -266,7 +269,14 @@ impl Asker for NodeClient {
         view: &'a View,
         member: &'a MemberView,
     ) -> BoxFuture<'a, Option<VersionedView>> {
-        Box::pin(async move { self.ask_member(view, member).await.ok().map(versioned) })
+        Box::pin(async move {
+            if State::of(member) != State::Down {
+                return self.ask_member(view, member).await.ok().map(versioned);
+            }
+            let found = self.inspect_down(member).await?;
+            let is_outside = found.view.node == member.name && !found.view.joined;
+            (is_outside || still_runs(member, view, &found.view)).then(|| versioned(found))
+        })
     }
 
     fn reaches_down_members(&self) -> bool {

@@ -69,7 +69,11 @@ impl Source {
             }
             Source::Node(node) => {
                 let found = node.inspect().await?;
-                Ok(ViewWithVitals { view: found.view, vitals: Vitals(found.vitals) })
+                Ok(ViewWithVitals {
+                    view: found.view,
+                    vitals: Vitals(found.vitals),
+                    doubt: found.doubt,
+                })
             }
         }
     }

@@ -5,7 +5,8 @@
 //! Only a survey with `--node` does that, because an agent is itself cut off from the other side. It asks the 32
 //! members that failed last, for 0.9 s, and then the live members of any side that it finds. An answer counts only if
 //! it comes from a joined member of that name and cluster, which has the listed generation or knows the inspected node.
-//! In the JSON of a census, `down_members` has the numbers `asked` and `not_asked`.
+//! In the JSON of a census, `down_members` has the numbers `asked` and `not_asked`. Its list `not_joined` names the
+//! members that run but have not joined.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -64,6 +65,8 @@ pub(crate) struct Survey<'a> {
     /// The live members in the answers of members that are listed as down.
     other_side: BTreeMap<String, MemberView>,
     pub(crate) views: Views,
+    /// The members that are listed as down, and answer that they have not joined.
+    pub(crate) not_joined: BTreeSet<String>,
 }
 
 impl<'a> Survey<'a> {
@@ -74,10 +77,20 @@ impl<'a> Survey<'a> {
         sample: Option<&'a BTreeSet<&'a str>>,
         deadline: Instant,
     ) -> Survey<'a> {
-        let (waiting, running, other_side) = Default::default();
+        let (waiting, running, other_side, not_joined) = Default::default();
         let (settled, views) = (BTreeSet::from([view.node.clone()]), Views::of(view));
-        let mut survey =
-            Survey { asker, view, deadline, sample, waiting, running, settled, other_side, views };
+        let mut survey = Survey {
+            asker,
+            view,
+            deadline,
+            sample,
+            waiting,
+            running,
+            settled,
+            other_side,
+            views,
+            not_joined,
+        };
         live(&view.members).for_each(|member| survey.enqueue(member.clone()));
         survey
     }
@@ -122,6 +135,10 @@ impl<'a> Survey<'a> {
             let (member, view) = self.running.next().await?;
             match (&view, State::of(&member).is_live()) {
                 (None, false) => continue,
+                (Some(answer), false) if !answer.view.joined => {
+                    self.not_joined.insert(member.name);
+                    continue;
+                }
                 (None, true) => self.views.add_silent(&member.name, "no answer"),
                 (Some(answer), is_live) => {
                     let members = &answer.view.members;

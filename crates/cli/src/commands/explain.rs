@@ -37,7 +37,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, name, json } = args;
     let source = source.open().await?;
-    let ViewWithVitals { mut view, vitals } = source.view_with_vitals().await?;
+    let ViewWithVitals { mut view, vitals, .. } = source.view_with_vitals().await?;
     if !json {
         source.suggest_in(&mut view);
     }

@@ -138,7 +138,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Get(GetArgs { agent, scope, key, member }) => {
             let member = member.map(|member| format!("member={}", escape(&member)));
             let path = scope.path(Some(&key)) + &member.unwrap_or_default();
-            let value = send(&agent, Method::GET, &path, Bytes::new()).await?;
+            let value = send(&agent.store_reader(), Method::GET, &path, Bytes::new()).await?;
             std::io::stdout().write_all(&value).map_err(Failure::from)
         }
         Command::Set(SetArgs { agent, scope, key, value, duration }) => {
@@ -184,7 +184,7 @@ impl Scope {
 
 async fn list(args: &ListArgs) -> Result<(), Failure> {
     let path = format!("{}prefix={}", args.scope.path(None), escape(&args.prefix));
-    let keys: Vec<KeyValue> = args.agent.get(&path).await?;
+    let keys: Vec<KeyValue> = args.agent.store_reader().get(&path).await?;
     if args.json {
         return output::json(&keys);
     }
@@ -209,7 +209,7 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
 }
 
 async fn maps(args: &MapsArgs) -> Result<(), Failure> {
-    let maps: Vec<MapSummary> = args.agent.get("/v1/maps").await?;
+    let maps: Vec<MapSummary> = args.agent.store_reader().get("/v1/maps").await?;
     if args.json {
         return output::json(&maps);
     }
@@ -227,7 +227,7 @@ async fn maps(args: &MapsArgs) -> Result<(), Failure> {
 
 async fn watch(args: &ListArgs) -> Result<(), Failure> {
     let path = format!("{}prefix={}", args.scope.changes_path(), escape(&args.prefix));
-    follow(&args.agent, &path, |data| {
+    follow(&args.agent.store_reader(), &path, |data| {
         if args.json {
             return output::line(data);
         }

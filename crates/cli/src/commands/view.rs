@@ -59,7 +59,7 @@ struct Document<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     views: Option<&'a Views>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    down_members: Option<DownMembers>,
+    down_members: Option<&'a DownMembers>,
     #[serde(skip_serializing_if = "Option::is_none")]
     versions: Option<Versions>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,10 +67,13 @@ struct Document<'a> {
 }
 
 /// What a census has done about the members that are listed as down.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Debug, Serialize)]
 struct DownMembers {
     asked: usize,
     not_asked: usize,
+    /// The asked members whose processes run, but have not joined.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    not_joined: Vec<String>,
 }
 
 /// What the members have answered.
@@ -100,7 +103,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
     let (answers, vectors) = (answers.as_ref(), vectors.as_ref().map(VectorCensus::compare));
     if args.json {
-        let (views, down_members) = (answers.map(|it| &it.views), answers.and_then(|it| it.down));
+        let (views, down_members) =
+            (answers.map(|it| &it.views), answers.and_then(|it| it.down.as_ref()));
         output::json(&Document { view: &view, views, down_members, versions, vectors })?;
     } else {
         let terminal = Terminal::now();
@@ -171,6 +175,32 @@ async fn verdict(source: &Source, view: &View) -> String {
     agreement(view.agree, view.of, view)
 }
 
+impl DownMembers {
+    fn not_joined_note(&self) -> Option<String> {
+        let count = self.not_joined.len();
+        let what = match count {
+            0 => return None,
+            1 => "runs, but has",
+            _ => "run, but have",
+        };
+        let names = list_some(&self.not_joined, count);
+        Some(format!("{names} {what} not joined the cluster; `headcount doctor` there says why"))
+    }
+
+    fn silent_note(&self) -> Option<String> {
+        let silent = self.asked - self.not_joined.len();
+        let rest = match self.not_asked {
+            0 if silent == 0 => return None,
+            0 => String::new(),
+            count => format!("; {count} that failed earlier were not asked"),
+        };
+        Some(format!(
+            "{} listed as down did not answer as part of the cluster: dead, or cut off from this host too{rest}",
+            plural(silent as u64, "member")
+        ))
+    }
+}
+
 impl Answers {
     /// The table, and what it does not show.
     fn text(&self, terminal: &Terminal) -> String {
@@ -181,19 +211,10 @@ impl Answers {
         if views.distinct() == 1 && (census.differ > 0 || has_heard_more) {
             notes.push(describe(census));
         }
-        notes.extend(down.filter(|_| views.distinct() == 1).map(
-            |DownMembers { asked, not_asked }| {
-                let rest = if not_asked > 0 {
-                    format!("; {not_asked} that failed earlier were not asked")
-                } else {
-                    String::new()
-                };
-                format!(
-                    "{} listed as down did not answer as part of the cluster: dead, waiting to rejoin, or cut off from this host too{rest}",
-                    plural(asked as u64, "member")
-                )
-            },
-        ));
+        if let Some(down) = down {
+            notes.extend(down.not_joined_note());
+            notes.extend(down.silent_note().filter(|_| views.distinct() == 1));
+        }
         let notes = notes.iter().map(|note| terminal.wrap(note, 2));
         [views.text(terminal)].into_iter().chain(notes).collect::<Vec<_>>().join("\n")
     }
@@ -235,7 +256,11 @@ async fn collect(source: &Source, view: &View, mut vectors: Option<&mut VectorCe
     Answers {
         views: survey.views,
         census,
-        down: (asked > 0).then_some(DownMembers { asked, not_asked }),
+        down: (asked > 0).then_some(DownMembers {
+            asked,
+            not_asked,
+            not_joined: Vec::from_iter(survey.not_joined),
+        }),
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
         }
         Command::Explain { member, observer } => {
             let cluster = cluster.lock().await;
-            let ViewWithVitals { view, vitals } = view_of(&cluster, observer.as_deref())?;
+            let ViewWithVitals { view, vitals, .. } = view_of(&cluster, observer.as_deref())?;
             // A member that joined from outside has no slot.
             let name = find(&cluster, &member).map_or(&member, |host| &cluster.slots()[host].name);
             let member = view.members.iter().find(|it| it.name == *name).ok_or_else(|| {

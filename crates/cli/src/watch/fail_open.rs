@@ -37,6 +37,8 @@ const PEERS_IN_CONTACT: usize = 6;
 pub(super) struct AgentInfo {
     pub(super) detection_time: Duration,
     pub(super) proven_dead: Vec<String>,
+    /// The agent hears none of several peers, which is an outage however many sessions it has.
+    pub(super) is_alone: bool,
 }
 
 /// The names of the members that are listed although they do not serve.
@@ -92,7 +94,7 @@ impl FailOpen {
             !is_down(member) || (!self.proven_dead.contains_key(name) && (is_recent || is_listed))
         });
         let pool: Vec<_> = members.values().map(|member| &member.view).collect();
-        let is_outage = self.holds_for_outage(&pool, agent_info.detection_time, now);
+        let is_outage = self.holds_for_outage(&pool, agent_info, now);
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
         let may_be_cut_off = may_be_cut_off(view, agent_info.detection_time);
 
@@ -135,11 +137,11 @@ impl FailOpen {
     fn holds_for_outage(
         &mut self,
         pool: &[&MemberView],
-        detection_time: Duration,
+        &AgentInfo { detection_time, is_alone, .. }: &AgentInfo,
         now: Instant,
     ) -> bool {
         self.outage.take_if(|outage| now >= outage.seen_at + detection_time * SPREAD_FACTOR);
-        if 2 * pool.iter().filter(|member| is_silent(member)).count() > pool.len() {
+        if is_alone || 2 * pool.iter().filter(|member| is_silent(member)).count() > pool.len() {
             // A restart of the watcher does not extend the hold.
             let down = pool.iter().filter(|member| self.listed.is_none() && is_down(member));
             let ages = down.filter_map(|member| Duration::try_from_secs_f64(member.since_s).ok());
@@ -165,7 +167,7 @@ fn is_down(member: &MemberView) -> bool {
     member.status == FORGOTTEN || State::of(member) == State::Down
 }
 
-fn is_refused(member: &MemberView) -> bool {
+pub(super) fn is_refused(member: &MemberView) -> bool {
     member.accusation.as_ref().is_some_and(|it| it.reason.as_deref() == Some("refused"))
 }
 
@@ -231,7 +233,8 @@ mod tests {
             let view = View { live: contacts.len() + 1, contacts, ..view(members(false)) };
             let mut selection = selector.select(view, members(true).iter());
             let proven_dead = states().filter(|it| it.1 == 'K').map(|it| it.0.into()).collect();
-            let agent_info = AgentInfo { detection_time: Duration::from_secs(5), proven_dead };
+            let agent_info =
+                AgentInfo { detection_time: Duration::from_secs(5), proven_dead, is_alone: false };
             let now = start + Duration::from_secs(words[0].parse().unwrap());
             fail_open.narrow(&mut selection, &agent_info, now);
             let listed: String = selection.members.into_keys().collect();

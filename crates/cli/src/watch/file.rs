@@ -67,6 +67,12 @@ impl RenderedFile {
         Ok(RenderedFile { template, path, allow_empty, validator, last_good: None, problem })
     }
 
+    /// Whether the file has more than a placeholder.
+    pub(super) fn has_contents(&self) -> bool {
+        let text = disk::read(&self.path).ok().flatten().unwrap_or_default();
+        !text.is_empty() && Some(text) != self.template.placeholder().map(String::into_bytes)
+    }
+
     pub(super) fn read_template_again(&mut self) {
         match self.template.read_again() {
             Ok(()) => say("SIGHUP: the template has been read again"),

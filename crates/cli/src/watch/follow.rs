@@ -8,11 +8,13 @@ use headcount::view::View;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::alone::{self, KeptPeers};
 use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
 use crate::api::change::ParametersView;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::Agent;
 use crate::client::stream::Stream;
 use crate::failure::Failure;
@@ -44,13 +46,14 @@ pub(super) fn start(
     agent: Agent,
     selector: Selector,
     handled: watch::Receiver<BTreeSet<String>>,
+    has_earlier_file: bool,
 ) -> Selections {
     let (sender, receiver) = watch::channel(None);
     tokio::spawn(async move {
         let event = Notify::new();
         tokio::join!(
             read_events(&agent, &event),
-            read_views(&agent, &event, selector, handled, sender)
+            read_views(&agent, &event, selector, handled, sender, has_earlier_file)
         );
     });
     receiver
@@ -75,12 +78,14 @@ async fn read_views(
     selector: Selector,
     handled: watch::Receiver<BTreeSet<String>>,
     sender: watch::Sender<Option<Latest>>,
+    has_earlier_file: bool,
 ) {
     let (mut waiting, mut addresses) = (Condition::default(), Condition::default());
     let (mut holding, mut failing) = (Condition::default(), Condition::default());
     let (mut trust, mut fail_open) =
         (Trust::new(selector.unreachable_as_failed), FailOpen::default());
     let mut views = RecentViews::default();
+    let (mut kept_peers, mut keeping) = (KeptPeers::default(), Condition::default());
     loop {
         let begun = Instant::now();
         let mut needed = handled.borrow().clone();
@@ -88,17 +93,38 @@ async fn read_views(
         needed.extend(sender.borrow().iter().flat_map(|it| it.selection.members.keys().cloned()));
         let read = read_view(agent, &selector, &mut views, &needed).await;
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
-        let interval = match read.and_then(|read| trust.check(&read.0, begun).map(|()| read)) {
-            Ok((view, agent_info)) => {
+        let read = read.and_then(|read| {
+            let Reading { view, is_alone, .. } = &read;
+            // A new watcher knows no peers that it could keep, but its file may list them.
+            if *is_alone && has_earlier_file && sender.borrow().is_none() && alone::is_recent(view)
+            {
+                return Err(format!(
+                    "{} hears none of its peers, so the file stays for up to 10 minutes",
+                    view.node
+                ));
+            }
+            trust.check(view, begun).map(|()| read)
+        });
+        let interval = match read {
+            Ok(Reading { mut view, is_alone, agent_info }) => {
                 waiting.clear("the agent answers, and its view can be trusted");
-                let mut selection = selector.select(view, trust.forgotten());
+                let kept = kept_peers.apply(&mut view, is_alone, &selector, begun);
+                if !selector.fails_open {
+                    report_kept(&mut keeping, &kept);
+                }
+                let forgotten = trust.forgotten().filter(|member| !kept.contains(&member.name));
+                let mut selection = selector.select(view, forgotten);
                 let exceptions = agent_info
                     .map(|agent_info| fail_open.narrow(&mut selection, &agent_info, begun));
                 let exceptions = exceptions.unwrap_or_default();
                 report_addresses(&mut addresses, &selection.without_address);
                 report_exceptions(&mut holding, &mut failing, &exceptions);
                 sender.send_if_modified(|latest| replace(latest, selection, begun));
-                if exceptions.held.is_empty() { POLL_INTERVAL } else { RETRY_INTERVAL }
+                if exceptions.held.is_empty() && kept.is_empty() {
+                    POLL_INTERVAL
+                } else {
+                    RETRY_INTERVAL
+                }
             }
             Err(problem) => {
                 waiting.report(format!("waiting: {problem}"));
@@ -111,25 +137,41 @@ async fn read_views(
     }
 }
 
+/// The answers of the agent.
+struct Reading {
+    view: View,
+    /// Never true for a watcher that is meant to report failures.
+    is_alone: bool,
+    /// Only for a watcher that fails open.
+    agent_info: Option<AgentInfo>,
+}
+
 async fn read_view(
     agent: &Agent,
     selector: &Selector,
     views: &mut RecentViews,
     needed: &BTreeSet<String>,
-) -> Result<(View, Option<AgentInfo>), Failure> {
-    let view = match selector.filter.has_status() && selector.filter.admits_down() {
+) -> Result<Reading, Failure> {
+    let selects_down = selector.filter.has_status() && selector.filter.admits_down();
+    let ViewWithVitals { view, doubt, .. } = match selects_down {
         true => agent.get("/v1/view").await?,
         false => views.read(agent, needed).await?,
     };
+    let is_alone =
+        alone::is_alone(doubt.as_ref()) && !selects_down && !selector.unreachable_as_failed;
     if !selector.fails_open {
-        return Ok((view, None));
+        return Ok(Reading { view, is_alone, agent_info: None });
     }
     let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
     let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
     // Agents of earlier releases report no proofs, so all their failures count as silence.
     let path = format!("/v1/proven-dead?{}", views.query());
     let proven_dead = agent.get_if_known(&path).await?.unwrap_or_default();
-    Ok((view, Some(AgentInfo { detection_time, proven_dead })))
+    Ok(Reading {
+        view,
+        is_alone,
+        agent_info: Some(AgentInfo { detection_time, proven_dead, is_alone }),
+    })
 }
 
 /// Returns whether the selection has changed.
@@ -149,6 +191,16 @@ fn report_addresses(condition: &mut Condition, names: &[String]) {
          host; set it to IP:PORT or :PORT",
         members(names)
     ));
+}
+
+fn report_kept(keeping: &mut Condition, names: &[String]) {
+    match names {
+        [] => keeping.clear("no silent member is kept any more"),
+        names => keeping.report(format!(
+            "keeping {} for up to 10 minutes: the agent has lost contact with all its peers; run `headcount doctor`",
+            members(names)
+        )),
+    }
 }
 
 fn report_exceptions(holding: &mut Condition, failing: &mut Condition, exceptions: &Exceptions) {

@@ -8,6 +8,7 @@
 //! members as live or down, they get the status `forgotten`, and count as down. The watcher itself stores nothing, so it
 //! reports no removals after its own restart.
 
+mod alone;
 mod disk;
 mod fail_open;
 mod file;
@@ -187,7 +188,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     args.check_format()?;
     let fails_open = args.fails_open()?;
     let command = Command::new(&args.command, args.command_timeout)?;
-    let handler = Handler::new(args.file()?, command, args.format);
+    let file = args.file()?;
+    let has_earlier_file = file.as_ref().is_some_and(RenderedFile::has_contents);
+    let handler = Handler::new(file, command, args.format);
     let (mut signals, hangups) = (Signals::listen()?, signals::hangups()?);
     log_queue::start(log_queue::Format::Text)?;
     let selector = Selector {
@@ -196,7 +199,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         fails_open,
         unreachable_as_failed: args.unreachable_as_failed,
     };
-    let selections = follow::start(args.agent, selector, handler.handled_names());
+    let selections = follow::start(args.agent, selector, handler.handled_names(), has_earlier_file);
     // In a task of its own, so that a blocked standard output or disk cannot delay the exit.
     let mut work = match args.once {
         true => tokio::spawn(handle_once(selections, handler, args.timeout)),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use headcount::view::{MemberView, View};
 
 use super::fail_open::HOLD_MAX;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::show::state::State;
@@ -35,15 +36,15 @@ impl RecentViews {
         &mut self,
         agent: &Agent,
         needed: &BTreeSet<String>,
-    ) -> Result<View, Failure> {
-        let view = match agent.get(&format!("/v1/view?{}", self.query())).await {
-            Ok(view) if self.is_enough(&view, needed) => view,
+    ) -> Result<ViewWithVitals, Failure> {
+        let found = match agent.get::<ViewWithVitals>(&format!("/v1/view?{}", self.query())).await {
+            Ok(found) if self.is_enough(&found.view, needed) => found,
             // Agents up to release 0.1.3 refuse the query.
             Ok(_) | Err(Failure::Input(_)) => agent.get("/v1/view").await?,
             Err(failure) => return Err(failure),
         };
-        self.follow(&view, needed);
-        Ok(view)
+        self.follow(&found.view, needed);
+        Ok(found)
     }
 
     fn is_enough(&self, view: &View, needed: &BTreeSet<String>) -> bool {

@@ -13,6 +13,7 @@ mod configuration;
 #[cfg(all(target_os = "linux", feature = "system-tests"))]
 mod descendants;
 mod doctor;
+mod doubt;
 mod events;
 mod fields;
 mod followers;

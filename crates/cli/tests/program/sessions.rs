@@ -182,3 +182,44 @@ fn the_number_of_sessions_is_limited() {
     let none = Agent::start("b", &["--sessions", "0"]);
     assert_eq!(put(&none, "s1", "").0, 503);
 }
+
+#[test]
+fn only_a_request_without_settings_restores_those_of_an_expired_session() {
+    let [a, b] = two_agents();
+    let body = r#"{"ttl": "1s", "tags": {"role": "db"}, "zone": "west", "serving": "draining"}"#;
+    let cases = [
+        ("restored", "", 1.0, json!([{"role": "db", "session": "a"}, "west", "draining"])),
+        ("reset", "?load=1", 10.0, json!([{"session": "a"}, "east", "serving"])),
+    ];
+    for (id, query, ttl_s, expected) in cases {
+        assert_eq!(put(&a, id, body).0, 201);
+        eventually("it has failed", || is(&b, id, "failed"));
+        let (status, session) = put(&a, &format!("{id}{query}"), "");
+        assert_eq!((status, &session["ttl_s"]), (201, &json!(ttl_s)));
+        eventually("it is back", || put(&a, id, "").0 < 300 && is(&b, id, "alive"));
+        let seen = member(&b, id).expect("seen");
+        assert_eq!(json!([seen["tags"], seen["zone"], seen["serving"]]), expected);
+    }
+    assert!(!a.log().contains("an empty PUT"));
+    assert_eq!(put(&a, "unknown", "").0, 201);
+    eventually("the agent warns", || a.log().contains("an empty PUT"));
+}
+
+#[test]
+fn a_restarted_agent_accepts_its_earlier_session() {
+    // With the default period, the earlier session is still listed as alive after the restart.
+    let b = Agent::start_with("b", &[], &[]);
+    let a = Agent::start_with("a", &[&b.gossip], &[]);
+    assert_eq!(put(&a, "job?ttl=10m", "").0, 201);
+    eventually("b sees it", || is(&b, "job", "alive"));
+    a.kill();
+    let a = Agent::start_with("a", &[&b.gossip], &[]);
+    eventually("a has joined", || a.view()["joined"] == true && member(&a, "job").is_some());
+    let (status, session) = put(&a, "job?ttl=10m", "");
+    assert_eq!(status, 201, "{session}");
+    eventually("b sees the new session", || {
+        assert_eq!(put(&a, "job?ttl=10m", "").0, 200);
+        member(&b, "job").is_some_and(|job| job["address"] == session["address"])
+    });
+    assert_eq!(put(&b, "job", "").0, 409);
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
-use axum::http::header::ETAG;
+use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
@@ -89,6 +89,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
 /// The shared maps that have entries
 #[utoipa::path(get, path = "/v1/maps", responses((status = 200, body = Vec<MapSummary>)))]
 async fn maps(State(app): State<Arc<App>>) -> Json<Vec<MapSummary>> {
+    app.node.store().first_sync().await;
     let maps = app.node.store().maps().into_iter().map(|map| MapSummary {
         map: map.name().to_owned(),
         lifetime_s: map.lifetime().map(|lifetime| lifetime.as_secs()),
@@ -110,6 +111,7 @@ async fn entries(
     Query(ListQuery { lifetime, prefix }): Query<ListQuery>,
 ) -> Result<Json<Vec<KeyValue>>, Refusal> {
     let map = app.node.store().map(map, parse_lifetime(lifetime)?);
+    app.node.store().first_sync().await;
     let entries = map.entries().into_iter().filter(|(key, _)| key.starts_with(&prefix));
     Ok(Json(entries.map(|(key, value)| KeyValue::new(None, &key, &value)).collect()))
 }
@@ -136,6 +138,9 @@ async fn get(
     Query(EntryQuery { lifetime }): Query<EntryQuery>,
 ) -> Result<impl IntoResponse, Refusal> {
     let shared_map = app.node.store().map(&*map, parse_lifetime(lifetime)?);
+    if shared_map.get(&key).is_none() {
+        app.node.store().first_sync().await;
+    }
     let value = shared_map.get(&key).ok_or_else(|| {
         let fix = "pass ?lifetime= if its writer did, or see GET /v1/maps";
         Refusal::not_found(Code::UnknownEntry, format!("the map {map} has no key {key}"), fix)
@@ -170,7 +175,7 @@ async fn put(
     value: Bytes,
 ) -> Result<impl IntoResponse, Refusal> {
     let etag = etag(&value);
-    write(&app, map, &key, query, &headers, Some(value))?;
+    write(&app, map, &key, query, &headers, Some(value)).await?;
     Ok((StatusCode::NO_CONTENT, [(ETAG, etag)]))
 }
 
@@ -192,7 +197,7 @@ async fn delete(
     Query(query): Query<WriteQuery>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Refusal> {
-    write(&app, map, &key, query, &headers, None)?;
+    write(&app, map, &key, query, &headers, None).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -213,6 +218,7 @@ async fn map_changes(
 ) -> Result<Response, Refusal> {
     let lifetime = parse_lifetime(lifetime)?;
     let shared_map = app.node.store().map(&*map, lifetime);
+    app.node.store().first_sync().await;
     let changes = app.map_changes.of(map, lifetime);
     changes.follow(&app, &headers, Origin::Map(shared_map), prefix)
 }
@@ -237,7 +243,7 @@ impl MapChanges {
 }
 
 /// Writes an entry, or deletes it, if the headers allow it.
-fn write(
+async fn write(
     app: &App,
     map: String,
     key: &str,
@@ -247,6 +253,10 @@ fn write(
 ) -> Result<(), Refusal> {
     let written = written.map(|text| parse("written", &text, input::time)).transpose()?;
     let map = app.node.store().map(map, parse_lifetime(lifetime)?);
+    let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+    if is_conditional && map.get(key).is_none() {
+        app.node.store().first_sync().await;
+    }
     let is_latest = map.try_update(key, written, |present| {
         check(headers, key, present.map(etag))?;
         Ok::<_, Refusal>(value)

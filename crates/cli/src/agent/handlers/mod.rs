@@ -3,6 +3,7 @@
 mod change;
 mod checks;
 pub(crate) mod document;
+mod doubt;
 pub(crate) mod error;
 mod events;
 pub(crate) mod feed;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::middleware::{from_fn, map_response};
+use axum::middleware::{from_fn, map_response, map_response_with_state};
 use headcount::Node;
 use headcount::view::View;
 use headcount_lead::Contest;
@@ -162,4 +163,5 @@ pub(crate) fn routes(app: &Arc<App>) -> Router {
         .layer(DefaultBodyLimit::max(BODY_BYTES))
         .layer(from_fn(error::refuse_web_pages))
         .layer(map_response(error::as_json))
+        .layer(map_response_with_state(app.clone(), doubt::add_header))
 }

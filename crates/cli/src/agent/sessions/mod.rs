@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use headcount::health::Standing;
-use headcount::member::Instance;
 use headcount::{Builder, Name, Node, Serving};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -99,17 +98,17 @@ struct Published {
     tags: BTreeMap<String, String>,
     zone: String,
     serving: Serving,
+    load: Option<u8>,
 }
 
 struct Expired {
     ttl: Duration,
     at: Instant,
-    /// The instance that the member had in the cluster.
-    instance: Option<Instance>,
+    published: Published,
 }
 
 /// The settings in a create or renew request. `None` keeps the current value.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 struct Settings {
     ttl: Option<Duration>,
     tags: Option<BTreeMap<String, String>>,
@@ -204,8 +203,17 @@ impl Sessions {
         match state.live.get_mut(id) {
             Some(session) => session.apply(settings).await?,
             None => {
-                let session = self.create(&state, id, settings).await?;
-                state.expired.remove(id);
+                let is_empty = settings == Settings::default();
+                let earlier = state.expired.get(id).filter(|_| is_empty).map(Expired::settings);
+                let session = self.create(&state, id, earlier.unwrap_or(settings)).await?;
+                if state.expired.remove(id).is_none() && is_empty {
+                    // Not a lasting problem: a client may want the defaults.
+                    tracing::event!(
+                        parent: crate::agent::log::node(), tracing::Level::WARN, session = id,
+                        "an empty PUT has created a session with the default settings and no tags; send all settings with \
+                         each renewal, because a restart of the agent forgets them"
+                    );
+                }
                 state.live.insert(id.to_owned(), session);
             }
         }
@@ -218,7 +226,7 @@ impl Sessions {
 
     async fn create(&self, state: &State, id: &str, settings: Settings) -> Result<Live, Refusal> {
         let name = Name::new(id).map_err(|error| Refusal::invalid(format!("id: {error}")))?;
-        self.check_free(state, &name)?;
+        self.check_free(&name)?;
         let sessions_max = self.inner.sessions_max;
         if state.live.len() >= sessions_max {
             let fix =
@@ -233,6 +241,7 @@ impl Sessions {
             tags: self.with_agent_tag(settings.tags.unwrap_or_default()),
             zone: settings.zone.unwrap_or_else(agent_zone),
             serving: settings.serving.unwrap_or_default(),
+            load: settings.load,
         };
         let mut builder = self.inner.template.clone().name(id).serving(published.serving);
         builder = builder.zone(&published.zone).tags(published.tags.clone());
@@ -250,12 +259,16 @@ impl Sessions {
         Ok(Live { node, ttl, expires: Instant::now() + ttl, published })
     }
 
-    /// Refuses the name of a live member. An exception is the previous instance of the same
-    /// session, because the agent may not have detected its failure yet.
-    fn check_free(&self, state: &State, name: &Name) -> Result<(), Refusal> {
-        let Some(member) = self.inner.agent.member(name.as_str()) else { return Ok(()) };
-        let previous = state.expired.get(name.as_str()).and_then(|expired| expired.instance);
-        if !member.is_live() || previous == Some(member.life().instance) {
+    /// Refuses the name of a live member. An exception is an earlier session of this agent, which has expired or has
+    /// ended with the agent's last process, because the cluster may not have detected its failure yet.
+    fn check_free(&self, name: &Name) -> Result<(), Refusal> {
+        let agent = &self.inner.agent;
+        let Some(member) = agent.member(name.as_str()) else { return Ok(()) };
+        // If another process has this agent's name, the session may belong to that process.
+        let is_own_session = agent.own().is_some()
+            && member.name().as_str() != agent.name()
+            && member.tags().get(SESSION_TAG).is_some_and(|owner| owner == agent.name());
+        if !member.is_live() || is_own_session {
             return Ok(());
         }
         let fix = match member.tags().get(SESSION_TAG) {
@@ -366,10 +379,9 @@ impl Sessions {
 
     /// Stops a session's node without a leave. If `expired` is given, the session stays listed.
     fn stop(&self, state: &mut State, id: &str, expired: Option<Instant>) {
-        let Some(Live { node, ttl, .. }) = state.live.remove(id) else { return };
+        let Some(Live { node, ttl, published, .. }) = state.live.remove(id) else { return };
         if let Some(at) = expired {
-            let instance = node.own().map(|own| own.life().instance);
-            state.expired.insert(id.to_owned(), Expired { ttl, at, instance });
+            state.expired.insert(id.to_owned(), Expired { ttl, at, published });
         }
         if state.expired.len() > EXPIRED_MAX {
             let oldest = state.expired.iter().min_by_key(|(_, expired)| expired.at);
@@ -408,6 +420,7 @@ impl Live {
         }
         if settings.load.is_some() {
             self.node.set_load(settings.load).await?;
+            self.published.load = settings.load;
         }
         self.ttl = settings.ttl.unwrap_or(self.ttl);
         self.expires = Instant::now() + self.ttl;
@@ -416,6 +429,18 @@ impl Live {
 }
 
 impl Expired {
+    /// The settings that start the session as it was.
+    fn settings(&self) -> Settings {
+        let Published { tags, zone, serving, load } = self.published.clone();
+        Settings {
+            ttl: Some(self.ttl),
+            tags: Some(tags),
+            zone: Some(zone),
+            serving: Some(serving),
+            load,
+        }
+    }
+
     fn show(&self, id: &str) -> SessionInfo {
         SessionInfo {
             id: id.to_owned(),

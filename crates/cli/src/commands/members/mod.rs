@@ -86,7 +86,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 
 fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Terminal) -> String {
     source.suggest_in(&mut found.view);
-    let ViewWithVitals { view, vitals } = &*found;
+    let ViewWithVitals { view, vitals, .. } = &*found;
     let selection = match (args.filter.is_empty(), args.all) {
         (true, false) => Selection::Troubled,
         (true, true) => Selection::All,
@@ -106,7 +106,7 @@ fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Ter
 
 /// The heading and all members. The table is the wide one if there are tags to show.
 pub(crate) fn overview(found: &ViewWithVitals, terminal: &Terminal) -> String {
-    let ViewWithVitals { view, vitals } = found;
+    let ViewWithVitals { view, vitals, .. } = found;
     let wide = view.members.iter().any(|member| !member.tags.is_empty());
     let table = table::members(view, vitals, &Selection::All, wide, terminal);
     [summary::heading(view, terminal)].into_iter().chain(table).collect::<Vec<_>>().join("\n")

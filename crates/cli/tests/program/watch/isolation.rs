@@ -1,8 +1,9 @@
 //! What handlers are told while their agent is isolated.
 
 use headcount_tests::{Agent, eventually, signal_all};
+use serde_json::json;
 
-use super::Folder;
+use super::{Folder, set_tags};
 
 #[test]
 fn an_isolated_watcher_reports_unreachable_members_only_on_request() {
@@ -34,4 +35,80 @@ fn an_isolated_watcher_reports_unreachable_members_only_on_request() {
     assert!(!folder.read("runs").contains(" c\n"), "{}", folder.read("runs"));
     peers[1].signal("CONT");
     folder.wait_for("runs", "member-join c");
+}
+
+/// Two backends of the agent, which stay silent after `STOP`.
+fn backends(agent: &Agent) -> [Agent; 2] {
+    [("b", "http=:81"), ("c", "http=:82")]
+        .map(|(name, tag)| Agent::start(name, &["--seed", &agent.gossip, "--tag", tag]))
+}
+
+const PROXY: &str = "--serving --address-tag http --template nginx --coalesce 0s --write";
+
+/// Changes the agent's own port, and waits for both files to follow. Returns how often they list a backend.
+fn backends_listed(folder: &Folder, agent: &Agent, port: &str) -> usize {
+    set_tags(agent, &json!({"http": port}));
+    let count = |file: &&str| {
+        folder.wait_for(file, port);
+        [":81", ":82"].iter().filter(|port| folder.read(file).contains(**port)).count()
+    };
+    ["open", "closed"].iter().map(count).sum()
+}
+
+fn failed(agent: &Agent) -> usize {
+    agent.members().iter().filter(|(_, status, _)| status == "failed").count()
+}
+
+#[test]
+fn silent_backends_stay_with_a_session_and_after_a_restart_and_killed_ones_go() {
+    let folder = Folder::new();
+    let state = folder.path("state").display().to_string();
+    let flags = ["--state", &state, "--tag", "http=:70"];
+    let mut a = folder.agent(&flags);
+    let peers = backends(&a);
+    a.put_session("job", &json!({"ttl": "10m", "tags": {"http": ":90"}}));
+    let watch = |file: &str| folder.watch(&format!("{PROXY} {file}"), "");
+    let _watchers = ["open", "closed --fail-open=false"].map(watch);
+    eventually("all are listed", || backends_listed(&folder, &a, ":71") == 4);
+
+    let processes = peers.each_ref().map(|agent| agent.process.id());
+    assert!(signal_all("STOP", &processes));
+    eventually("the peers have failed", || failed(&a) == 2);
+    assert_eq!(backends_listed(&folder, &a, ":72"), 4);
+
+    assert_eq!(a.send("DELETE", "/v1/sessions/job", "").0, 200);
+    eventually("the session is gone", || {
+        !(folder.read("open") + &folder.read("closed")).contains(":90")
+    });
+    a.signal("TERM");
+    a.wait();
+    let a = folder.agent(&flags);
+    eventually("the peers are missing", || failed(&a) == 2);
+    assert_eq!(backends_listed(&folder, &a, ":73"), 4);
+
+    folder.write("earlier", "server 127.0.0.1:81;");
+    let _new_watchers = ["earlier", "new"].map(watch);
+    folder.wait_for("new", ":73");
+    folder.wait_for("watch.log", "so the file stays");
+    assert_eq!(folder.read("earlier"), "server 127.0.0.1:81;");
+
+    assert!(signal_all("CONT", &processes));
+    folder.wait_for("earlier", ":82");
+    folder.wait_for("earlier", ":81");
+    peers.into_iter().for_each(Agent::kill);
+    eventually("the killed peers go", || {
+        ![":81", ":82"].iter().any(|port| folder.read("closed").contains(port))
+    });
+}
+
+#[test]
+fn the_only_peer_goes_when_it_falls_silent() {
+    let folder = Folder::new();
+    let a = folder.agent(&[]);
+    let b = Agent::start("b", &["--seed", &a.gossip, "--tag", "http=:81"]);
+    a.put_session("job", &json!({"ttl": "10m", "tags": {"http": ":90"}}));
+    let _watcher = folder.watch(&format!("{PROXY} open"), "");
+    folder.wait_for("open", ":81");
+    b.signal("STOP");
+    eventually("b goes", || !folder.read("open").contains(":81"));
 }

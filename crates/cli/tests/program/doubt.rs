@@ -1,0 +1,90 @@
+//! What an agent answers while it may not know its cluster.
+
+use std::net::TcpListener;
+use std::thread;
+use std::time::Duration;
+
+use headcount_tests::{Agent, eventually, exchange, headcount, signal_all};
+use serde_json::json;
+
+/// Waits until the view, the header and `--node` all give this reason.
+fn await_doubt(agent: &Agent, reason: Option<&str>) {
+    eventually(&format!("the doubt is {reason:?}"), || {
+        let has_header = |path: &&str| {
+            let (_, head, _) = exchange(&agent.http, "localhost", "GET", path, "", "");
+            head.lines().find_map(|line| line.strip_prefix("headcount-doubt: ")) == reason
+        };
+        agent.get("/v1/view")["doubt"]["reason"].as_str() == reason
+            && ["/v1/members", "/v1/state/absent"].iter().all(has_header)
+            && headcount(&["members", "--json", "--node", &agent.gossip]).json()["doubt"]["reason"]
+                .as_str()
+                == reason
+    });
+}
+
+/// An agent whose seed never answers.
+fn joining(name: &str, flags: &[&str]) -> (Agent, TcpListener) {
+    let seed = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = seed.local_addr().expect("an address").to_string();
+    (Agent::start(name, &[&["--seed", &address], flags].concat()), seed)
+}
+
+#[test]
+fn the_view_and_a_header_name_the_doubt() {
+    let a = Agent::start("a", &[]);
+    await_doubt(&a, None);
+    await_doubt(&joining("late", &[]).0, Some("joining"));
+    let peers = ["b", "c"].map(|name| Agent::start(name, &["--seed", &a.gossip]));
+    a.put_session("job", &json!({"ttl": "10m"}));
+    eventually("all have joined", || a.members().len() == 4);
+    let processes = peers.each_ref().map(|agent| agent.process.id());
+    for (signal, reason) in [("STOP", Some("alone")), ("CONT", None)] {
+        assert!(signal_all(signal, &processes));
+        await_doubt(&a, reason);
+    }
+    assert_eq!(
+        headcount(&["evict", "b", "--yes", "--for", "1h", "--agent", &a.http]).code,
+        Some(0)
+    );
+    await_doubt(&peers[0], Some("excluded"));
+}
+
+#[test]
+fn requests_that_depend_on_missing_keys_wait_for_the_first_synchronization() {
+    let a = Agent::start("a", &[]);
+    for path in ["/v1/maps/flags/dark", "/v1/state/shard"] {
+        assert_eq!(a.send("PUT", path, "chosen").0, 204);
+    }
+    let (b, _seed) = joining("b", &[]);
+    assert_eq!(b.send("PUT", "/v1/maps/own/key", "value").0, 204);
+    assert_eq!(b.request("GET", "/v1/maps/own/key", "").0, 200);
+    assert_eq!(b.request("GET", "/v1/state/absent", "").0, 404);
+    let http = b.http.as_str();
+    thread::scope(|scope| {
+        for (method, path, header, expected) in [
+            ("GET", "/v1/maps/flags/dark", "", "chosen"),
+            ("GET", "/v1/maps/flags", "", "chosen"),
+            ("GET", "/v1/maps", "", "flags"),
+            ("GET", "/v1/state/shard?member=a", "", "chosen"),
+            ("GET", "/v1/state", "", "chosen"),
+            ("PUT", "/v1/maps/flags/dark", "If-None-Match: *\r\n", "precondition_failed"),
+        ] {
+            scope.spawn(move || {
+                let (_, _, body) = exchange(http, "localhost", method, path, header, "");
+                assert!(body.contains(expected), "{method} {path}: {body}");
+            });
+        }
+        // Lets the requests arrive first.
+        thread::sleep(Duration::from_millis(300));
+        assert_eq!(headcount(&["join", &a.gossip, "--agent", http]).code, Some(0));
+    });
+}
+
+#[test]
+fn in_a_longer_outage_the_agent_answers_from_its_own_copy_and_state_warns() {
+    let (agent, _seed) = joining("a", &[]);
+    let listed = headcount(&["state", "list", "--json", "--agent", &agent.http]);
+    assert_eq!((listed.code, listed.json()), (Some(0), json!([])));
+    assert!(listed.stderr.contains("the agent is joining"), "{}", listed.stderr);
+    assert_eq!(agent.request("PUT", "/v1/maps/flags/dark", "If-None-Match: *\r\n").0, 204);
+}

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use headcount::Doubt;
 use headcount::NodeError;
 use headcount::member::Tags;
 use headcount_arbiter::Elections;
@@ -101,6 +102,14 @@ impl Node {
 
     fn is_ready(&self) -> bool {
         self.node.get().is_ok_and(headcount::Node::is_ready)
+    }
+
+    fn doubt(&self) -> Option<&'static str> {
+        self.node.get().map_or(Some(Doubt::Excluded), headcount::Node::doubt).map(Doubt::as_str)
+    }
+
+    fn owns(&self, key: &[u8], tags: Tags) -> bool {
+        self.node.get().is_ok_and(|node| node.owns(key, with_tags(tags)))
     }
 
     fn members(&self) -> PyResult<Members> {

@@ -104,6 +104,18 @@ impl SharedMap {
         Ok(self.0.get()?.0.get(key).map(Vec::from))
     }
 
+    fn is_synchronized(&self) -> PyResult<bool> {
+        Ok(self.0.get()?.1.store().is_synchronized())
+    }
+
+    fn first_sync(&self) -> PyResult<Source> {
+        let store = self.0.get()?.1.store().clone();
+        spawn(async move {
+            store.first_sync().await;
+            Ok(())
+        })
+    }
+
     fn entries(&self) -> PyResult<Vec<(String, Vec<u8>)>> {
         let entries = self.0.get()?.0.entries().into_iter();
         Ok(entries.map(|(key, value)| (key.to_string(), value.into())).collect())

@@ -1,24 +1,62 @@
-"""The two recipes of docs/python.md for a node that has lost all its peers."""
+"""The recipes of docs/python.md for a node that does not know its cluster."""
+
+import socket
+import threading
 
 import headcount
 from headcount.testing import Cluster
 
 
-def owner_going_on_alone(node: headcount.Node, key: str) -> str:
-    return node.name if node.health().cause == "isolated" else node.assignment().owner(key).name
+def is_mine_or_stop(node: headcount.Node, key: str) -> bool:
+    return node.owns(key)
 
 
-def owner_or_stop(node: headcount.Node, key: str) -> str | None:
-    return None if node.health().cause == "isolated" else node.assignment().owner(key).name
+def is_mine_going_on_alone(node: headcount.Node, key: str) -> bool:
+    return node.owns(key) or node.doubt == "alone"
+
+
+def answers(node):
+    recipes = is_mine_or_stop, is_mine_going_on_alone
+    return node.doubt, *(sum(recipe(node, str(key)) for key in range(100)) for recipe in recipes)
 
 
 async def test_a_lone_survivor_takes_all_keys_or_none_until_its_peers_return() -> None:
     async with Cluster(3) as cluster:
-        node, keys = cluster["n0"], [str(number) for number in range(100)]
+        node = cluster["n0"]
+        share = sum(node.assignment().owner(str(key)).name == "n0" for key in range(100))
+        assert answers(node) == (None, share, share)
+        assert not any(node.owns(str(key), role="cache") for key in range(100))
         events = node.events()
         cluster.cut(["n0"])
         await anext(event async for event in events if event.kind == "isolated")
-        assert {owner_going_on_alone(node, key) for key in keys} == {"n0"}
-        assert {owner_or_stop(node, key) for key in keys} == {None}
+        assert answers(node) == ("alone", 0, 100)
         cluster.heal()
-        await cluster.until(lambda: {owner_or_stop(node, key) for key in keys} == {"n0", "n1", "n2"})
+        await cluster.until(lambda: answers(node) == (None, share, share))
+
+
+async def test_a_node_that_has_not_joined_owns_no_key_and_warns_once_of_early_defaults(caplog):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        node = headcount.Node(cluster="test", bind="127.0.0.1:0", seeds=[f"127.0.0.1:{silent.getsockname()[1]}"])
+        assert answers(node) == ("excluded", 0, 0)
+        await node.start()
+        assert answers(node) == ("joining", 0, 0)
+        headcount.store._warn_once.cache_clear()
+        assert [node.store.map("flags").setdefault(key, b"default") for key in "ab"] == [b"default"] * 2
+        assert caplog.text.count("await store.complete()") == 1
+        await node.close()
+        assert answers(node) == ("excluded", 0, 0)
+
+
+def test_a_blocking_default_waits_for_the_entry_of_the_cluster(observer):
+    observer.store.map("flags")["dark"] = "chosen"
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        seeds = [f"127.0.0.1:{silent.getsockname()[1]}"]
+        node = headcount.blocking.Node(cluster="test", name="late", bind="127.0.0.1:0", seeds=seeds).start()
+        joining = threading.Timer(0.2, node.join, [[observer.address]])
+        joining.start()
+        try:
+            assert node.store.map("flags").setdefault("dark", b"default") == b"chosen"
+            assert node.store.map("flags").setdefault("new", b"default") == b"default"
+        finally:
+            joining.join()
+            node.close(leave=False)

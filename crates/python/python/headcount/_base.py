@@ -138,6 +138,15 @@ class BaseNode:
         return self._started is not None and self._started.is_ready()
 
     @property
+    def doubt(self) -> str | None:
+        """Why `members` may not show the cluster, or None.
+
+        "excluded": the node is evicted, has lost its name, waits to rejoin, or does not run. "joining": it has not
+        joined yet. "alone": it expects peers, but hears none. Later releases may add reasons.
+        """
+        return "excluded" if self._started is None else self._started.doubt()
+
+    @property
     def writes_delivered(self) -> bool:
         """Whether `close` has left gracefully, and the peers have the last keys, messages and map writes."""
         return self._writes_delivered
@@ -171,6 +180,11 @@ class BaseNode:
         if known is None or known[0] is not members or known[1] != tags:
             known = self._assignment = members, tags, Assignment(self._node.assignment(tags))
         return known[2]
+
+    def owns(self, key: str | bytes, /, **tags: str) -> bool:
+        """Return whether this node owns a key in the `assignment`, and has no `doubt`. Call it for each request."""
+        check_tags(tags)
+        return self._started is not None and self._started.owns(to_bytes(key), tags)
 
     def watch_assignment(self, /, **tags: str) -> Stream[AssignmentChange]:
         """Follow the `assignment`, to hand keys over. A slow reader gets several changes as one."""

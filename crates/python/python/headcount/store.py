@@ -2,14 +2,19 @@
 
 Reads and writes never wait: every node has a copy in memory, and gossip spreads the changes. Values are bytes; a
 `str` is written as UTF-8. A write that exceeds a limit raises `LimitError`.
+
+A node starts with an empty copy, so call `complete` before you rely on the absence of a key. Only `setdefault` on a
+blocking node waits by itself.
 """
 
 from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
-from typing import NamedTuple
+from functools import cache
+from typing import Any, NamedTuple
 
 from . import _native
 from ._arguments import Data, to_bytes, to_name
 from ._members import Member
+from ._process import logger
 from ._wait import Stream, result, result_blocking
 
 
@@ -70,6 +75,19 @@ class SharedMap(MutableMapping[str, bytes]):
         """Return the values of a copy."""
         return self.copy().values()
 
+    def setdefault(self, key: str, default: Any = None) -> Any:
+        """Return the value of a key, after setting it to `default` if this node has none.
+
+        Before its first synchronization, a blocking node waits up to ten seconds for the entries of its peers. With
+        asyncio, await `Store.complete` first, or the default can replace the cluster's value.
+        """
+        if key not in self and not self._native.is_synchronized():
+            self._before_early_default()
+        return super().setdefault(key, default)
+
+    def _before_early_default(self) -> None:
+        _warn_once("await store.complete() first")
+
     def __getitem__(self, key: str) -> bytes:
         if (value := self._native.get(key)) is None:
             raise KeyError(key)
@@ -93,7 +111,21 @@ class SharedMap(MutableMapping[str, bytes]):
         return f"<SharedMap {self.copy()}>"
 
 
+class _BlockingSharedMap(SharedMap):
+    def _before_early_default(self) -> None:
+        result_blocking(self._native.first_sync(), None)
+        if not self._native.is_synchronized():
+            _warn_once("call store.complete() first to wait for longer")
+
+
+@cache
+def _warn_once(remedy: str) -> None:
+    logger.warning("setdefault may replace an entry that this node has not received yet; %s", remedy)
+
+
 class _BaseStore:
+    _map_type: type[SharedMap] = SharedMap
+
     def __init__(self, native: _native.Store) -> None:
         self._native = native
 
@@ -123,7 +155,7 @@ class _BaseStore:
 
     def map(self, name: str, *, lifetime: float | None = None) -> SharedMap:
         """Return a shared map. Entries expire `lifetime` seconds after their write; all members must use the same."""
-        return SharedMap(self._native.map(name, lifetime))
+        return self._map_type(self._native.map(name, lifetime))
 
     def publish(self, topic: str, content: Data) -> None:
         """Send a message to all subscribers of a topic. A member can publish 64 messages in five seconds."""
@@ -148,6 +180,8 @@ class Store(_BaseStore):
 
 class BlockingStore(_BaseStore):
     """The `Store` of a `headcount.blocking.Node`."""
+
+    _map_type = _BlockingSharedMap
 
     def complete(self, *, timeout: float | None = None) -> None:
         """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""

@@ -6,7 +6,7 @@
 # - tests/released/api, which was written for an earlier release. It compiles unchanged, and prints `ok`.
 #
 # Takes the path of the program `headcount`, or builds it. With --build, only compiles the programs. With --newest, only
-# checks the first three, against the newest versions of their dependencies.
+# checks the README's program, `service` and `gossip`, against the newest versions of their dependencies.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 target="${CARGO_TARGET_DIR:-$root/target}"

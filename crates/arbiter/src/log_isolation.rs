@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::panic::resume_unwind;
 use std::pin::pin;
 
 use tokio::task::JoinSet;
@@ -16,7 +17,11 @@ pub(crate) async fn outside_caller_span<T: Send + 'static>(
     // Unlike a `JoinHandle`, the set cancels the task if the caller is cancelled.
     let mut task = JoinSet::new();
     task.spawn(work.instrument(span));
-    task.join_next().await.ok_or(io::ErrorKind::Interrupted)?.map_err(io::Error::other)?
+    match task.join_next().await {
+        Some(Ok(result)) => result,
+        Some(Err(error)) if error.is_panic() => resume_unwind(error.into_panic()),
+        _ => Err(io::ErrorKind::Interrupted.into()),
+    }
 }
 
 /// Awaits a method of `Raft` that uses openraft's `call_core`.

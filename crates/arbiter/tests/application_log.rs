@@ -100,6 +100,25 @@ async fn a_voter_drops_no_line() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn followers_drop_no_line() {
+    install_subscriber();
+    let (cluster, directory) = (Cluster::start(3).await, tempfile::tempdir().unwrap());
+    let (names, mut voters) = (["n0", "n1", "n2"], Vec::new());
+    for name in names {
+        let (all, path) = (Voters::new(names).unwrap(), directory.path().join(name));
+        voters.push(Elections::voter(cluster.node(name), all, &path).await.unwrap());
+    }
+    let heartbeats = async {
+        for _ in 0..10_000 {
+            sleep(Duration::from_millis(1)).await;
+            tokio::task::yield_now().await;
+        }
+        voters[0].group("db").try_campaign().await.unwrap().resign().await;
+    };
+    assert_no_line_is_lost(heartbeats).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_span_of_the_caller_closes_while_a_node_a_voter_and_a_lease_run() {
     install_subscriber();
     let caller = || tracing::info_span!(target: APPLICATION, "caller");

@@ -179,7 +179,10 @@ fn every_rust_recipe_is_compiled_with_unused_results_denied() {
     let mut checked = 0;
     for page in pages(&project()) {
         let text = fs::read_to_string(&page).expect("text");
-        let fences = Vec::from_iter(text.lines().filter(|line| line.trim().starts_with("```rust")));
+        let is_rust = |line: &&str| {
+            ["```rust", "```ignore"].iter().any(|fence| line.trim().starts_with(fence))
+        };
+        let fences = Vec::from_iter(text.lines().filter(is_rust));
         if fences.is_empty() {
             continue;
         }

@@ -16,7 +16,8 @@ pub enum Doubt {
     ///
     /// A node expects the peers that were live at its last contact, and those of its
     /// [state file](crate::Builder::state_file). It stops expecting a peer that has left, is evicted or forgotten, is
-    /// proven dead, refuses connections, or has been missing for `missing_ttl`.
+    /// proven dead, or refuses connections. Refusals that begin with an isolation may come from a firewall, and count only
+    /// after the proven crash of another peer. Time alone never ends this doubt.
     #[non_exhaustive]
     Alone {
         /// The number of expected peers.

@@ -52,7 +52,7 @@ def test_a_blocking_default_waits_for_the_entry_of_the_cluster(observer):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         seeds = [f"127.0.0.1:{silent.getsockname()[1]}"]
         node = headcount.blocking.Node(cluster="test", name="late", bind="127.0.0.1:0", seeds=seeds).start()
-        joining = threading.Timer(0.2, node.join, [[observer.address]])
+        joining = threading.Timer(0.2, node.set_seeds, [[observer.address]])
         joining.start()
         try:
             assert node.store.map("flags").setdefault("dark", b"default") == b"chosen"

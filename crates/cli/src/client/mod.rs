@@ -276,7 +276,7 @@ impl Agent {
             if may_lack_keys && let Some(doubt) = response.headers().get(DOUBT_HEADER) {
                 let (reason, flags) = (doubt.as_bytes().escape_ascii(), self.flags());
                 output::note(&format!(
-                    "warning: the agent is {reason}, so keys may be missing; run `headcount doctor{flags}`"
+                    "warning: the agent may not have the cluster's data ({reason}); run `headcount doctor{flags}`"
                 ));
             }
             let status = response.status();

@@ -184,7 +184,9 @@ impl DownMembers {
             _ => "run, but have",
         };
         let names = list_some(&self.not_joined, count);
-        Some(format!("{names} {what} not joined the cluster; `headcount doctor` there says why"))
+        Some(format!(
+            "{names} {what} not joined the cluster; run `headcount doctor` on each such member"
+        ))
     }
 
     fn silent_note(&self) -> Option<String> {

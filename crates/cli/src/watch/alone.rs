@@ -24,10 +24,15 @@ pub(super) fn is_alone(doubt: Option<&DoubtView>) -> bool {
     doubt.is_some_and(|doubt| doubt.silent_peers > 1)
 }
 
-/// Whether an agent that is alone has started, or has lost a peer, within the time for which peers are kept.
-pub(super) fn is_recent(view: &View) -> bool {
+/// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the view lacks. It does if the
+/// agent has started or lost a peer recently, unless failing open can select the peers by their tags.
+pub(super) fn keeps_file(view: &View, fails_open: bool) -> bool {
     let has_failed =
         |member: &MemberView| is_peer(member, view) && State::of(member) == State::Down;
+    if fails_open && view.members.iter().any(|member| has_failed(member) && !member.tags.is_empty())
+    {
+        return false;
+    }
     let mut changes =
         view.members.iter().filter(|member| member.name == view.node || has_failed(member));
     changes.any(|member| member.since_s < HOLD_MAX.as_secs_f64())
@@ -115,7 +120,7 @@ fn position(view: &View, name: &str) -> Result<usize, usize> {
     view.members.binary_search_by(|member| member.name.as_str().cmp(name))
 }
 
-fn is_peer(member: &MemberView, view: &View) -> bool {
+pub(super) fn is_peer(member: &MemberView, view: &View) -> bool {
     member.name != view.node && member.tags.get(SESSION_TAG) != Some(&view.node)
 }
 

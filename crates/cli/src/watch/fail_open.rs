@@ -20,6 +20,7 @@ use std::time::Duration;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
+use super::alone::is_peer;
 use super::selection::{FORGOTTEN, Selection};
 use crate::filter::is_serving;
 use crate::show::state::State;
@@ -108,6 +109,10 @@ impl FailOpen {
             if !is_down(member) && !member.unreachable && !member.recovering {
                 exceptions.failing.extend(is_failing.then(|| name.clone()));
                 listed.insert(name, None);
+                continue;
+            }
+            // No outage of the network hides a session from its own agent.
+            if agent_info.is_alone && is_down(member) && !is_peer(member, view) {
                 continue;
             }
             let held_since = match self.listed.as_ref().map(|listed| listed.get(&name)) {

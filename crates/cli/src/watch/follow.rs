@@ -95,8 +95,10 @@ async fn read_views(
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
         let read = read.and_then(|read| {
             let Reading { view, is_alone, .. } = &read;
-            // A new watcher knows no peers that it could keep, but its file may list them.
-            if *is_alone && has_earlier_file && sender.borrow().is_none() && alone::is_recent(view)
+            if *is_alone
+                && has_earlier_file
+                && sender.borrow().is_none()
+                && alone::keeps_file(view, selector.fails_open)
             {
                 return Err(format!(
                     "{} hears none of its peers, so the file stays for up to 10 minutes",

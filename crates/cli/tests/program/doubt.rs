@@ -85,6 +85,6 @@ fn in_a_longer_outage_the_agent_answers_from_its_own_copy_and_state_warns() {
     let (agent, _seed) = joining("a", &[]);
     let listed = headcount(&["state", "list", "--json", "--agent", &agent.http]);
     assert_eq!((listed.code, listed.json()), (Some(0), json!([])));
-    assert!(listed.stderr.contains("the agent is joining"), "{}", listed.stderr);
+    assert!(listed.stderr.contains("data (joining)"), "{}", listed.stderr);
     assert_eq!(agent.request("PUT", "/v1/maps/flags/dark", "If-None-Match: *\r\n").0, 204);
 }

@@ -541,7 +541,9 @@ impl<T: Transport> Driver<T> {
                 return self.open_streams(now);
             }
             Event::Seed { address, result } => {
-                if let Err(SeedError::Refused | SeedError::Myself) = result {
+                let has_ended =
+                    matches!(result, Err(SeedError::Refused)) && self.engine.trusts_refusals();
+                if has_ended || matches!(result, Err(SeedError::Myself)) {
                     self.silent_peers.refused(*address);
                 }
                 self.join_attempts.end(*address, result);

@@ -13,36 +13,23 @@ use crate::state_file::Saved;
 
 #[derive(Debug)]
 pub(crate) struct SilentPeers {
-    /// `None` while this node hears a peer.
-    expected: Option<BTreeMap<SocketAddr, Peer>>,
-}
-
-#[derive(Debug)]
-struct Peer {
-    /// The state files of the first release have no names.
-    id: Option<MemberId>,
-    /// When the peer was last listed as live, or this node started.
-    listed_at: Time,
+    /// `None` while this node hears a peer. The state files of the first release have only addresses.
+    expected: Option<BTreeMap<SocketAddr, Option<MemberId>>>,
 }
 
 impl SilentPeers {
     /// Expects the peers of the last run, except at this node's own address.
-    pub(crate) fn new(
-        saved: &Saved,
-        is_self: impl Fn(SocketAddr) -> bool,
-        now: Time,
-    ) -> SilentPeers {
+    pub(crate) fn new(saved: &Saved, is_self: impl Fn(SocketAddr) -> bool) -> SilentPeers {
         let unnamed = saved.peers.iter().map(|address| (*address, None));
-        let named =
-            saved.expected_peers().map(|(name, address)| (address, Some(MemberId::of(name))));
+        let named = saved.named_peers().map(|(name, address, _)| (address, Some(name.id())));
         let mut expected = BTreeMap::new();
         for (address, id) in unnamed.chain(named).filter(|(address, _)| !is_self(*address)) {
-            expected.insert(address, Peer { id, listed_at: now });
+            expected.insert(address, id);
         }
         SilentPeers { expected: Some(expected) }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.expected.as_ref().map_or(0, BTreeMap::len)
     }
 
@@ -57,16 +44,10 @@ impl SilentPeers {
         }
         let expected = self.expected.get_or_insert_with(|| {
             let hosts = engine.hosts_of_last_contact().into_iter();
-            hosts.map(|(id, address)| (address, Peer { id: Some(id), listed_at: now })).collect()
+            hosts.map(|(id, address)| (address, Some(id))).collect()
         });
         let is_gone = engine.gone_members();
-        expected.retain(|_, peer| {
-            if peer.id.is_some_and(|id| engine.table().live_life(id).is_some()) {
-                peer.listed_at = now;
-            }
-            !peer.id.is_some_and(&is_gone)
-                && now.since(peer.listed_at) <= engine.config().missing_ttl
-        });
+        expected.retain(|_, id| !id.is_some_and(&is_gone));
     }
 
     /// No peer listens at this address.
@@ -79,7 +60,7 @@ impl SilentPeers {
     /// An operator has forgotten these members.
     pub(super) fn forget(&mut self, names: &[Name]) {
         if let Some(expected) = &mut self.expected {
-            expected.retain(|_, peer| names.iter().all(|name| Some(name.id()) != peer.id));
+            expected.retain(|_, id| names.iter().all(|name| Some(name.id()) != *id));
         }
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Shared {
     pub(crate) is_excluded: AtomicBool,
     /// See [`Doubt::Alone`]. It is 0 while this node hears a peer.
     pub(crate) silent_peers: AtomicUsize,
+    /// The number of peers in the state file at the start.
+    pub(crate) saved_peers: AtomicUsize,
     pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
     /// Notified when the directory shows that a member has failed.
@@ -157,6 +159,7 @@ impl Shared {
             awaits_restored: AtomicBool::new(true),
             is_excluded: AtomicBool::new(false),
             silent_peers: AtomicUsize::new(0),
+            saved_peers: AtomicUsize::new(0),
             wall,
             unix_origin_ms: AtomicU64::new(0),
             parts: ArcSwap::default(),

@@ -229,13 +229,6 @@ impl Saved {
         })
     }
 
-    /// The names and addresses of the peers that a restarted node expects. Peers that joined and failed between two writes
-    /// are only among the members.
-    pub(crate) fn expected_peers(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
-        let members = self.members.as_ref().filter(|_| self.known.is_empty());
-        members.unwrap_or(&self.known).iter().map(|peer| (&*peer.name, peer.address))
-    }
-
     /// The state of a node now. A lost peer is kept for `missing_ttl`.
     fn update(&mut self, shared: &Shared, missing_ttl: Duration) {
         let awaits_restored = shared.awaits_restored.load(Ordering::Acquire);
@@ -300,6 +293,20 @@ impl Saved {
         for known in std::mem::take(&mut self.known) {
             let lost_ms = if known.lost_ms == 0 { now_ms } else { known.lost_ms };
             lost.insert(known.address, SavedPeer { lost_ms, ..known });
+        }
+        if live.is_empty() && lost.is_empty() {
+            // All peers may have joined and failed since the last write.
+            let is_lost = |member: &&Member| {
+                member.status() == Status::Failed
+                    && member.name().as_str() != self.name
+                    && !members.is_session(member)
+            };
+            lost.extend(
+                members
+                    .iter()
+                    .filter(is_lost)
+                    .map(|member| (member.address(), peer(member, now_ms))),
+            );
         }
         for member in &live {
             lost.remove(&member.address());

@@ -59,12 +59,20 @@ impl Store {
         !self.inner.first_sync.comparisons.get_or_init(start).is_finished()
     }
 
+    /// Nodes that restart together would confirm each other's empty stores, although a slower peer has the data.
+    fn awaits_saved_peer(&self) -> bool {
+        let (shared, members) = (&self.inner.shared, self.inner.shared.members());
+        let hosts = members.others().filter(|member| !members.is_session(member));
+        self.inner.clock.uptime() < Store::FIRST_SYNC_TIMEOUT
+            && hosts.count() < shared.saved_peers.load(Ordering::Acquire)
+    }
+
     async fn compare_until_synchronized(self) {
         let comparing = async {
             while self.inner.shared.is_running() && !self.is_synchronized() {
                 // Comparisons would take bandwidth from a transfer.
                 let is_downloading = self.downloads().progress().is_some();
-                if !is_downloading && self.has_all_of_peers().await {
+                if !is_downloading && !self.awaits_saved_peer() && self.has_all_of_peers().await {
                     return self.inner.first_sync.has_matched_peers.store(true, Ordering::Release);
                 }
                 sleep(COMPARE_INTERVAL).await;

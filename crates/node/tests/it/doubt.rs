@@ -125,7 +125,10 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait kill-b kill-c wait", sole),
         ("peers wait freeze-b wait leave-c wait", sole),
         ("peers wait leave-b freeze-c wait", alone),
-        ("peers wait leave-b freeze-c wait day", sole),
+        ("peers wait leave-b freeze-c wait day", alone),
+        ("peers wait leave-b freeze-c wait day forget", sole),
+        // The refusals may come from a firewall.
+        ("peers wait cut wait kill-b kill-c heal wait", alone),
         ("peers wait evict wait", excluded),
         ("peers wait namesake wait", excluded),
     ] {
@@ -182,6 +185,18 @@ async fn the_wait_for_the_first_synchronization_is_as_short_as_each_state_allows
         let found = (begun.elapsed().as_secs(), store.map("flags", None).get("dark").is_some());
         assert_eq!(found, (seconds, has_entry), "{steps}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_restart_together_wait_for_the_saved_peer_with_the_data() {
+    let mut scene =
+        Scene::after("peers wait freeze-c kill-a kill-b start", Detector::Observers).await;
+    scene.cluster.add("b", |builder| builder).await;
+    let store = scene.node().store().clone();
+    assert!(timeout(4 * SECOND, store.first_sync()).await.is_err());
+    scene.cluster.thaw("c");
+    store.first_sync().await;
+    assert!(store.map("flags", None).get("dark").is_some());
 }
 
 /// Two nodes, neither of which has begun the cluster.

@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 
 use crate::engine::Engine;
 use crate::engine::upkeep::ISOLATED_PERIODS;
-use crate::member::{Member, agent_of};
+use crate::member::agent_of;
 use crate::reconnect::ping_address;
 use crate::shared::hosts::{is_session, other_hosts};
 
@@ -83,21 +83,34 @@ impl Engine {
         hosts.map(|record| (record.id(), record.attributes.address)).collect()
     }
 
+    /// Whether a refused connection shows that a process has ended. For an isolated node, it may come from a firewall. The
+    /// exception is a silence that began with a proven crash, because the crashes just after it get no proof.
+    #[doc(hidden)]
+    pub fn trusts_refusals(&self) -> bool {
+        let lately = self.shared.last_heard - self.shared.config.detection_time * 2;
+        let mut lost = self.shared.lost.latest().take_while(|(_, at)| *at >= lately);
+        !self.shared.isolated
+            || lost.any(|(id, _)| {
+                self.missing_member(id).is_some_and(|(member, _)| member.is_proven_dead())
+            })
+    }
+
     /// Returns a test of whether a member is known to be gone: it has left or is banned, or its process has ended.
     #[doc(hidden)]
     pub fn gone_members(&self) -> impl Fn(MemberId) -> bool {
         let table = &self.shared.table;
         let refused = BTreeSet::from_iter(table.refused_losses().map(|(id, _)| id));
-        let has_crashed = |member: &Member| {
-            member.is_proven_dead()
-                || member.evidence().is_some_and(|evidence| evidence.reason == Reason::Refused)
-        };
+        let trusts_refusals = self.trusts_refusals();
         move |id| {
+            let missing = self.missing_member(id).map(|(member, _)| member);
+            let evidence = missing.as_ref().and_then(|member| member.evidence());
+            let is_refused = refused.contains(&id)
+                || evidence.is_some_and(|evidence| evidence.reason == Reason::Refused);
             table.live_life(id).is_none()
-                && (refused.contains(&id)
+                && ((is_refused && trusts_refusals)
+                    || missing.as_ref().is_some_and(|member| member.is_proven_dead())
                     || self.facts.settings.is_banned(id)
-                    || table.get(id).is_some_and(|record| record.claim.status() == Status::Left)
-                    || self.missing_member(id).is_some_and(|(member, _)| has_crashed(&member)))
+                    || table.get(id).is_some_and(|record| record.claim.status() == Status::Left))
         }
     }
 }

@@ -56,7 +56,7 @@ fn backends_listed(folder: &Folder, agent: &Agent, port: &str) -> usize {
 }
 
 fn failed(agent: &Agent) -> usize {
-    agent.members().iter().filter(|(_, status, _)| status == "failed").count()
+    agent.members().iter().filter(|(name, status, _)| status == "failed" && name != "job").count()
 }
 
 #[test]
@@ -76,8 +76,13 @@ fn silent_backends_stay_with_a_session_and_after_a_restart_and_killed_ones_go() 
     eventually("the peers have failed", || failed(&a) == 2);
     assert_eq!(backends_listed(&folder, &a, ":72"), 4);
 
-    assert_eq!(a.send("DELETE", "/v1/sessions/job", "").0, 200);
-    eventually("the session is gone", || {
+    folder.write("late", "server 127.0.0.1:81;");
+    let _late_watcher = watch("late");
+    folder.wait_for("late", ":72");
+    folder.wait_for("late", ":82");
+
+    a.put_session("job", &json!({"ttl": "1s"}));
+    eventually("the expired session is gone", || {
         !(folder.read("open") + &folder.read("closed")).contains(":90")
     });
     a.signal("TERM");

@@ -1,0 +1,79 @@
+//! The sweep: a node with a bad link, or that others report, pings the members that it does not observe.
+//!
+//! Links rarely fail alone: a wrong route or firewall rule cuts a host from a whole zone. Above nine members, a node never
+//! pings most members, and would keep sending work across such a cut. `silence.rs` marks the members that stay silent.
+
+use headcount_state::{MemberId, Time};
+
+use crate::detector::FailureDetector;
+use crate::detector::record::LinkFault;
+use crate::shared::context::Context;
+use crate::shared::pings::Purpose;
+
+const PINGS_PER_PERIOD: usize = 16;
+
+/// The periods from one sweep to the next while a fault lasts, and if there is news of a further cut.
+const REPEAT_PERIODS: u32 = 120;
+const NEWS_PERIODS: u32 = 20;
+
+/// Both intervals apply once for every so many members, so that the mean rate does not grow with the cluster.
+const MEMBERS_PER_INTERVAL: usize = 128;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sweep {
+    /// When the latest sweep began.
+    began: Option<Time>,
+    /// The members that it has yet to ping.
+    waiting: Vec<MemberId>,
+    /// When a further member last began to report this node.
+    reported: Option<Time>,
+}
+
+impl Sweep {
+    pub(crate) fn note_report(&mut self, now: Time) {
+        self.reported = Some(now);
+    }
+}
+
+impl FailureDetector {
+    /// Once per period.
+    pub(super) fn sweep_links(&mut self, cx: &mut Context<'_>) {
+        if cx.has_congestion() || !self.may_accuse(cx) {
+            return;
+        }
+        if self.sweep.waiting.is_empty() && self.is_sweep_due(cx) {
+            self.sweep.began = Some(cx.now);
+            let members = cx.table.live_after(cx.table.own_id());
+            self.sweep.waiting = members.filter(|id| !self.watch.subjects.contains(id)).collect();
+        }
+        let rest = self.sweep.waiting.len().saturating_sub(PINGS_PER_PERIOD);
+        for id in self.sweep.waiting.split_off(rest) {
+            if !cx.table.is_peer(id) || self.is_unreachable(id) {
+                continue;
+            }
+            if self.records.get(id).silence.is_none() {
+                self.ping_subject(cx, id, Purpose::Recheck);
+            }
+            if let Some(silence) = &mut self.records.entry(id).silence {
+                silence.is_swept = true;
+            }
+        }
+    }
+
+    fn is_sweep_due(&self, cx: &Context<'_>) -> bool {
+        let bad_links = || {
+            self.records
+                .iter()
+                .filter_map(|(_, record)| Some((record.bad_link_since?, record.fault)))
+        };
+        if !self.reach.is_reported(cx.table.own_id()) && bad_links().next().is_none() {
+            return false;
+        }
+        let Some(began) = self.sweep.began else { return true };
+        let has_news = self.sweep.reported > Some(began)
+            || bad_links().any(|(since, fault)| since > began && fault == LinkFault::Cut);
+        let periods = if has_news { NEWS_PERIODS } else { REPEAT_PERIODS };
+        let intervals = cx.table.live_len().div_ceil(MEMBERS_PER_INTERVAL) as u32;
+        cx.now.since(began) >= self.timing.period * periods * intervals
+    }
+}

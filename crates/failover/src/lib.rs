@@ -19,4 +19,4 @@ pub use action::{Action, Hook, Leader, Reason, Rules};
 pub use duty::Duty;
 pub use record::{Record, Written};
 pub use service::Service;
-pub use watch::{Step, Watch};
+pub use watch::{OrphanWatch, Step, Watch};

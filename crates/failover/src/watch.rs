@@ -95,3 +95,60 @@ impl Watch {
         if now.since(self.started) < self.lease * STALL_MEMORY_LEASES { self.stalls } else { 0 }
     }
 }
+
+/// Decides when the watchdog of a dead `headcount lead`, which still has the lock, counts as stalled.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OrphanWatch {
+    lease: Duration,
+    command_timeout: Duration,
+    /// The time and the record of the last call.
+    last_look: Option<(Time, Option<Written>)>,
+    /// For how long the record has not changed while this process ran.
+    unchanged_for: Duration,
+}
+
+impl OrphanWatch {
+    pub fn new(lease: Duration, command_timeout: Duration) -> OrphanWatch {
+        OrphanWatch { lease, command_timeout, last_look: None, unchanged_for: Duration::ZERO }
+    }
+
+    /// True when the watchdog has stalled, and again after each further stall timeout. `written` is its record.
+    pub fn is_overdue(&mut self, now: Time, written: Option<Written>) -> bool {
+        let Some((looked_at, earlier)) = self.last_look.replace((now, written)) else {
+            return false;
+        };
+        if written != earlier {
+            self.note_progress();
+            return false;
+        }
+        // A stall of the whole host does not count against the watchdog.
+        self.unchanged_for += now.since(looked_at).min(WRITE_INTERVAL);
+        let timeout = WRITE_INTERVAL + self.lease / SLACK_DIVISOR;
+        let patience = match written {
+            // A kill would end the running demotion, which may still succeed.
+            Some(Written { record, .. }) if !record.is_promoted && now + timeout < record.until => {
+                return false;
+            }
+            Some(_) => timeout,
+            // A follower's watchdog saves no record, and exits after its last hook. `--cleanup` waits a whole lease.
+            None => self.command_timeout + self.lease / 2,
+        };
+        let is_overdue = self.unchanged_for >= patience;
+        if is_overdue {
+            self.unchanged_for = patience.saturating_sub(timeout);
+        }
+        is_overdue
+    }
+
+    /// The watchdog has shown that it runs.
+    pub fn note_progress(&mut self) {
+        self.unchanged_for = Duration::ZERO;
+    }
+
+    /// Continues the wait of a predecessor. [`Watch`] judges the same record, and so may have replaced that predecessor.
+    pub fn resume(&mut self, now: Time, written: Option<Written>) {
+        self.last_look = Some((now, written));
+        self.unchanged_for = written.map_or(Duration::ZERO, |written| now.since(written.at));
+    }
+}

@@ -6,19 +6,17 @@ use std::time::Duration;
 
 use headcount::{Node, Problem};
 
-use crate::api::groups::{Findings, WARNINGS_PER_HOOK, printable};
+use crate::api::groups::{FINDINGS_PREFIX, Findings, WARNINGS_PER_HOOK, printable};
 
 /// `--check` and `--position` can warn, and `headcount lead` has two warnings of its own.
 const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 2;
-
-const PREFIX: &str = "hook-warning/";
 
 /// Findings outlast the last report by this time and one lease. Reports come every second.
 const LIFETIME: Duration = Duration::from_secs(5);
 
 /// Replaces the findings of this member in a group.
 pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Duration) {
-    let (store, key) = (node.store(), format!("{PREFIX}{group}"));
+    let (store, key) = (node.store(), format!("{FINDINGS_PREFIX}{group}"));
     // A full store is ignored, because the findings are only for display.
     if *findings != Findings::default() {
         let text = serde_json::to_string(findings).unwrap_or_default();
@@ -30,9 +28,9 @@ pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Dura
 
 /// The findings of all members, each with its group and its member.
 fn published(node: &Node) -> impl Iterator<Item = (String, String, Findings)> + use<> {
-    node.store().prefix(PREFIX).into_iter().filter_map(|(member, key, value)| {
+    node.store().prefix(FINDINGS_PREFIX).into_iter().filter_map(|(member, key, value)| {
         let findings = serde_json::from_slice(&value).ok()?;
-        Some((printable(&key[PREFIX.len()..]), member.to_string(), findings))
+        Some((printable(&key[FINDINGS_PREFIX.len()..]), member.to_string(), findings))
     })
 }
 

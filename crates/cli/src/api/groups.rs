@@ -83,6 +83,9 @@ pub(crate) struct ReportRequest {
     pub(crate) findings: Findings,
 }
 
+/// A member publishes the [`Findings`] of a group under this prefix of its keys.
+pub(crate) const FINDINGS_PREFIX: &str = "hook-warning/";
+
 /// What is wrong with the service of a `headcount lead`.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 pub(crate) use descendants::{Descendants, MARK, Survivors, finish_searches};
 pub(crate) use killer::Killer;
+pub(crate) use process::Process;
 
 /// At most this many bytes of the output are kept, from its end.
 const OUTPUT_BYTES: usize = 1_000;

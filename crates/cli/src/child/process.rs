@@ -2,6 +2,8 @@
 
 use std::fmt;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -52,6 +54,41 @@ impl Process {
         })
     }
 
+    /// The other processes that hold the lock on this file, and have `subcommand` as their first argument. The children of
+    /// this process are left out, because they share its lock once it has taken that.
+    pub(crate) fn lock_holders(path: &Path, subcommand: &str) -> impl Iterator<Item = Process> {
+        let own = std::process::id().cast_signed();
+        let all = Process::can_be_read().then(Process::all).into_iter().flatten();
+        all.filter(move |process| {
+            process.id != own
+                && process.parent != own
+                && process.runs(subcommand)
+                && process.holds_lock(path)
+        })
+    }
+
+    fn runs(&self, subcommand: &str) -> bool {
+        let arguments = fs::read(format!("/proc/{}/cmdline", self.id)).unwrap_or_default();
+        arguments.split(|byte| *byte == 0).nth(1) == Some(subcommand.as_bytes())
+    }
+
+    /// proc_pid_fdinfo(5) lists a lock only for the descriptors that hold it.
+    fn holds_lock(&self, path: &Path) -> bool {
+        let inode = |file: fs::Metadata| (file.dev(), file.ino());
+        let Ok(wanted) = fs::symlink_metadata(path).map(inode) else { return false };
+        let mut links =
+            fs::read_dir(format!("/proc/{}/fd", self.id)).into_iter().flatten().flatten();
+        links.any(|link| {
+            let info = fs::read_to_string(format!(
+                "/proc/{}/fdinfo/{}",
+                self.id,
+                link.file_name().display()
+            ));
+            info.is_ok_and(|info| info.contains("FLOCK"))
+                && fs::metadata(link.path()).is_ok_and(|file| inode(file) == wanted)
+        })
+    }
+
     /// Whether this very process still runs.
     pub(crate) fn is_running(&self) -> bool {
         let now = Process::read(self.id);
@@ -83,7 +120,7 @@ impl Process {
     }
 
     /// Sends SIGKILL, unless the id belongs to another process by now. Returns false if that is not permitted.
-    pub(super) fn kill(&self) -> bool {
+    pub(crate) fn kill(&self) -> bool {
         let Some(id) = Pid::from_raw(self.id) else { return true };
         // The descriptor is opened before the check, so the signal reaches the checked process or none.
         #[cfg(target_os = "linux")]

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use headcount_failover::{Action, Duty, Hook, Leader, Record, Service};
+use headcount_failover::{Action, Duty, Hook, Leader, OrphanWatch, Record, Service};
 use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, time_since_boot};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
@@ -22,14 +22,12 @@ use super::hook::Running;
 use super::lock::{Lock, Paths, read};
 use super::saver::Saver;
 use super::seats::Seats;
+use super::takeover::Takeover;
 use super::{Args, RESUME, say, unfinished};
 use crate::api::groups::{Findings, ReportRequest, printable};
 use crate::child::Survivors;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
-
-/// How often the guard checks whether the previous guard has exited.
-const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// After this time an agent that did not answer is asked again.
 const AGENT_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,14 +85,25 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
     // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
     let least_wait = if resumes { lease } else { Duration::ZERO };
-    let Some(lock) = wait_for_lock(&paths, &commands.group, least_wait, &mut orders).await? else {
+    let (rules, seats) = (commands.rules(lease), Seats::new(agent, commands.group.clone()));
+    let mut watch = OrphanWatch::new(lease, rules.command_timeout);
+    if resumes {
+        watch.resume(time_since_boot(), read(&paths.commands));
+    }
+    let takeover = Takeover {
+        path: &paths.commands,
+        group: &commands.group,
+        seats: &seats,
+        watch,
+        least_wait,
+    };
+    let Some(lock) = takeover.lock(stop(&mut orders)).await? else {
         return Ok(());
     };
     let survivors = unfinished::kill(&paths.hook);
     let last = read(&paths.commands).map(|written| written.record);
     // Each process has random keys.
     let term = RandomState::new().hash_one(time_since_boot());
-    let rules = commands.rules(lease);
     let follows = rules.follows || rules.replication.is_some();
     let path = state.as_ref().unwrap_or(&paths.state);
     let (duty, saver) = open_state(path, state.is_none(), &commands.group, last.is_some())
@@ -108,7 +117,6 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         say(&commands.group, &warning);
         warnings.insert("programs", vec![printable(&warning)]);
     }
-    let seats = Seats::new(agent, commands.group.clone());
     let mut guard = Guard {
         commands,
         seats,
@@ -357,31 +365,6 @@ impl Guard {
         // The lock file is in memory, so this does not block. If it fails, the next guard of a killed `headcount lead`
         // demotes the service, but does not fence it.
         let _ = lock.write(service.alive_until(time_since_boot()), self.seat);
-    }
-}
-
-/// Waits for the guard of an earlier `headcount lead`, and for its commands. `None` if told to stop meanwhile.
-async fn wait_for_lock(
-    paths: &Paths,
-    group: &str,
-    least_wait: Duration,
-    orders: &mut Lines<BufReader<Stdin>>,
-) -> Result<Option<Lock>, Failure> {
-    let (mut told, may_stop_at) = (false, time_since_boot() + least_wait);
-    loop {
-        let path = &paths.commands;
-        let lock = Lock::take(path).map_err(|error| Failure::input(path.display(), error))?;
-        if lock.is_some() {
-            return Ok(lock);
-        }
-        if !std::mem::replace(&mut told, true) {
-            say(group, "waits for the watchdog of an earlier `headcount lead`");
-        }
-        if time_since_boot() < may_stop_at {
-            sleep(LOCK_INTERVAL).await;
-        } else if timeout(LOCK_INTERVAL, stop(orders)).await.is_ok() {
-            return Ok(None);
-        }
     }
 }
 

@@ -24,6 +24,7 @@ mod lock;
 mod member_lock;
 mod saver;
 mod seats;
+mod takeover;
 mod unfinished;
 mod warnings;
 

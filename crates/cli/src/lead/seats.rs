@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::api::error::Code;
-use crate::api::groups::ReportRequest;
+use crate::api::groups::{FINDINGS_PREFIX, Findings, ReportRequest};
 use crate::api::leaders::{ClaimAnswer, ClaimRequest, LeaderView, SeatToken};
 use crate::client::{Agent, RequestError, escape};
 use crate::failure::Failure;
@@ -106,6 +106,19 @@ impl Seats {
         let deadline = request.report.lease / 2;
         let advice = self.agent.ask_voters(&self.group, "report", request, deadline).await;
         advice.map_err(message)
+    }
+
+    /// Shows a warning in `doctor` until this future is dropped. A report would make this host a candidate.
+    pub(super) async fn keep_warning(self, warning: &str) {
+        let path =
+            format!("/v1/state/{}?for=5s", escape(&format!("{FINDINGS_PREFIX}{}", self.group)));
+        let findings = Findings { warnings: vec![warning.to_owned()], failure: None };
+        let body = serde_json::to_vec(&findings).unwrap_or_default();
+        loop {
+            // Without an agent, only the log has the warning.
+            let _ = self.agent.send_bytes(Method::PUT, &path, body.clone().into()).await;
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 
     pub(super) async fn release(&self, token: Token) {

@@ -4,6 +4,7 @@ use std::fs::{create_dir, remove_file};
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
 use std::process::Stdio;
 
 use headcount_tests::{Agent, Running, assert_refused, eventually, signal, spawn};
@@ -184,4 +185,41 @@ fn a_second_program_at_the_port_is_refused_beside_one_at_the_socket_even_without
     agent.kill();
     assert_eq!(lead(&port, "second").wait(), Some(2));
     assert!(!folder.path().join("second").exists());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_stalled_guard_of_a_killed_program_is_killed_and_its_service_demoted() {
+    for options in [&[][..], &["--cleanup"]] {
+        let voter = Voter::start();
+        let mut candidate = voter.candidate();
+        leads(&voter);
+        let stalled = guard(&candidate).expect("it has a guard");
+        // The kernel would continue a stopped process whose process group becomes orphaned.
+        let mut anchor = std::process::Command::new("sleep");
+        let _anchor = Running(
+            anchor.arg("600").process_group(stalled.cast_signed()).spawn().expect("sleep runs"),
+        );
+        assert!(signal("STOP", stalled));
+        candidate.kill();
+        voter.write("log", "");
+        let _next = voter.candidate_with(options);
+        eventually("the service is demoted", || voter.written("log").starts_with("demoted\n"));
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_holder_of_the_lock_that_is_no_guard_is_reported_and_not_killed() {
+    let voter = Voter::start();
+    let [path, ..] = headcount_tests::lead_files(&voter.agent.http);
+    let mut lock = std::fs::File::create(path).expect("a file");
+    lock.lock().and_then(|()| lock.write_all(b"1 1 1 1 1 1")).expect("the record of a primary");
+    let mut candidate = voter.candidate();
+    candidate.says("TWO PRIMARIES are possible");
+    let is_reported = || voter.agent.get("/v1/health").to_string().contains("cannot be ended");
+    eventually("doctor warns", is_reported);
+    drop(lock);
+    leads(&voter);
+    eventually("the warning ends", || !is_reported());
 }

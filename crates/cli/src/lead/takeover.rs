@@ -1,0 +1,98 @@
+//! A new guard waits for the lock of an earlier guard, and kills that guard if it has stalled.
+//!
+//! The guard of a dead `headcount lead` normally demotes the service and exits. If it stalls instead, nothing else would
+//! demote or fence the service. The kernel says which processes hold the lock, so the guard may be of any release.
+
+use std::path::Path;
+use std::time::Duration;
+
+use headcount_failover::OrphanWatch;
+use headcount_lead::time_since_boot;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::lock::{Lock, read};
+use super::say;
+use super::seats::Seats;
+use crate::child::Process;
+use crate::failure::Failure;
+
+/// How often the guard checks whether the previous guard has exited.
+const LOCK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The subcommands that hold the lock, in the order in which they are killed. A hook normally ends with its guard.
+const HOLDERS: [&str; 2] = ["lead-guard", "lead-hook"];
+
+const WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so TWO PRIMARIES are possible; stop this \
+                       service, and kill the old `headcount lead-guard`";
+
+pub(super) struct Takeover<'a> {
+    pub(super) path: &'a Path,
+    pub(super) group: &'a str,
+    pub(super) seats: &'a Seats,
+    pub(super) watch: OrphanWatch,
+    /// An order to stop is not read before this time has passed.
+    pub(super) least_wait: Duration,
+}
+
+impl Takeover<'_> {
+    /// Waits for the earlier guard, and for its commands. `None` if `stop` completes meanwhile.
+    ///
+    /// # Errors
+    /// The lock cannot be used, or the program must stop while a stalled guard keeps the lock.
+    pub(super) async fn lock(
+        self,
+        stop: impl Future<Output = String>,
+    ) -> Result<Option<Lock>, Failure> {
+        let Takeover { path, group, seats, mut watch, least_wait } = self;
+        let (mut stop, may_stop_at) = (std::pin::pin!(stop), time_since_boot() + least_wait);
+        let (mut holders, mut warner, mut is_announced) =
+            (HOLDERS.into_iter(), JoinSet::new(), false);
+        let mut touched = None;
+        loop {
+            if let Some(lock) =
+                Lock::take(path).map_err(|error| Failure::input(path.display(), error))?
+            {
+                return Ok(Some(lock));
+            }
+            if !std::mem::replace(&mut is_announced, true) {
+                say(group, "waits for the watchdog of an earlier `headcount lead`");
+            }
+            // A guard without a record still truncates the file in each of its steps.
+            let (written, modified) =
+                (read(path), path.metadata().and_then(|file| file.modified()).ok());
+            if std::mem::replace(&mut touched, modified) != modified && written.is_none() {
+                watch.note_progress();
+            }
+            if watch.is_overdue(time_since_boot(), written) {
+                match holders.next() {
+                    Some(subcommand) => kill_holders(path, group, subcommand),
+                    None if warner.is_empty() => {
+                        say(group, WARNING);
+                        warner.spawn(seats.clone().keep_warning(WARNING));
+                    }
+                    None => {}
+                }
+            }
+            // A stop must not leave a primary to a guard that may stall.
+            let is_undecided = written.is_some() && warner.is_empty();
+            tokio::select! {
+                () = sleep(LOCK_INTERVAL) => {}
+                _ = &mut stop, if !is_undecided && time_since_boot() >= may_stop_at => {
+                    return if warner.is_empty() { Ok(None) } else { Err(Failure::Reported) };
+                }
+            }
+        }
+    }
+}
+
+/// Searches in a thread of its own, because a process that hangs in the kernel can block the reading of its files in `/proc`.
+fn kill_holders(path: &Path, group: &str, subcommand: &'static str) {
+    let (path, group) = (path.to_owned(), group.to_owned());
+    // Without a thread, the lock stays taken, which the warning reports.
+    let _ = std::thread::Builder::new().spawn(move || {
+        for process in Process::lock_holders(&path, subcommand).filter(Process::kill) {
+            say(&group, &format!("has killed the stalled `{subcommand}`, process {process}"));
+        }
+    });
+}

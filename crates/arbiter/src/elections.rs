@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::network::Network;
 use crate::published::{compare_lists, publish};
 use crate::shared::SharedState;
-use crate::start::StartError;
+use crate::start::{StartError, VoterFile};
 use crate::voter::Voter;
 use crate::voters::Voters;
 
@@ -61,6 +61,24 @@ impl Network for Streams {
     }
 }
 
+/// Repeats `attempt` for a while if another voter has the file open.
+async fn once_unlocked<T, F>(attempt: impl Fn() -> F) -> Result<T, StartError>
+where
+    F: Future<Output = Result<T, StartError>>,
+{
+    let deadline = Instant::now() + UNLOCK_TIME;
+    loop {
+        match attempt().await {
+            Err(StartError::File { source, .. })
+                if source.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline =>
+            {
+                sleep(UNLOCK_TIME / 100).await;
+            }
+            result => return result,
+        }
+    }
+}
+
 impl Elections {
     /// The name of the service on which voters answer. Do not use it for a service of your own.
     pub const SERVICE: &str = "arbiter";
@@ -78,20 +96,12 @@ impl Elections {
         voters: Voters,
         directory: impl AsRef<Path>,
     ) -> Result<Elections, StartError> {
-        let (directory, deadline) = (directory.as_ref(), Instant::now() + UNLOCK_TIME);
-        let voter = loop {
-            let network = Streams(node.downgrade());
-            let span = node.span().clone();
-            match Voter::start_in(span, node.name(), voters.clone(), directory, network).await {
-                Err(StartError::File { source, .. })
-                    if source.kind() == io::ErrorKind::ResourceBusy
-                        && Instant::now() < deadline =>
-                {
-                    sleep(UNLOCK_TIME / 100).await;
-                }
-                started => break started?,
-            }
+        let directory = directory.as_ref();
+        let start = || {
+            let (span, network) = (node.span().clone(), Streams(node.downgrade()));
+            Voter::start_in(span, node.name(), voters.clone(), directory, network)
         };
+        let voter = once_unlocked(start).await?;
         voter.0.node.get_or_init(|| node.downgrade());
         let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
         let catching_up = Arc::downgrade(&voter.0);
@@ -104,6 +114,20 @@ impl Elections {
         });
         tokio::spawn(run(node, voter).instrument(node.span().clone()));
         Ok(Elections { node: node.clone(), role })
+    }
+
+    /// Fails as [`Elections::voter`] would for a node with this name, and creates the directory if it is missing. Call it
+    /// before the node starts, so that an unusable directory adds no member to the cluster.
+    ///
+    /// # Errors
+    /// The same as for [`Elections::voter`].
+    pub async fn check_voter(
+        name: &str,
+        voters: &Voters,
+        directory: impl AsRef<Path>,
+    ) -> Result<(), StartError> {
+        let directory = directory.as_ref();
+        once_unlocked(|| VoterFile::check(name, voters, directory)).await
     }
 
     /// Lets a node that is not one of the voters compete for leadership.

@@ -26,6 +26,7 @@ use crate::running::Running;
 use crate::shared::SharedState;
 use crate::snapshots::IncomingSnapshot;
 use crate::state::LeaderId;
+use crate::storage::Machine;
 use crate::voter::Voter;
 use crate::voters::Voters;
 
@@ -92,28 +93,19 @@ struct Identity {
     voters: Vec<String>,
 }
 
-impl<N: Network> Voter<N> {
-    /// Starts a voter. It keeps its log in the directory, which is created if it is missing. When all voters
-    /// have started for the first time, they begin to grant seats.
-    pub async fn start(
-        name: &str,
-        voters: Voters,
-        directory: impl AsRef<Path>,
-        network: N,
-    ) -> Result<Voter<N>, StartError> {
-        Voter::start_in(Span::none(), name, voters, directory.as_ref(), network).await
-    }
+/// The open file of a voter.
+pub(crate) struct VoterFile {
+    file: PathBuf,
+    disk: Disk,
+    identity: Identity,
+    age: Option<Duration>,
+}
 
-    /// Starts a voter whose tasks log in `span`.
-    pub(crate) async fn start_in(
-        span: Span,
-        name: &str,
-        voters: Voters,
-        directory: &Path,
-        network: N,
-    ) -> Result<Voter<N>, StartError> {
+impl VoterFile {
+    /// Opens or creates the file, and checks that it belongs to this voter.
+    async fn open(name: &str, voters: &Voters, directory: &Path) -> Result<VoterFile, StartError> {
         if !voters.names.iter().any(|voter| voter == name) {
-            return Err(StartError::NotListed { name: name.to_owned(), voters });
+            return Err(StartError::NotListed { name: name.to_owned(), voters: voters.clone() });
         }
         let file = directory.join("arbiter.redb");
         let failed = |source| StartError::File { file: file.clone(), source };
@@ -136,7 +128,49 @@ impl<N: Network> Voter<N> {
             let owner = format!("the voter {name} of {}", voters.join(", "));
             return Err(StartError::Foreign { file, owner });
         }
+        Ok(VoterFile { file, disk, identity, age })
+    }
 
+    /// Opens the file, reads its snapshot, and closes it again.
+    pub(crate) async fn check(
+        name: &str,
+        voters: &Voters,
+        directory: &Path,
+    ) -> Result<(), StartError> {
+        let VoterFile { file, disk, .. } = VoterFile::open(name, voters, directory).await?;
+        let read = tokio::task::spawn_blocking(move || {
+            Machine::open(disk).map(drop).map_err(io::Error::other)
+        });
+        read.await
+            .map_err(io::Error::other)
+            .flatten()
+            .map_err(|source| StartError::File { file, source })
+    }
+}
+
+impl<N: Network> Voter<N> {
+    /// Starts a voter. It keeps its log in the directory, which is created if it is missing. When all voters
+    /// have started for the first time, they begin to grant seats.
+    pub async fn start(
+        name: &str,
+        voters: Voters,
+        directory: impl AsRef<Path>,
+        network: N,
+    ) -> Result<Voter<N>, StartError> {
+        Voter::start_in(Span::none(), name, voters, directory.as_ref(), network).await
+    }
+
+    /// Starts a voter whose tasks log in `span`.
+    pub(crate) async fn start_in(
+        span: Span,
+        name: &str,
+        voters: Voters,
+        directory: &Path,
+        network: N,
+    ) -> Result<Voter<N>, StartError> {
+        let VoterFile { file, disk, identity, age } =
+            VoterFile::open(name, &voters, directory).await?;
+        let failed = |source| StartError::File { file, source };
         let peers = Arc::new(Peers::new(network, voters.heartbeat));
         let contact = Arc::new(Contact::new());
         let dialer = Dialer { peers: peers.clone(), contact: contact.clone() };

@@ -136,6 +136,8 @@ pub use problem::{Problem, ProblemReporter};
 pub use rpc::service::{Call, CallScope};
 pub use shared::events::Events;
 pub use shared::remote_view::{RemoteLink, RemoteView};
+#[doc(hidden)]
+pub use start::OpenedNode;
 
 /// Types that describe a [`Member`], and what this node has observed about that member.
 pub mod member {

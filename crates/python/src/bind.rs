@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use headcount::lookup::lookup;
 use headcount::text::{DEFAULT_BIND, with_defaults};
-use headcount::{Node, NodeError};
+use headcount::{Node, NodeError, OpenedNode};
 use pyo3::PyResult;
 use tokio::time::timeout;
 
 use crate::error::{BindError, invalid, of_node};
+use crate::lead;
 use crate::options::Options;
 use crate::seed_port::{SeedPorts, is_held_by_worker};
 
@@ -38,14 +39,14 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
                 (ip, ports, local)
             }
             None => {
-                let node = builder.bind(bind).start().await.map_err(|error| match error {
+                let opened = builder.bind(bind).open().await.map_err(|error| match error {
                     error if is_in_use(&error) => with_advice(
                         error,
                         "if several workers share this setting, use a port range such as 0.0.0.0:7950-7959",
                     ),
                     error => of_node(error),
                 })?;
-                return Ok((node, SeedPorts::default()));
+                return Ok((launch(opened, options).await?, SeedPorts::default()));
             }
         },
     };
@@ -55,10 +56,10 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
         if is_held_by_worker(*address) {
             of_workers.push(*address);
         }
-        match builder.clone().bind(address).start().await {
+        match builder.clone().bind(address).open().await {
             Err(NodeError::Bind { .. }) => {}
-            started => {
-                let node = started.map_err(of_node)?;
+            opened => {
+                let node = launch(opened.map_err(of_node)?, options).await?;
                 let ports = SeedPorts::start(&node, &seed_addresses, Some(*address), &of_workers);
                 return Ok((node, ports));
             }
@@ -71,8 +72,9 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
     }
     let mut port = *ports.start();
     loop {
-        match builder.clone().bind(SocketAddr::new(ip, port)).start().await {
-            Ok(node) => {
+        match builder.clone().bind(SocketAddr::new(ip, port)).open().await {
+            Ok(opened) => {
+                let node = launch(opened, options).await?;
                 let ports = SeedPorts::start(&node, &seed_addresses, None, &of_workers);
                 return Ok((node, ports));
             }
@@ -87,6 +89,12 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
             }
         }
     }
+}
+
+/// Checks the voter first, so that a failed start adds no member to the cluster.
+async fn launch(opened: OpenedNode, options: &Options) -> PyResult<Node> {
+    lead::check_voter(opened.name.as_str(), opened.address, options).await?;
+    Ok(opened.launch())
 }
 
 /// The IP address, the ports, and the addresses to bind in order to be a seed.

@@ -1,5 +1,6 @@
 //! Leader election.
 
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,17 +31,31 @@ pub(crate) fn row(leader: Leader) -> LeaderRow {
 
 /// Makes the node a voter or a client of the voters. `None` if the options name no voters that can elect leaders.
 pub(crate) async fn elections(node: &Node, options: &Options) -> PyResult<Option<Elections>> {
-    let voters = Voters::new(&options.voters);
     let Some(directory) = &options.arbiter else {
-        return Ok(voters.ok().map(|voters| Elections::client(node, voters)));
+        return Ok(Voters::new(&options.voters).ok().map(|voters| Elections::client(node, voters)));
     };
-    if options.plain && !node.address().ip().is_loopback() {
+    let voter = Elections::voter(node, voters_of(node.address(), options)?, directory).await;
+    voter.map(Some).map_err(|error| invalid("arbiter", error))
+}
+
+/// Fails as [`elections`] would for a node with this name and address.
+pub(crate) async fn check_voter(
+    name: &str,
+    address: SocketAddr,
+    options: &Options,
+) -> PyResult<()> {
+    let Some(directory) = &options.arbiter else { return Ok(()) };
+    let checked = Elections::check_voter(name, &voters_of(address, options)?, directory).await;
+    checked.map_err(|error| invalid("arbiter", error))
+}
+
+/// The list for a voter at this address.
+fn voters_of(address: SocketAddr, options: &Options) -> PyResult<Voters> {
+    if options.plain && !address.ip().is_loopback() {
         let problem = "any host could elect leaders in an unencrypted cluster; use a ticket";
         return Err(invalid("arbiter", problem));
     }
-    let voters = voters.map_err(|error| invalid("voters", error))?;
-    let voter = Elections::voter(node, voters, directory).await;
-    voter.map(Some).map_err(|error| invalid("arbiter", error))
+    Voters::new(&options.voters).map_err(|error| invalid("voters", error))
 }
 
 /// Checks the arguments first, so that the error names the one that is wrong.

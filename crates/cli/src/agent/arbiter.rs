@@ -21,6 +21,21 @@ impl AgentArbiter {
         Contest::new(node.clone(), Arc::new(AgentArbiter(Err(reason))))
     }
 
+    /// Fails as [`AgentArbiter::start`] would for a node with this name and address.
+    pub(crate) async fn check(
+        name: &str,
+        address: SocketAddr,
+        options: &Options,
+    ) -> Result<(), Failure> {
+        let (Ok(voters), Some(directory)) = (voters_of(options, name, address)?, options.arbiter())
+        else {
+            return Ok(());
+        };
+        Elections::check_voter(name, &voters, directory)
+            .await
+            .map_err(|error| Failure::input("arbiter", error))
+    }
+
     /// Starts the voter of this agent, if it is one.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ mod warnings;
 use std::net::SocketAddr;
 
 use headcount::text::{escape_controls, shell_word};
-use headcount::{Builder, Node, NodeError, Problem};
+use headcount::{Builder, Node, NodeError, OpenedNode, Problem};
 
 use crate::api::{TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
@@ -90,7 +90,9 @@ async fn serve(
     if let Some(command) = &seed_command {
         builder = builder.discover(command.clone());
     }
-    let Some(node) = start(builder, &configuration, &mut signals).await? else { return Ok(()) };
+    let Some(opened) = open(builder, &configuration, &mut signals).await? else { return Ok(()) };
+    AgentArbiter::check(opened.name.as_str(), opened.address, &options).await?;
+    let node = opened.launch();
     log::set_node(&node);
     let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
@@ -143,14 +145,14 @@ async fn serve(
     }
 }
 
-/// Starts the node. `None`: a signal came first.
-async fn start(
+/// Opens the port and the files of the node. `None`: a signal came first.
+async fn open(
     builder: Builder,
     configuration: &Configuration,
     signals: &mut Signals,
-) -> Result<Option<Node>, Failure> {
+) -> Result<Option<OpenedNode>, Failure> {
     let started = tokio::select! {
-        started = builder.start() => started,
+        started = builder.open() => started,
         signal = signals.next() => {
             tracing::info!(parent: log::node(), "{signal}: stopped before the node had started");
             return Ok(None);

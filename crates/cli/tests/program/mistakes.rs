@@ -167,3 +167,18 @@ fn neither_join_nor_an_http_error_quotes_a_misplaced_ticket() {
         assert!(text.contains("[secret]") && !text.contains(&ticket[10..30]), "{text}");
     }
 }
+
+#[test]
+fn a_voter_with_an_unusable_directory_never_starts_its_node() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let flags =
+        "agent --name v --voter v --bind 127.0.0.1:0 --http 127.0.0.1:0 --log-level info --arbiter";
+    let ended =
+        headcount_tests::headcount(&Vec::from_iter(flags.split(' ').chain(file.path().to_str())));
+    assert_eq!(ended.code, Some(2));
+    assert!(
+        ended.stderr.contains("arbiter.redb") && !ended.stderr.contains("has started"),
+        "{}",
+        ended.stderr
+    );
+}

@@ -415,7 +415,7 @@ impl Pending<'_> {
             Some(Err(_)) if self.requester.dials.is_closed() => {
                 return Err(NodeError::Stopped.into());
             }
-            Some(Err(_)) => "the task of its connection has panicked".to_owned(),
+            Some(Err(_)) => "the task of its connection has ended early".to_owned(),
             None => too_late(self.limit),
         };
         Err(self.attempts.give_up(self.member, &problem))

@@ -298,7 +298,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
             id,
             to,
             to_driver,
-            end: Some(StreamEnd::Failed("the stream task panicked".to_owned()).into()),
+            end: Some(StreamEnd::Failed("the stream task has ended early".to_owned()).into()),
         }
     }
 

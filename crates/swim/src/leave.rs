@@ -10,7 +10,8 @@
 //! members that a node knows may be leaving, while it has not yet heard of those that replace them. So the pings also
 //! carry the latest joins and leaves, and a change of the view makes earlier acks void.
 //!
-//! A node without peers may be in the middle of its join, and a seed may have its record already. So it tells its seeds.
+//! A node without peers may be in the middle of its join, and a seed may have its record already. So it tells its seeds,
+//! and the nodes that have pinged it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -179,6 +180,32 @@ pub(crate) fn notify_leaving_members(cx: &mut Context<'_>) {
         if let Some(address) = cx.table.get(id).map(|record| record.attributes.address) {
             cx.send_news(address, id, vec![cx.table.own_id()]);
         }
+    }
+}
+
+/// Sends this node's leave to the members that fell silent last. A member that has only stalled finds it in its socket.
+pub(crate) fn notify_silent_members(cx: &mut Context<'_>) {
+    let table = cx.table;
+    for (id, _) in table.silent_losses().take(ACKS_WANTED) {
+        if let Some((_, address)) = table.random_lost_member(id.as_u64()) {
+            send_leave(cx, address);
+        }
+    }
+}
+
+/// The latest addresses that have pinged this node while it had no peers. Its acks have introduced it there.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Callers(Vec<SocketAddr>);
+
+impl Callers {
+    pub(crate) fn add(&mut self, address: SocketAddr) {
+        self.0.retain(|known| *known != address);
+        self.0.truncate(ACKS_WANTED - 1);
+        self.0.insert(0, address);
+    }
+
+    pub(crate) fn notify(&self, cx: &mut Context<'_>) {
+        self.0.iter().for_each(|address| send_leave(cx, *address));
     }
 }
 

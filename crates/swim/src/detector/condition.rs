@@ -195,7 +195,7 @@ impl FailureDetector {
             return self.drop_observations(cx);
         }
         cx.pings.excuse_observations(cx.now);
-        self.records.postpone_investigations(self.own.resumes);
+        self.records.postpone_inquiries(self.own.resumes);
         self.queries.postpone(self.own.resumes);
     }
 

@@ -27,6 +27,9 @@ use crate::config::{Config, OBSERVERS};
 /// Unanswered datagrams in a row before a refused port counts.
 const FAILED_DATAGRAMS: u8 = 2;
 
+/// Unanswered datagrams in a row, without an answer over a stream, that show an outage of both protocols.
+const OUTAGE_DATAGRAMS: u8 = DATAGRAMS_LOST / 2;
+
 /// Periods before an unanswered stream is tried again. Doubles with each attempt.
 const STREAM_CHECK_PERIODS: u32 = 8;
 
@@ -64,6 +67,8 @@ pub(crate) struct LinkRecord {
     failed: u8,
     /// Unanswered datagrams in a row, whatever streams say.
     lost: u8,
+    /// How many of these were lost in an outage of both protocols, and so say nothing about a firewall.
+    lost_in_outage: u8,
     /// When a stream may be tried again, if none was answered yet.
     stream_check_at: Time,
     /// How often a stream was tried.
@@ -90,6 +95,7 @@ impl LinkRecord {
             port: Port::default(),
             failed: 0,
             lost: 0,
+            lost_in_outage: 0,
             stream_check_at: Time::ZERO,
             stream_checks: 0,
         }
@@ -103,13 +109,19 @@ impl LinkRecord {
 
     pub(super) fn answered(&mut self, answer: Answer) {
         self.acked = self.acked.max(Some(answer.sent));
-        self.failed = 0;
+        let ends_outage = std::mem::take(&mut self.failed) >= OUTAGE_DATAGRAMS;
         if answer.by_stream {
+            if ends_outage {
+                // The limit leaves room to count further losses.
+                self.lost = self.lost.min(u8::MAX / 2);
+                self.lost_in_outage = self.lost;
+            }
             self.port.answered();
             (self.stream_check_at, self.stream_checks) = (Time::ZERO, 0);
             return;
         }
         self.lost = 0;
+        self.lost_in_outage = 0;
         if answer.took <= answer.timeout {
             self.trend.in_time(true);
             self.loss.acked();
@@ -234,7 +246,9 @@ impl LinkRecord {
 
     /// Whether the latest pings by datagram all got lost, while the peer answered over streams.
     fn loses_all_datagrams(&self, lately: Time) -> bool {
-        self.lost >= DATAGRAMS_LOST && self.needed_stream() && self.acked >= Some(lately)
+        self.lost - self.lost_in_outage >= DATAGRAMS_LOST
+            && self.failed < OUTAGE_DATAGRAMS
+            && self.acked >= Some(lately)
     }
 }
 

@@ -277,10 +277,9 @@ impl Records {
         self.due.iter().map(|(_, id)| (*id, self.get(*id)))
     }
 
-    /// No investigation takes its next step before `until`.
-    pub(super) fn postpone_investigations(&mut self, until: Time) {
+    /// No inquiry takes its next step before `until`.
+    pub(super) fn postpone_inquiries(&mut self, until: Time) {
         let early = self.due.iter().take_while(|(due, _)| *due < until).map(|(_, id)| *id);
-        let early = early.filter(|id| self.get(*id).investigation().is_some());
         for id in early.collect::<Vec<MemberId>>() {
             if let Some(inquiry) = self.close(id) {
                 self.open(id, inquiry, until);

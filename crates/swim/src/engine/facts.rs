@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use headcount_state::{Attributes, MemberId, Time};
+use headcount_state::{Claim, MemberId, Status, Time, Update};
 use headcount_wire::{Ban, Facts, FactsMessage, Heartbeat, Hello, Parameters};
 use rand::seq::IteratorRandom;
 
@@ -111,12 +111,15 @@ impl Engine {
         &mut self,
         now: Time,
         peer: MemberId,
-        introduced: Option<&Attributes>,
+        introduced: Option<&Update>,
         is_established: bool,
     ) {
         let table = &self.shared.table;
-        let attributes = introduced.or_else(|| Some(&**table.get(peer)?.attributes));
-        if !attributes.is_some_and(|attributes| is_other_host(table, attributes)) {
+        let attributes = introduced.and_then(|own| own.attributes.as_deref());
+        let attributes = attributes.or_else(|| Some(&**table.get(peer)?.attributes));
+        // An evicted process may have run all along, but it is not the running cluster.
+        let is_evicted = self.is_evicted(peer, introduced.map(|own| own.claim));
+        if is_evicted || !attributes.is_some_and(|attributes| is_other_host(table, attributes)) {
             return;
         }
         self.follow_doubts(now);
@@ -127,6 +130,15 @@ impl Engine {
             self.drop_doubtful_facts(now);
         } else if is_first {
             self.miss_stored_failures(now, peer);
+        }
+    }
+
+    /// Whether a peer is evicted, by this claim about it, or else by a ban that is not doubtful.
+    pub(super) fn is_evicted(&self, peer: MemberId, claim: Option<Claim>) -> bool {
+        let settings = &self.facts.settings;
+        match claim {
+            Some(claim) => claim.status() == Status::Evicted,
+            None => settings.is_banned(peer) && !settings.doubts_ban(peer),
         }
     }
 
@@ -252,8 +264,7 @@ impl Engine {
         let message = message.unwrap_or(&translated);
         let is_newcomer =
             is_joining && (self.epoch() == 0 || !self.facts.doubts.is_established(now));
-        let introduced = hello.own.as_ref().and_then(|own| own.attributes.as_deref());
-        self.meet(now, heartbeat.sender.id, introduced, message.is_established);
+        self.meet(now, heartbeat.sender.id, hello.own.as_ref(), message.is_established);
         let adopts = is_newcomer || theirs > self.facts.settings.parameters_to_send();
         self.merge_facts(now, theirs, adopts, message);
         usable

@@ -56,7 +56,7 @@ use crate::engine::own::{Error, Identity, check_size};
 use crate::engine::report::RefutedVerdicts;
 use crate::event::Event;
 use crate::facts::ClusterFacts;
-use crate::leave::Leaving;
+use crate::leave::{Callers, Leaving};
 use crate::lifecycle::{LifeCycle, life_cycle_of};
 use crate::quorum::VoterLeases;
 use crate::reconnect::Reconnect;
@@ -95,6 +95,7 @@ pub struct Engine {
     facts: Box<ClusterFacts>,
     reconnect: Reconnect,
     leaving: Leaving,
+    callers: Callers,
     store_news: StoreNews,
     view: View,
     wills: Wills,
@@ -180,6 +181,7 @@ impl Engine {
             host_contact: host_contact::HostContact::default(),
             refuted_verdicts: RefutedVerdicts::default(),
             leaving: Leaving::default(),
+            callers: Callers::default(),
             stream_handlers: StreamHandlers::default(),
             spread: Spread::new(&config, now),
             store_news: StoreNews::default(),

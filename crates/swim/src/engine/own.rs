@@ -14,7 +14,8 @@ use crate::config::{Config, ConfigError};
 use crate::detector::FailureDetector;
 use crate::engine::{Engine, OVERHEAD_BYTES_MAX};
 use crate::event::Event;
-use crate::leave::{Leaving, notify_leaving_members};
+use crate::leave::{Leaving, notify_leaving_members, notify_silent_members};
+use crate::shared::hosts::has_only_own_sessions;
 use crate::spread::dissemination::Priority;
 
 /// What a node says of itself when its engine starts.
@@ -204,6 +205,10 @@ impl Engine {
         if was_member {
             self.report_own_record();
             notify_leaving_members(&mut self.shared.at(now));
+            notify_silent_members(&mut self.shared.at(now));
+            if has_only_own_sessions(&self.shared.table) {
+                self.callers.notify(&mut self.shared.at(now));
+            }
         }
         self.ask_for_acks(now);
         self.update_timers(now);

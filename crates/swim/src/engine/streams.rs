@@ -180,8 +180,7 @@ impl Engine {
             Received::Caller(hello) => {
                 let is_established =
                     facts.map_or(older::is_established(&heartbeat), |it| it.is_established);
-                let introduced = hello.own.as_ref().and_then(|own| own.attributes.as_deref());
-                self.meet(now, heartbeat.sender.id, introduced, is_established);
+                self.meet(now, heartbeat.sender.id, hello.own.as_ref(), is_established);
                 self.apply_from_stream(now, id, heartbeat.sender.id, &hello.own);
                 if hello.purpose == Purpose::Join {
                     self.detector.joined_with(&self.shared.at(now), &hello);
@@ -224,6 +223,7 @@ impl Engine {
                 self.end_stream(now, id, Some(SeedError::Rejected { code, detail }));
             }
             Received::Updates(mut updates) => {
+                updates.retain(|update| !self.is_stale_session(heartbeat.sender.id, update));
                 if self.is_joining(id) {
                     self.admit_times(now, generations(&updates));
                     for update in updates.iter().filter(|update| older::lists_missing(update)) {

@@ -21,6 +21,7 @@ use rand::RngExt;
 
 use crate::config::Exchange;
 use crate::shared::context::Context;
+use crate::shared::hosts::has_only_own_sessions;
 use crate::shared::outbox::Outgoing;
 use crate::spread::Spread;
 use crate::spread::catch_up::catch_up_interval;
@@ -104,7 +105,7 @@ impl Spread {
         if exchanges && heartbeat.sync != cx.table.summary().sync {
             return Vec::new();
         }
-        let missing = self.compare_tables(cx, heartbeat, from, is_verifying);
+        let missing = self.compare_tables(cx, heartbeat, from, body, is_verifying);
         let answers_gossip = !missing.is_empty() && matches!(body, Body::Gossip { .. });
         if answers_gossip && !self.limiter.may_answer_with_news(cx.now, heartbeat.sender.id) {
             return Vec::new();
@@ -120,6 +121,7 @@ impl Spread {
         cx: &mut Context<'_>,
         heartbeat: &Heartbeat,
         from: SocketAddr,
+        body: &Body,
         is_verifying: impl Fn(MemberId) -> bool,
     ) -> Vec<MemberId> {
         let sender = heartbeat.sender.id;
@@ -137,6 +139,10 @@ impl Spread {
         }
         let due = match is_peer {
             true => self.limiter.exchange_due(cx.now, sender),
+            // A restarted first node would be a cluster of one during the wait. An ack answers a node that is joining already.
+            false if !matches!(body, Body::Ack { .. }) && has_only_own_sessions(cx.table) => {
+                self.limiter.may_exchange_with_stranger(cx.now)
+            }
             false => self.limiter.stranger_exchange_due(cx.now, sender),
         };
         if is_peer

@@ -119,10 +119,18 @@ impl ExchangeLimiter {
             self.differing_strangers.insert(stranger, now + self.exchange_delay);
             return false;
         };
-        let due = until <= now && self.next_stranger_exchange <= now;
+        let due = until <= now && self.may_exchange_with_stranger(now);
+        if due {
+            self.differing_strangers.remove(stranger);
+        }
+        due
+    }
+
+    /// Whether any stranger may have an exchange. True once per exchange delay.
+    pub(crate) fn may_exchange_with_stranger(&mut self, now: Time) -> bool {
+        let due = self.next_stranger_exchange <= now;
         if due {
             self.next_stranger_exchange = now + self.exchange_delay;
-            self.differing_strangers.remove(stranger);
         }
         due
     }

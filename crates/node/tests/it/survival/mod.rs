@@ -1,6 +1,7 @@
 //! What a cluster knows after restarts, outages and wrong clocks.
 
 mod clocks;
+mod evicted;
 mod files;
 mod former_peers;
 mod images;

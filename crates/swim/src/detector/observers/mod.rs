@@ -87,10 +87,10 @@
 //! - A suppressed node accuses nobody. After 2 T without an ack, a node opens at most three inquiries.
 //!   - Why: Its accusations only cause traffic.
 //!   - Test: `one-way-accuser-brief`, `half-cannot-send`.
-//! - After a stall, a node postpones its inquiries, except verifications (a known fault), by D/25, or drops them and
+//! - After a stall, a node postpones its inquiries by D/25, or drops them and
 //!   restarts its verifications if the stall was longer than D.
 //!   - Why: Answers may wait in its socket, and older evidence is outdated.
-//!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`.
+//!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`, `a_brief_stall_postpones_a_verification`.
 //! - Only a node in normal condition names witnesses in a `silent` verdict.
 //!   - Why: Older releases would accept the verdict across a partition.
 //!   - Test: `the_verdicts_of_a_partitioned_node_name_no_witness`.

@@ -37,6 +37,15 @@ fn a_brief_stall_postpones_a_verdict_and_a_long_stall_drops_it() {
 }
 
 #[test]
+fn a_brief_stall_postpones_a_verification() {
+    let mut cluster = Cluster::new(9);
+    verify(&mut cluster, 0, Reason::Silent);
+    cluster.run_until(after(2_000));
+    stall(&mut cluster, SEC);
+    assert_eq!(failure_time(&mut cluster), Some(after(3_200)));
+}
+
+#[test]
 fn a_long_stall_restarts_a_verification() {
     let mut cluster = Cluster::new(9);
     verify(&mut cluster, 0, Reason::Silent);

@@ -117,6 +117,7 @@ fn a_failed_member_gets_an_eighth_as_many_exchanges_as_a_member_that_left() {
                 &mut shared.at(after(step * 1_500)),
                 &heartbeat(1),
                 address(1),
+                &Body::Compare,
                 |_| false,
             );
             !sent(&mut shared).is_empty()

@@ -19,12 +19,17 @@ use crate::shared::{Shared, SharedEvent};
 /// A change is visible in [`crate::Node::members`] before its event arrives. The first few events after a snapshot may
 /// report changes that are already in the snapshot.
 ///
+/// # Keeping a member list
+/// Replace the list at `Snapshot` and `Gap`. Store the [`Event::member`] of each event that has one, and drop a member at
+/// `Forgotten` and `Removed`. A member's first event may be `Recovered` or `Restarted` instead of `Joined`, if it failed
+/// before this node started.
+///
 /// # Conditions
-/// `Joined` reports each new member after the snapshot. Most other events mark the beginning or the end of a condition:
+/// Most events mark the beginning or the end of a condition:
 ///
 /// | condition | begins with | ends with |
 /// |---|---|---|
-/// | a member may be dead | `Suspected` | `Refuted`, unless the member fails |
+/// | a member may be dead | `Suspected` | `Refuted` |
 /// | a member is declared dead | `Failed` | `Recovered`, or `Restarted` if it is a new process |
 /// | a member is back, but gets no work yet | `Recovered` or `Restarted`, with `recovering_until()` | `RecoveryEnded` |
 /// | this node cannot reach a live member | `Unreachable` | `Reachable` |
@@ -33,7 +38,10 @@ use crate::shared::{Shared, SharedEvent};
 /// | several members were lost together | `CutOff` | `Healed` |
 /// | this node receives nothing from any peer | `Isolated` | `Reconnected`, and `Healed` when all members are back |
 /// | another process took this node's name, or the node was evicted | `Displaced`, `Evicted` | `Returned` |
-/// | peers have a different view | `Diverged` | `Agreed` |
+/// | peers have a different view | `Diverged` | `Agreed`, unless no peer is left |
+///
+/// **`Failed`, `Left` and `Restarted` end all earlier conditions of their member, without a further event.** For example, no
+/// `Reachable` follows if an unreachable member fails and recovers. So read the state from the member in its latest event.
 ///
 /// `Updated` reports new attributes of a live member, even if `Suspected` or `Refuted` is reported at the same time.
 /// `Left` can follow `Failed`.

@@ -14,6 +14,7 @@ mod delivery;
 #[cfg(feature = "system-tests")]
 mod distant_calls;
 mod doubt;
+mod event_contract;
 mod failed_joins;
 mod isolation;
 mod last_writes;

@@ -78,6 +78,10 @@ impl Streams {
         self.connect(Role::Probe { nonce, target }, address)
     }
 
+    pub(crate) fn has_join(&self) -> bool {
+        self.open.values().any(|(role, _)| matches!(role, Role::Join { .. }))
+    }
+
     pub(crate) fn probes(&self) -> usize {
         self.probes
     }

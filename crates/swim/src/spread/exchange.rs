@@ -137,10 +137,12 @@ impl Spread {
         if cx.config.as_memberlist() || !cx.table.is_member() {
             return Vec::new();
         }
+        // A join brings the table anyway, and the ack of a stranger starts one.
+        let is_joining = || cx.streams.has_join() || matches!(body, Body::Ack { .. });
         let due = match is_peer {
             true => self.limiter.exchange_due(cx.now, sender),
-            // A restarted first node would be a cluster of one during the wait. An ack answers a node that is joining already.
-            false if !matches!(body, Body::Ack { .. }) && has_only_own_sessions(cx.table) => {
+            // A restarted first node would be a cluster of one during the wait.
+            false if has_only_own_sessions(cx.table) && !is_joining() => {
                 self.limiter.may_exchange_with_stranger(cx.now)
             }
             false => self.limiter.stranger_exchange_due(cx.now, sender),

@@ -8,6 +8,7 @@ use crate::shared::fixture::{
     START, address, after, back_off, bodies, heartbeat, id, opened, set_status,
 };
 use crate::shared::outbox::GOSSIP;
+use crate::shared::streams::Role;
 use crate::spread::fixture::node;
 
 /// What the node has sent since the last call.
@@ -110,7 +111,7 @@ fn a_peer_gets_the_change_that_it_misses_but_its_gossip_is_answered_only_after_a
 #[test]
 fn a_failed_member_gets_an_eighth_as_many_exchanges_as_a_member_that_left() {
     for (status, expected) in [(Status::Left, 400..401), (Status::Failed, 20..80)] {
-        let (mut spread, mut shared) = node(2);
+        let (mut spread, mut shared) = node(3);
         set_status(&mut shared, 1, status);
         let exchanges = (0..800).filter(|step| {
             spread.compare_tables(
@@ -155,4 +156,25 @@ fn the_parts_of_a_table_have_each_record_once_and_then_begin_again() {
     let ids = first.iter().chain(&second).map(|update| update.claim.id);
     assert!(ids.eq(shared.table.newest_before(u64::MAX).map(|(_, record)| record.id())));
     assert_eq!((third, shared.stats.exchanges_datagram), (first, 3));
+}
+
+#[test]
+fn a_node_without_peers_asks_the_first_stranger_at_once_unless_it_is_joining() {
+    for (is_joining, expected) in [(false, "table"), (true, "")] {
+        let (mut spread, mut shared) = node(1);
+        if is_joining {
+            let join = Role::Join { seed: address(9), redirects: 0, skip_gossip: false };
+            shared.streams.insert(join, address(9));
+        }
+        for stranger in [7, 8] {
+            spread.compare_tables(
+                &mut shared.at(START),
+                &heartbeat(stranger),
+                address(stranger),
+                &GOSSIP,
+                |_| false,
+            );
+        }
+        assert_eq!(sent(&mut shared), expected);
+    }
 }

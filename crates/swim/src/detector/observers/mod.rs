@@ -173,6 +173,9 @@
 //! - A node with a bad link, or that others report, pings all members.
 //!   - Why: It may have lost a whole zone.
 //!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
+//! - That sweep pauses during congestion and after a partition, and ends with its cause.
+//!   - Why: Its pings can fill a slow link.
+//!   - Test: `link-between-large-sites`.
 //! - Sessions do not vote, nor does an agent on its own sessions.
 //!   - Why: They share one host's links.
 //!   - Test: `sessions_do_not_outvote_the_only_host_that_reaches_a_member`.

@@ -19,6 +19,9 @@ const NEWS_PERIODS: u32 = 20;
 /// Both intervals apply once for every so many members, so that the mean rate does not grow with the cluster.
 const MEMBERS_PER_INTERVAL: usize = 128;
 
+/// The periods without a sweep after many members have returned. Their reports are outdated, and their tables may fill a link.
+const MERGE_PERIODS: u32 = 30;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sweep {
     /// When the latest sweep began.
@@ -27,6 +30,9 @@ pub(crate) struct Sweep {
     waiting: Vec<MemberId>,
     /// When a further member last began to report this node.
     reported: Option<Time>,
+    /// The number of live members in the last period, and when it last grew by more than a tenth.
+    live: usize,
+    grew: Option<Time>,
 }
 
 impl Sweep {
@@ -38,7 +44,19 @@ impl Sweep {
 impl FailureDetector {
     /// Once per period.
     pub(super) fn sweep_links(&mut self, cx: &mut Context<'_>) {
-        if cx.has_congestion() || !self.may_accuse(cx) {
+        let earlier = std::mem::replace(&mut self.sweep.live, cx.table.live_len());
+        if earlier > 1 && self.sweep.live > earlier + earlier.div_ceil(10) {
+            self.sweep.grew = Some(cx.now);
+        }
+        let is_merging =
+            self.sweep.grew.is_some_and(|at| cx.now < at + self.timing.period * MERGE_PERIODS);
+        let has_bad_link =
+            || self.records.iter().any(|(_, record)| record.bad_link_since.is_some());
+        if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
+            // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
+            return self.sweep.waiting.clear();
+        }
+        if is_merging || cx.has_congestion() || !self.may_accuse(cx) {
             return;
         }
         if self.sweep.waiting.is_empty() && self.is_sweep_due(cx) {
@@ -66,9 +84,6 @@ impl FailureDetector {
                 .iter()
                 .filter_map(|(_, record)| Some((record.bad_link_since?, record.fault)))
         };
-        if !self.reach.is_reported(cx.table.own_id()) && bad_links().next().is_none() {
-            return false;
-        }
         let Some(began) = self.sweep.began else { return true };
         let has_news = self.sweep.reported > Some(began)
             || bad_links().any(|(since, fault)| since > began && fault == LinkFault::Cut);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use headcount_failover::OrphanWatch;
 use headcount_lead::time_since_boot;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::lock::{Lock, read};
 use super::say;
@@ -53,7 +53,13 @@ impl Takeover<'_> {
             if let Some(lock) =
                 Lock::take(path).map_err(|error| Failure::input(path.display(), error))?
             {
-                return Ok(Some(lock));
+                // If the earlier guard has finished its demotion, a stop that has waited for it needs no second one.
+                let is_done = is_announced
+                    && least_wait.is_zero()
+                    && holders.len() == HOLDERS.len()
+                    && read(path).is_none();
+                let has_stopped = is_done && timeout(LOCK_INTERVAL, &mut stop).await.is_ok();
+                return Ok((!has_stopped).then_some(lock));
             }
             if !std::mem::replace(&mut is_announced, true) {
                 say(group, "waits for the watchdog of an earlier `headcount lead`");

@@ -223,7 +223,10 @@ impl Engine {
                 self.end_stream(now, id, Some(SeedError::Rejected { code, detail }));
             }
             Received::Updates(mut updates) => {
-                updates.retain(|update| !self.is_stale_session(heartbeat.sender.id, update));
+                let stale = updates
+                    .extract_if(.., |update| self.is_stale_session(heartbeat.sender.id, update))
+                    .count();
+                self.shared.stats.claims_refused += stale as u64;
                 if self.is_joining(id) {
                     self.admit_times(now, generations(&updates));
                     for update in updates.iter().filter(|update| older::lists_missing(update)) {

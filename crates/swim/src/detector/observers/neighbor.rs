@@ -67,7 +67,7 @@ impl FailureDetector {
         if needs_search
             && stage == Stage::Rest
             && self.records.get(subject).is_unreachable()
-            && !cx.has_congestion()
+            && !self.spares_network(cx)
         {
             let mut excluded = self.records.select(MemberRecord::is_unreachable);
             excluded.extend(chosen.iter().chain(&known));

@@ -2,6 +2,8 @@
 //!
 //! Links rarely fail alone: a wrong route or firewall rule cuts a host from a whole zone. Above nine members, a node never
 //! pings most members, and would keep sending work across such a cut. `silence.rs` marks the members that stay silent.
+//!
+//! A burst of joins counts like a healed partition, so frequent bursts keep postponing the sweep.
 
 use headcount_state::{MemberId, Time};
 
@@ -48,15 +50,13 @@ impl FailureDetector {
         if earlier > 1 && self.sweep.live > earlier + earlier.div_ceil(10) {
             self.sweep.grew = Some(cx.now);
         }
-        let is_merging =
-            self.sweep.grew.is_some_and(|at| cx.now < at + self.timing.period * MERGE_PERIODS);
         let has_bad_link =
             || self.records.iter().any(|(_, record)| record.bad_link_since.is_some());
         if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
             // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
             return self.sweep.waiting.clear();
         }
-        if is_merging || cx.has_congestion() || !self.may_accuse(cx) {
+        if self.spares_network(cx) || !self.may_accuse(cx) {
             return;
         }
         if self.sweep.waiting.is_empty() && self.is_sweep_due(cx) {
@@ -76,6 +76,12 @@ impl FailureDetector {
                 silence.is_swept = true;
             }
         }
+    }
+
+    /// Whether sweeps and the search for a common neighbor must wait: this node is congested, or a partition has just healed.
+    pub(super) fn spares_network(&self, cx: &Context<'_>) -> bool {
+        cx.has_congestion()
+            || self.sweep.grew.is_some_and(|at| cx.now < at + self.timing.period * MERGE_PERIODS)
     }
 
     fn is_sweep_due(&self, cx: &Context<'_>) -> bool {

@@ -27,4 +27,3 @@ mod scenarios;
 mod steps;
 #[cfg(feature = "system-tests")]
 mod week;
-mod zones;

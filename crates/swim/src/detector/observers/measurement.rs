@@ -11,10 +11,6 @@
 //! member only once its first unanswered ping is one detection time old, because a stalled member answers late
 //! (`stalls-twice`).
 //!
-//! After heavy loss, five acks may be luck. The mark then ends only if at most one ping between them was lost, or after a
-//! second good measurement. A link that was cut needs no such proof, because it may heal onto a lossy network. That
-//! includes a lossy link whose first measurement got no ack.
-//!
 //! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
 //! count as lost (`unreachable-after-stalls-without-udp`).
 
@@ -24,11 +20,9 @@ use std::time::Duration;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
-use super::link_test::copies;
 use super::query::{QuerySender, answer};
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::FailureDetector;
-use crate::detector::record::LinkFault;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
@@ -39,9 +33,6 @@ const MEASUREMENTS_MAX: usize = 32;
 
 /// Pings that measure a link.
 pub(super) const PINGS: u32 = 10;
-
-/// A measurement with at most this many acks shows [`LinkFault::HeavyLoss`].
-const HEAVY_LOSS_ACKS_MAX: u32 = 3;
 
 /// A bad link loses this much more than the other links of the node.
 const LOSS_BEYOND: f64 = 0.4;
@@ -56,8 +47,6 @@ struct Measurement {
     life: Life,
     sent: u32,
     acked: u32,
-    /// When the first answered ping was sent.
-    first_acked: Option<Time>,
     /// When the pings without an ack were sent, the oldest first.
     unanswered: Vec<Time>,
     /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
@@ -138,7 +127,6 @@ impl FailureDetector {
             life,
             sent: 0,
             acked: 0,
-            first_acked: None,
             unanswered: Vec::new(),
             acked_late: Some(0),
             before_tunnel: 0,
@@ -183,11 +171,7 @@ impl FailureDetector {
         }
         measurement.acked += 1;
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
-        let first_acked = *measurement.first_acked.get_or_insert(sent);
-        let lost_since =
-            measurement.unanswered[..place].iter().filter(|at| **at > first_acked).count();
-        let may_be_luck = self.records.get(subject).fault == LinkFault::HeavyLoss && lost_since > 1;
-        if measurement.acked * 2 >= PINGS && !may_be_luck {
+        if measurement.acked * 2 >= PINGS {
             self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
         }
     }
@@ -232,35 +216,16 @@ impl FailureDetector {
         let last_ack = self.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
-            let is_lossy = self.records.get(sender.id).is_lossy || own_loss > 0.5;
-            for _ in 0..copies(cx, sender.id, is_lossy && finding == Finding::Vouch) {
-                answer(cx, sender, finding, last_ack_age, false);
-            }
+            answer(cx, sender, finding, last_ack_age, false);
         }
         self.vote(cx, subject, cx.table.own_id(), finding);
         if !is_valid {
             return;
         }
         let is_dead = acks == 0 && last_ack < measurement.unanswered.first().copied();
-        let record = self.records.entry(subject);
-        record.is_lossy = finding != Finding::Vouch;
-        // A cut that has healed may soon return, so the next measurement needs no pause.
-        let has_healed =
-            !record.is_lossy && measurement.unanswered.last() < measurement.first_acked.as_ref();
-        if record.fault == LinkFault::Cut && has_healed {
-            record.measured = None;
-        }
-        let earlier_fault = record.bad_link_since.map(|_| record.fault);
-        record.fault = match earlier_fault {
-            Some(LinkFault::Cut) => LinkFault::Cut,
-            None if is_dead => LinkFault::Cut,
-            _ if acks <= HEAVY_LOSS_ACKS_MAX && !is_dead => LinkFault::HeavyLoss,
-            _ => LinkFault::Loss,
-        };
+        self.records.entry(subject).is_lossy = finding != Finding::Vouch;
         if finding == Finding::Vouch {
-            if earlier_fault != Some(LinkFault::HeavyLoss) {
-                self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
-            }
+            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
         } else if (is_dead || self.reaches_others_well(subject))
             && !self.is_behind_full_queue(cx, subject)
         {

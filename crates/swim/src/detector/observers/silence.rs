@@ -43,7 +43,7 @@ impl FailureDetector {
     pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
         if cx.has_observers() && cx.table.is_peer(id) {
             let next_ping = cx.now + self.timing.detection_time;
-            let silence = Silence::new(cx.now, next_ping);
+            let silence = Silence { since: cx.now, next_ping, periods_overdue: 0 };
             self.records.entry(id).silence.get_or_insert(silence);
         }
     }
@@ -51,7 +51,7 @@ impl FailureDetector {
     /// Another member has an ack. That does not make an unreachable member reachable from here.
     pub(in crate::detector) fn vouched(&mut self, id: MemberId) {
         if let Some(record) = self.records.known_mut(id).filter(|record| !record.is_overdue()) {
-            record.silence.take_if(|silence| !silence.is_swept);
+            record.silence = None;
         }
     }
 
@@ -84,7 +84,6 @@ impl FailureDetector {
         self.mark_overdue(cx);
         self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
         self.ping_reported(cx, period);
-        self.sweep_links(cx);
     }
 
     fn mark_overdue(&mut self, cx: &Context<'_>) {
@@ -97,13 +96,6 @@ impl FailureDetector {
             if silence.periods_overdue > RECHECKS_BEFORE_UNREACHABLE
                 && silent_for >= self.timing.unreachable()
             {
-                // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
-                if silence.is_swept {
-                    let periods =
-                        self.timing.detection_time.div_duration_f64(self.timing.period) as u32;
-                    silence.next_ping =
-                        cx.now + self.timing.period * (overdue.len() as u32 % periods.max(1));
-                }
                 overdue.push(id);
             }
         }
@@ -128,11 +120,10 @@ impl FailureDetector {
             let is_deciding = !is_overdue
                 && due <= cx.now
                 && end_of_wait < Some(cx.now + self.timing.detection_time);
-            let is_swept = record.silence.is_some_and(|silence| silence.is_swept);
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
-                (is_swept || self.reach.is_reported(id)) && !self.watch.subjects.contains(&id);
+                self.reach.is_reported(id) && !self.watch.subjects.contains(&id);
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
                     self.ping_subject(cx, id, Purpose::DecidingRecheck);

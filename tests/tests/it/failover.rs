@@ -123,8 +123,8 @@ impl Voters {
     }
 }
 
-/// Repeatedly measures how long a shell takes to start. Above a tenth of the lease, even the fence hook would be late,
-/// so a single primary is not guaranteed.
+/// Repeatedly measures how long a shell command takes. Above a tenth of the lease, even the fence hook would be late, so a
+/// single primary is not guaranteed.
 struct Pace {
     begun: Instant,
     /// When the latest shell started, and when the last slow shell ended, in milliseconds since `begun`.
@@ -132,14 +132,14 @@ struct Pace {
 }
 
 impl Pace {
-    fn watch() -> Pace {
+    fn watch(script: String) -> Pace {
         let (begun, times) = (Instant::now(), Arc::new([const { AtomicU64::new(0) }; 2]));
         let weak = Arc::downgrade(&times);
         thread::spawn(move || {
             while let Some(times) = weak.upgrade() {
                 let started = millis(begun);
                 times[0].store(started, Ordering::Relaxed);
-                let _ = Command::new("sh").args(["-c", ":"]).status();
+                let _ = Command::new("sh").args(["-c", &script]).status();
                 if millis(begun) > started + START_MS {
                     times[1].store(millis(begun), Ordering::Relaxed);
                 }
@@ -299,6 +299,8 @@ struct Trials {
     hosts: Vec<Host>,
     step: u64,
     pace: Pace,
+    /// Like a fence, this command starts the program and writes to the disk. Both can stall while an empty shell does not.
+    fence_pace: Pace,
     /// The running commands of the operator.
     orders: Vec<Child>,
     may_be_paused: bool,
@@ -310,9 +312,14 @@ impl Trials {
         fs::write(root.path().join("command"), COMMAND).expect("a file");
         let mut trials = Trials {
             hosts: NAMES.map(|name| Host::new(name, &root)).into(),
-            _root: root,
             step: 0,
-            pace: Pace::watch(),
+            pace: Pace::watch(":".to_owned()),
+            fence_pace: Pace::watch(format!(
+                "{:?} --version > {:?}",
+                program(),
+                root.path().join("pace")
+            )),
+            _root: root,
             orders: Vec::new(),
             may_be_paused: false,
         };
@@ -362,7 +369,7 @@ impl Trials {
     fn count_primaries(&self, outcome: &mut Outcome) {
         // One service may be demoted while the files are read, so they are read twice.
         if self.primaries() > 1 && self.primaries() > 1 {
-            let is_slow = self.pace.is_slow();
+            let is_slow = self.fence_pace.is_slow() || self.pace.is_slow();
             *(if is_slow {
                 &mut outcome.slow_steps_with_two
             } else {

@@ -27,3 +27,4 @@ mod scenarios;
 mod steps;
 #[cfg(feature = "system-tests")]
 mod week;
+mod zones;

@@ -240,6 +240,10 @@ impl FailureDetector {
             return;
         }
         let changed = self.reach.receive_report(reporter, about);
+        let own = cx.table.own_id();
+        if changed.contains(&own) && about.contains(&own) {
+            self.sweep.note_report(cx.now);
+        }
         self.conclusions.extend(changed.into_iter().map(Conclusion::ReportersChanged));
     }
 }

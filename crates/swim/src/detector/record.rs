@@ -42,6 +42,24 @@ pub(super) struct Silence {
     pub(super) next_ping: Time,
     /// Periods in which the member was due for another ping. A process that was paused has not had them.
     pub(super) periods_overdue: u8,
+    /// A sweep is trying the link. Only the member's own ack ends such a silence, and it starts no investigation.
+    pub(super) is_swept: bool,
+}
+
+impl Silence {
+    pub(super) fn new(since: Time, next_ping: Time) -> Silence {
+        Silence { since, next_ping, periods_overdue: 0, is_swept: false }
+    }
+}
+
+/// What the measurements of a bad link have found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LinkFault {
+    /// No ack arrived in the measurement that marked the link.
+    Cut,
+    Loss,
+    /// The latest measurement got so few acks that five acks in the next one may be luck.
+    HeavyLoss,
 }
 
 /// The last query of another member about this one.
@@ -70,6 +88,8 @@ pub(super) struct MemberRecord {
     pub(super) is_lossy: bool,
     /// Since when these measurements have found the link bad.
     pub(super) bad_link_since: Option<Time>,
+    /// Applies only while the link is bad.
+    pub(super) fault: LinkFault,
     /// Until then this node would see the process end, because it keeps its will.
     pub(super) will_until: Time,
     /// The inquiry, and when its next step is due.
@@ -137,6 +157,7 @@ impl Records {
             measured: None,
             is_lossy: false,
             bad_link_since: None,
+            fault: LinkFault::Loss,
             will_until: Time::ZERO,
             inquiry: None,
             is_overdue: false,
@@ -228,7 +249,7 @@ impl Records {
 
     /// The member is unreachable until its next ack, and is due for a ping.
     pub(super) fn await_ack(&mut self, now: Time, id: MemberId) {
-        self.entry(id).silence = Some(Silence { since: now, next_ping: now, periods_overdue: 0 });
+        self.entry(id).silence = Some(Silence::new(now, now));
         self.set_overdue(id, true);
     }
 

@@ -251,6 +251,11 @@ impl Context<'_> {
         }
     }
 
+    /// Whether any path of this node may cross a full queue.
+    pub(crate) fn has_congestion(&self) -> bool {
+        self.now < self.congestion.until
+    }
+
     /// Whether datagrams to the peer are limited, because they may cross a full queue.
     pub(crate) fn is_congested(&self, peer: MemberId) -> bool {
         self.is_limited(peer, Traffic::Directed)

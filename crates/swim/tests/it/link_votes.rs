@@ -1,12 +1,14 @@
 //! The verdict `link`: who votes, and how many votes it needs.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount_state::{OwnAttributes, Reason};
 use headcount_swim::Event;
 use headcount_wire::{Body, Finding, Target};
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::{RngExt, SeedableRng};
 
 use crate::net::{self, Net, address, config, id, name};
 
@@ -77,7 +79,7 @@ fn a_single_lossy_member_fails_unless_only_one_other_member_can_vote() {
 }
 
 #[test]
-fn two_lossy_members_of_five_stay_and_are_marked_as_unreachable() {
+fn two_lossy_members_of_five_are_marked_and_do_not_protect_each_other() {
     let mut net = Net::warmed_up(5);
     // A counter for each link, so that the packets of one link do not decide which packets of another link pass.
     let packets: [[Cell<u32>; 5]; 2] = Default::default();
@@ -86,10 +88,24 @@ fn two_lossy_members_of_five_stay_and_are_marked_as_unreachable() {
         packets.get(from).is_none_or(|sent| sent[to].replace(sent[to].get() + 1) % 4 == 0)
     });
     net.run(SETTLE);
-    assert_eq!(failed_for_link(&net), []);
+    let failed = failed_for_link(&net);
+    assert!(!failed.is_empty() && failed.iter().all(|member| *member < 2), "{failed:?}");
     for (at, of) in (2..5).flat_map(|at| (0..5).map(move |of| (at, of))) {
         let is_mark = |event: &Event| matches!(event, Event::Unreachable(it) if it.id() == id(of));
         assert_eq!(net.events_at(at).any(is_mark), of < 2, "{of} at {at}");
+    }
+}
+
+#[test]
+fn a_small_site_behind_a_lossy_link_stays() {
+    for seed in 1..=8 {
+        let (mut net, rng) =
+            (Net::warmed_up(6), RefCell::new(Xoshiro256PlusPlus::seed_from_u64(seed)));
+        net.streams = false;
+        net.passes =
+            Box::new(move |from, to| (from < 4) == (to < 4) || rng.borrow_mut().random_bool(0.4));
+        net.run(SETTLE);
+        assert_eq!(failed_for_link(&net), [], "seed {seed}");
     }
 }
 

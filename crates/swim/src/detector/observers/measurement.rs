@@ -11,6 +11,10 @@
 //! member only once its first unanswered ping is one detection time old, because a stalled member answers late
 //! (`stalls-twice`).
 //!
+//! After heavy loss, five acks may be luck. The mark then ends only if at most one ping between them was lost, or after a
+//! second good measurement. A link that was cut needs no such proof, because it may heal onto a lossy network. That
+//! includes a lossy link whose first measurement got no ack.
+//!
 //! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
 //! count as lost (`unreachable-after-stalls-without-udp`).
 
@@ -20,9 +24,11 @@ use std::time::Duration;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
+use super::link_test::copies;
 use super::query::{QuerySender, answer};
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::FailureDetector;
+use crate::detector::record::LinkFault;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
@@ -33,6 +39,9 @@ const MEASUREMENTS_MAX: usize = 32;
 
 /// Pings that measure a link.
 pub(super) const PINGS: u32 = 10;
+
+/// A measurement with at most this many acks shows [`LinkFault::HeavyLoss`].
+const HEAVY_LOSS_ACKS_MAX: u32 = 3;
 
 /// A bad link loses this much more than the other links of the node.
 const LOSS_BEYOND: f64 = 0.4;
@@ -47,6 +56,8 @@ struct Measurement {
     life: Life,
     sent: u32,
     acked: u32,
+    /// When the first answered ping was sent.
+    first_acked: Option<Time>,
     /// When the pings without an ack were sent, the oldest first.
     unanswered: Vec<Time>,
     /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
@@ -59,6 +70,14 @@ struct Measurement {
     due: Time,
 }
 
+impl Measurement {
+    /// The unanswered pings between the first answered ping and this time.
+    fn lost_since_first_ack(&self, before: Time) -> usize {
+        let Some(first) = self.first_acked else { return 0 };
+        self.unanswered.iter().filter(|at| (first..before).contains(at)).count()
+    }
+}
+
 /// The links that this node measures, by subject.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Measurements {
@@ -66,6 +85,10 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
+    pub(super) fn is_open(&self, subject: MemberId) -> bool {
+        self.open.contains_key(&subject)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.open.clear();
     }
@@ -127,6 +150,7 @@ impl FailureDetector {
             life,
             sent: 0,
             acked: 0,
+            first_acked: None,
             unanswered: Vec::new(),
             acked_late: Some(0),
             before_tunnel: 0,
@@ -171,7 +195,10 @@ impl FailureDetector {
         }
         measurement.acked += 1;
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
-        if measurement.acked * 2 >= PINGS {
+        measurement.first_acked.get_or_insert(sent);
+        let lost_since = measurement.lost_since_first_ack(sent);
+        let may_be_luck = self.records.get(subject).fault == LinkFault::HeavyLoss && lost_since > 1;
+        if measurement.acked * 2 >= PINGS && !may_be_luck {
             self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
         }
     }
@@ -216,16 +243,35 @@ impl FailureDetector {
         let last_ack = self.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
-            answer(cx, sender, finding, last_ack_age, false);
+            let is_lossy = self.records.get(sender.id).is_lossy || own_loss > 0.5;
+            for _ in 0..copies(cx, sender.id, is_lossy && finding == Finding::Vouch) {
+                answer(cx, sender, finding, last_ack_age, false);
+            }
         }
         self.vote(cx, subject, cx.table.own_id(), finding);
         if !is_valid {
             return;
         }
         let is_dead = acks == 0 && last_ack < measurement.unanswered.first().copied();
-        self.records.entry(subject).is_lossy = finding != Finding::Vouch;
+        let record = self.records.entry(subject);
+        record.is_lossy = finding != Finding::Vouch;
+        // A cut that has healed may soon return, so the next measurement needs no pause.
+        let has_healed =
+            !record.is_lossy && measurement.unanswered.last() < measurement.first_acked.as_ref();
+        if record.fault == LinkFault::Cut && has_healed {
+            record.measured = None;
+        }
+        let earlier_fault = record.bad_link_since.map(|_| record.fault);
+        record.fault = match earlier_fault {
+            Some(LinkFault::Cut) => LinkFault::Cut,
+            None if is_dead => LinkFault::Cut,
+            _ if acks <= HEAVY_LOSS_ACKS_MAX && !is_dead => LinkFault::HeavyLoss,
+            _ => LinkFault::Loss,
+        };
         if finding == Finding::Vouch {
-            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
+            if earlier_fault != Some(LinkFault::HeavyLoss) {
+                self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
+            }
         } else if (is_dead || self.reaches_others_well(subject))
             && !self.is_behind_full_queue(cx, subject)
         {
@@ -236,9 +282,10 @@ impl FailureDetector {
         if finding == Finding::Confirm && self.watch.subjects.contains(&subject) {
             self.start_link_test(cx, subject, measurement.life);
         }
-        // A ping after the last lost ping was answered, so the fault may be over. Without a new measurement, the
-        // member would stay unreachable until its next regular ping.
-        if last_ack > measurement.unanswered.last().copied() {
+        // The fault may be over, also if a single ping was lost since. Without a new measurement, the member would stay
+        // unreachable until its next regular ping.
+        let has_one_loss = acks > 1 && measurement.lost_since_first_ack(cx.now) == 1;
+        if has_one_loss || last_ack > measurement.unanswered.last().copied() {
             self.remeasure_unreachable(cx, subject);
         }
     }

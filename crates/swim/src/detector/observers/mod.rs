@@ -7,6 +7,8 @@
 //!                        └─ all of it, and nobody vouches ──> failed
 //!   trust.rs          the verdict of another member is accepted, or verified first
 //!   silence.rs        a member that stays silent without a verdict becomes unreachable
+//!   sweep.rs          a node with one bad link tries all its links
+//!   neighbor.rs       a member that reaches both sides of a cut is asked too
 //!   link_test.rs      some vouch and some do not, or a suspicion was refuted: all vote on the link
 //!   measurement.rs    ten pings show whether this node's own link to a member is bad
 //!   closed_ports.rs   fast crash detection
@@ -56,6 +58,9 @@
 //! - If no observer answers, recently heard members are asked.
 //!   - Why: The observers may be dead too.
 //!   - Test: `a_death_among_2000_invented_members_is_known_within_30_periods`.
+//! - The member that last vouched across a cut is asked too. Without one, random members are.
+//!   - Why: No observer may reach both sides.
+//!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
 //! - If nobody answers, the questions are repeated, and late answers count.
 //!   - Why: Answers over TCP, or about a member that the witness has never pinged, take longer.
 //!   - Test: `answers-after-the-round`.
@@ -146,7 +151,7 @@
 //!   against the node.
 //!   - Why: Several bad links would hide each other.
 //!   - Test: `ring`, `dead_links_hide_neither_each_other_nor_a_lossy_link`,
-//!     `two_lossy_members_of_five_stay_and_are_marked_as_unreachable`.
+//!     `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
 //! - A congested node that loses a fifth of its pings neither measures links for itself nor marks them.
 //!   - Why: The pings and reports would keep the queue full.
 //!   - Test: `link-between-large-sites`.
@@ -156,6 +161,21 @@
 //! - The member fails if more than four fifths of all that were asked, and at least two, vote bad.
 //!   - Why: A member with a path is alive, and the missing votes may be those of its neighbors.
 //!   - Test: `bridge`, `a_member_stays_if_a_fifth_of_the_others_reach_it_and_fails_if_fewer_do`.
+//! - A tester whose link is lossy, but not dead, counts only if it votes bad or vouches.
+//!   - Why: Lossy members would protect each other.
+//!   - Test: `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
+//! - Queries and vouches are repeated on a lossy link.
+//!   - Why: The tester may be healthy, and the member's only neighbor.
+//!   - Test: `a_small_site_behind_a_lossy_link_stays`.
+//! - After heavy loss, a mark ends only with five acks almost in a row, or with two good measurements.
+//!   - Why: Five acks may be luck.
+//!   - Test: `lossy_members_get_little_work_and_harm_no_healthy_member` of the simulator.
+//! - A node with a bad link, or that others report, pings all members.
+//!   - Why: It may have lost a whole zone.
+//!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
+//! - That sweep pauses during congestion and after a partition, and ends with its cause.
+//!   - Why: Its pings can fill a slow link.
+//!   - Test: `link-between-large-sites`.
 //! - Sessions do not vote, nor does an agent on its own sessions.
 //!   - Why: They share one host's links.
 //!   - Test: `sessions_do_not_outvote_the_only_host_that_reaches_a_member`.
@@ -228,9 +248,11 @@ pub(crate) mod investigation;
 pub(super) mod link_test;
 mod lost_ping;
 pub(super) mod measurement;
+pub(super) mod neighbor;
 pub(crate) mod query;
 mod round;
 mod silence;
+pub(super) mod sweep;
 pub(super) mod timing;
 pub(super) mod trust;
 pub(super) mod watch;

@@ -39,7 +39,7 @@ const ASKERS_MAX: usize = 16;
 /// A member that asked about a subject.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QuerySender {
-    id: MemberId,
+    pub(super) id: MemberId,
     address: SocketAddr,
     nonce: u32,
     /// Acks to pings sent before this time do not count for it.

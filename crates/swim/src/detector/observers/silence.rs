@@ -18,7 +18,7 @@ use headcount_state::{MemberId, Standing, Time};
 
 use super::timing::RECHECKS_PER_PERIOD;
 use crate::detector::FailureDetector;
-use crate::detector::record::Silence;
+use crate::detector::record::{LinkFault, Silence};
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -43,7 +43,7 @@ impl FailureDetector {
     pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
         if cx.has_observers() && cx.table.is_peer(id) {
             let next_ping = cx.now + self.timing.detection_time;
-            let silence = Silence { since: cx.now, next_ping, periods_overdue: 0 };
+            let silence = Silence::new(cx.now, next_ping);
             self.records.entry(id).silence.get_or_insert(silence);
         }
     }
@@ -51,7 +51,7 @@ impl FailureDetector {
     /// Another member has an ack. That does not make an unreachable member reachable from here.
     pub(in crate::detector) fn vouched(&mut self, id: MemberId) {
         if let Some(record) = self.records.known_mut(id).filter(|record| !record.is_overdue()) {
-            record.silence = None;
+            record.silence.take_if(|silence| !silence.is_swept);
         }
     }
 
@@ -74,7 +74,7 @@ impl FailureDetector {
     }
 
     /// Once per period.
-    pub(super) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
+    pub(in crate::detector) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
         self.watch.rechecks = 0;
         // An isolated node shows all members as unreachable already, and `watch.rs` sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
@@ -82,8 +82,25 @@ impl FailureDetector {
             return;
         }
         self.mark_overdue(cx);
+        self.follow_cut_links(cx.now);
         self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
         self.ping_reported(cx, period);
+        self.sweep_links(cx);
+    }
+
+    /// A vouch may have ended the silence of a member behind a cut. Unless this node observes that member, no ping would
+    /// then find the heal.
+    fn follow_cut_links(&mut self, now: Time) {
+        let forgotten = self.records.select(|record| {
+            let is_cut = record.bad_link_since.is_some() && record.fault == LinkFault::Cut;
+            is_cut && record.silence.is_none() && record.link.acked < record.measured
+        });
+        for id in forgotten
+            .into_iter()
+            .filter(|id| !self.watch.subjects.contains(id) && !self.measurements.is_open(*id))
+        {
+            self.records.await_ack(now, id);
+        }
     }
 
     fn mark_overdue(&mut self, cx: &Context<'_>) {
@@ -96,6 +113,13 @@ impl FailureDetector {
             if silence.periods_overdue > RECHECKS_BEFORE_UNREACHABLE
                 && silent_for >= self.timing.unreachable()
             {
+                // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
+                if silence.is_swept {
+                    let periods =
+                        self.timing.detection_time.div_duration_f64(self.timing.period) as u32;
+                    silence.next_ping =
+                        cx.now + self.timing.period * (overdue.len() as u32 % periods.max(1));
+                }
                 overdue.push(id);
             }
         }
@@ -120,10 +144,11 @@ impl FailureDetector {
             let is_deciding = !is_overdue
                 && due <= cx.now
                 && end_of_wait < Some(cx.now + self.timing.detection_time);
+            let is_swept = record.silence.is_some_and(|silence| silence.is_swept);
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
-                self.reach.is_reported(id) && !self.watch.subjects.contains(&id);
+                (is_swept || self.reach.is_reported(id)) && !self.watch.subjects.contains(&id);
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
                     self.ping_subject(cx, id, Purpose::DecidingRecheck);

@@ -122,3 +122,22 @@ fn late_acks_through_a_tunnel_count_only_if_no_datagram_passes() {
         );
     }
 }
+
+#[test]
+fn a_link_that_heals_during_a_measurement_is_measured_again_although_the_last_ping_is_lost() {
+    let cluster = measured(|ping| ping.sent >= after(3_000) && ping.sent != after(4_500), 9);
+    assert_eq!(
+        cluster.conclusions.last(),
+        Some(&(after(7_500), Conclusion::Reachable(id(SUBJECT))))
+    );
+}
+
+#[test]
+fn a_cut_link_to_an_unobserved_member_is_tried_after_a_vouch() {
+    let mut cluster = measured(|ping| ping.sent >= after(6_000), 6);
+    cluster.detector.watch.subjects.clear();
+    cluster.detector.vouched(id(SUBJECT));
+    cluster.detect(|detector, cx| detector.follow_silences(cx, 6));
+    cluster.run_until(after(7_000));
+    assert!(cluster.detector.records.link(id(SUBJECT)).acked.is_some());
+}

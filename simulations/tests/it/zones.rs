@@ -1,0 +1,204 @@
+//! Lossy zones, and the cuts between zones that real networks have. The nodes' views and events are judged directly, so no
+//! checker can excuse them.
+
+use std::collections::BTreeSet;
+
+use headcount_sim::{EventKind, Scenario, Simulation};
+use headcount_state::{MemberId, Time};
+
+type Group = Vec<usize>;
+
+/// From a node to another.
+type Link = (usize, usize);
+
+const SHAPES: [&str; 6] = ["zones", "one-way", "witness", "hub", "rack", "host"];
+
+/// The cut directions of a shape. All members stay connected through others.
+fn cuts(shape: &str, size: usize) -> Vec<(Group, Group)> {
+    let every = |first, step| Vec::from_iter((first..size).step_by(step));
+    let pairs = match shape {
+        // Two of three zones lose their link, or one direction of it.
+        "zones" => vec![(every(0, 3), every(1, 3))],
+        "one-way" => return vec![(every(0, 3), every(1, 3))],
+        // Two sites lose their link, and a third site has one member.
+        "witness" => vec![(every(1, 2), every(2, 2))],
+        // Three networks are peered with a hub, but not with each other.
+        "hub" => [(1, 2), (1, 3), (2, 3)].map(|(a, b)| (every(a, 4), every(b, 4))).into(),
+        // Three hosts lose a quarter of the cluster, or one host loses a zone.
+        "rack" => vec![(vec![1, 2, 3], every(4, 4))],
+        "host" => vec![(vec![2], every(1, 3))],
+        _ => panic!("{shape} is no shape"),
+    };
+    pairs.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]).collect()
+}
+
+fn names(group: &[usize]) -> Vec<String> {
+    group.iter().map(|node| format!("n{node}")).collect()
+}
+
+fn cut_faults(shape: &str, size: usize, at_s: u64, until_s: u64) -> String {
+    let fault = |(from, to): &(Group, Group)| {
+        let (from, to) = (names(from), names(to));
+        format!(
+            "{{ kind = 'cut', at = '{at_s}s', until = '{until_s}s', from = {from:?}, to = {to:?} }},\n"
+        )
+    };
+    cuts(shape, size).iter().map(fault).collect()
+}
+
+/// The links over which no request gets an answer.
+fn broken_links(shape: &str, size: usize) -> BTreeSet<Link> {
+    let mut links = BTreeSet::new();
+    for (from, to) in cuts(shape, size) {
+        links.extend(from.iter().flat_map(|a| to.iter().flat_map(|b| [(*a, *b), (*b, *a)])));
+    }
+    links
+}
+
+struct Run {
+    simulation: Simulation,
+    ids: Vec<MemberId>,
+    /// How to repeat the run.
+    replay: String,
+}
+
+impl Run {
+    fn new(size: usize, faults: &str, seed: u64) -> Run {
+        let text = format!(
+            "name = 'zones'\nnodes = {size}\nduration = '400s'\nwills.enabled = true\nfaults = [\n{faults}]"
+        );
+        let scenario = Scenario::from_toml(&text).expect("a valid scenario");
+        let mut simulation = Simulation::new(&scenario, seed).expect("a valid scenario");
+        simulation.keep_events(usize::MAX);
+        let ids = (0..size).map(|node| MemberId::of(&format!("n{node}"))).collect();
+        let replay = format!(
+            "save this as zones.toml, and run: headcount sim replay zones.toml --seed {seed}\n{text}"
+        );
+        Run { simulation, ids, replay }
+    }
+
+    /// The links whose first node shows the second as failed or unreachable at this time.
+    fn avoided_at(&mut self, at_s: u64) -> BTreeSet<Link> {
+        self.simulation.run_until(Time::from_millis(at_s * 1_000));
+        let links = (0..self.ids.len()).flat_map(|a| (0..self.ids.len()).map(move |b| (a, b)));
+        let is_avoided = |(a, b): &Link| {
+            let shown = self.simulation.engine(*a).map(|engine| engine.member(self.ids[*b]));
+            shown.is_some_and(|member| {
+                member.is_none_or(|member| !member.is_live() || member.is_unreachable())
+            })
+        };
+        links.filter(is_avoided).collect()
+    }
+
+    fn assert_avoids(&mut self, at_s: u64, expected: &BTreeSet<Link>) {
+        let wrong = &self.avoided_at(at_s) ^ expected;
+        assert!(wrong.is_empty(), "wrong at {at_s} s: {wrong:?}\n{}", self.replay);
+    }
+
+    /// The links with such an event since this time.
+    fn reported(&self, kind: EventKind, since_s: u64) -> BTreeSet<Link> {
+        let events = self
+            .simulation
+            .events()
+            .filter(|event| event.kind == kind && event.at.as_millis() >= since_s * 1_000);
+        events
+            .filter_map(|event| {
+                Some((event.observer, self.ids.iter().position(|id| Some(*id) == event.subject)?))
+            })
+            .collect()
+    }
+}
+
+/// Each cut lasts three minutes, and returns 15 s after it has healed.
+fn assert_no_work_crosses_a_cut(size: usize, shapes: impl IntoIterator<Item = &'static str>) {
+    for shape in shapes {
+        let faults = cut_faults(shape, size, 20, 200) + &cut_faults(shape, size, 215, 280);
+        let (mut run, broken) = (Run::new(size, &faults, 1), broken_links(shape, size));
+        run.assert_avoids(80, &broken);
+        run.assert_avoids(199, &broken);
+        assert_eq!(run.reported(EventKind::Suspected, 140), [].into(), "{}", run.replay);
+        assert_eq!(run.reported(EventKind::Failed, 0), [].into(), "{}", run.replay);
+        run.assert_avoids(275, &broken);
+        run.assert_avoids(310, &[].into());
+        assert_eq!(&run.reported(EventKind::Unreachable, 0) - &broken, [].into(), "{}", run.replay);
+    }
+}
+
+#[test]
+fn no_work_crosses_a_cut_between_zones_of_12_members() {
+    assert_no_work_crosses_a_cut(12, SHAPES);
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn no_work_crosses_a_cut_between_zones_of_30_members() {
+    assert_no_work_crosses_a_cut(30, SHAPES);
+}
+
+#[cfg(feature = "release-tests")]
+#[test]
+fn no_work_crosses_a_cut_between_zones_of_90_members() {
+    // A single witness is found too late at this size. See `docs/known-faults.md`.
+    assert_no_work_crosses_a_cut(90, SHAPES.into_iter().filter(|shape| *shape != "witness"));
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_host_that_dies_during_a_cut_fails_everywhere_within_four_detection_times() {
+    for (shape, dead) in SHAPES.into_iter().flat_map(|shape| [(shape, 4), (shape, 5)]) {
+        let death = format!("{{ kind = 'power-off', at = '70s', nodes = ['n{dead}'] }}");
+        let mut run = Run::new(30, &(cut_faults(shape, 30, 20, 200) + &death), 1);
+        run.avoided_at(90);
+        let expected = (0..30).filter(|node| *node != dead).map(|node| (node, dead)).collect();
+        assert_eq!(run.reported(EventKind::Failed, 0), expected, "{}", run.replay);
+    }
+}
+
+/// A bad link is tried once in eight periods, and a measurement takes six.
+#[test]
+fn a_cut_that_heals_onto_a_lossy_network_needs_no_further_measurements() {
+    for seed in 1..=4 {
+        let faults =
+            cut_faults("zones", 12, 20, 100) + "{ kind = 'loss', at = '100s', rate = 0.1 }";
+        Run::new(12, &faults, seed).assert_avoids(120, &[].into());
+    }
+}
+
+/// Only the links of observers, about a third here, need a measurement.
+#[cfg(feature = "system-tests")]
+#[test]
+fn most_links_get_work_within_two_periods_of_a_heal() {
+    for heal_s in 60..65 {
+        let mut run = Run::new(30, &cut_faults("zones", 30, 20, heal_s), 1);
+        let avoided = run.avoided_at(heal_s + 2).len();
+        assert!(avoided * 2 < broken_links("zones", 30).len(), "{avoided}\n{}", run.replay);
+    }
+}
+
+/// The share of three minutes in which healthy nodes give work to the first `lossy` members.
+fn share_of_work((lossy, size): (usize, usize), (rate, direction): (f64, &str), seed: u64) -> f64 {
+    let nodes = names(&Vec::from_iter(1..=lossy));
+    let fault = format!(
+        "{{ kind = 'loss', at = '20s', rate = {rate}, direction = '{direction}', nodes = {nodes:?} }}"
+    );
+    let (mut run, is_lossy) =
+        (Run::new(size, &fault, seed), |node: &usize| (1..=lossy).contains(node));
+    let avoided =
+        (21..=200).flat_map(|at_s| run.avoided_at(at_s)).filter(|(a, _)| !is_lossy(a)).count();
+    let accused = &run.reported(EventKind::Failed, 0) | &run.reported(EventKind::Unreachable, 0);
+    assert_eq!(accused.iter().find(|(a, b)| !is_lossy(a) && !is_lossy(b)), None, "{}", run.replay);
+    1.0 - avoided as f64 / (lossy * (size - lossy) * 180) as f64
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn lossy_members_get_little_work_and_harm_no_healthy_member() {
+    let mut shares = Vec::new();
+    for members in [(1, 5), (2, 5), (2, 6), (3, 9), (6, 24)] {
+        for loss in [(0.6, "both"), (0.8, "both"), (0.8, "in"), (0.8, "out")] {
+            shares.extend((1..=4).map(|seed| share_of_work(members, loss, seed)));
+        }
+    }
+    let mean = shares.iter().sum::<f64>() / shares.len() as f64;
+    assert!(mean <= 0.13, "{mean:.3} from {shares:.2?}");
+}

@@ -4,9 +4,9 @@
 //! demote or fence the service. The kernel says which processes hold the lock, so the guard may be of any release.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use headcount_failover::OrphanWatch;
+use headcount_failover::{OrphanWatch, Written};
 use headcount_lead::time_since_boot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,6 +25,23 @@ const HOLDERS: [&str; 2] = ["lead-guard", "lead-hook"];
 
 const WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so TWO PRIMARIES are possible; stop this \
                        service, and kill the old `headcount lead-guard`";
+
+/// What changes for as long as a guard runs.
+#[derive(Clone, Copy, PartialEq)]
+struct Progress {
+    written: Option<Written>,
+    /// A guard without a record still truncates the file in each of its steps.
+    modified: Option<SystemTime>,
+}
+
+impl Progress {
+    fn of(path: &Path) -> Progress {
+        Progress {
+            written: read(path),
+            modified: path.metadata().and_then(|file| file.modified()).ok(),
+        }
+    }
+}
 
 pub(super) struct Takeover<'a> {
     pub(super) path: &'a Path,
@@ -48,7 +65,7 @@ impl Takeover<'_> {
         let (mut stop, may_stop_at) = (std::pin::pin!(stop), time_since_boot() + least_wait);
         let (mut holders, mut warner, mut is_announced) =
             (HOLDERS.into_iter(), JoinSet::new(), false);
-        let mut touched = None;
+        let mut last_seen = None;
         loop {
             if let Some(lock) =
                 Lock::take(path).map_err(|error| Failure::input(path.display(), error))?
@@ -64,15 +81,18 @@ impl Takeover<'_> {
             if !std::mem::replace(&mut is_announced, true) {
                 say(group, "waits for the watchdog of an earlier `headcount lead`");
             }
-            // A guard without a record still truncates the file in each of its steps.
-            let (written, modified) =
-                (read(path), path.metadata().and_then(|file| file.modified()).ok());
-            if std::mem::replace(&mut touched, modified) != modified && written.is_none() {
-                watch.note_progress();
+            let seen = Progress::of(path);
+            let written = seen.written;
+            if last_seen.replace(seen) != Some(seen) {
+                if written.is_none() {
+                    watch.note_progress();
+                }
+                // The guard runs again, or another waiting guard has taken over.
+                (holders, warner) = (HOLDERS.into_iter(), JoinSet::new());
             }
             if watch.is_overdue(time_since_boot(), written) {
                 match holders.next() {
-                    Some(subcommand) => kill_holders(path, group, subcommand),
+                    Some(subcommand) => kill_holders(path, group, subcommand, seen),
                     None if warner.is_empty() => {
                         say(group, WARNING);
                         warner.spawn(seats.clone().keep_warning(WARNING));
@@ -93,11 +113,14 @@ impl Takeover<'_> {
 }
 
 /// Searches in a thread of its own, because a process that hangs in the kernel can block the reading of its files in `/proc`.
-fn kill_holders(path: &Path, group: &str, subcommand: &'static str) {
+fn kill_holders(path: &Path, group: &str, subcommand: &'static str, seen: Progress) {
     let (path, group) = (path.to_owned(), group.to_owned());
     // Without a thread, the lock stays taken, which the warning reports.
     let _ = std::thread::Builder::new().spawn(move || {
-        for process in Process::lock_holders(&path, subcommand).filter(Process::kill) {
+        // Another waiting guard may have taken the lock during the search.
+        let stalled =
+            Process::lock_holders(&path, subcommand).filter(|_| Progress::of(&path) == seen);
+        for process in stalled.filter(Process::kill) {
             say(&group, &format!("has killed the stalled `{subcommand}`, process {process}"));
         }
     });

@@ -223,3 +223,18 @@ fn a_holder_of_the_lock_that_is_no_guard_is_reported_and_not_killed() {
     leads(&voter);
     eventually("the warning ends", || !is_reported());
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_stop_during_a_takeover_fails_while_the_service_may_be_a_primary() {
+    for (record, code) in [("1 1 1 1 1 1", 1), ("", 0)] {
+        let voter = Voter::start();
+        let [path, ..] = headcount_tests::lead_files(&voter.agent.http);
+        let mut lock = std::fs::File::create(path).expect("a file");
+        lock.lock().and_then(|()| lock.write_all(record.as_bytes())).expect("a record");
+        let mut candidate = voter.candidate();
+        candidate.says("waits for the watchdog");
+        assert!(signal("TERM", candidate.id()));
+        assert_eq!(candidate.wait(), Some(code), "{record:?}");
+    }
+}

@@ -78,12 +78,7 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     if args.json {
         output::json(&view.problems)?;
     } else {
-        output::line(&match doubt(&view, &terminal) {
-            // The node's problems with other members follow from its own, so they are omitted.
-            Some(doubt) => doubt,
-            None if view.problems.is_empty() => "no problems found".to_owned(),
-            None => describe_all(&view.problems, &view.members, &terminal).join("\n"),
-        })?;
+        output::line(&problems(&view, &terminal))?;
         let asked = view.members.iter().step_by(view.members.len().div_ceil(RELEASES_ASKED).max(1));
         let mixture = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture();
         for note in source.notes().await.into_iter().chain(mixture) {
@@ -91,6 +86,16 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
         }
     }
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// The text of `doctor`, without its notes.
+pub(crate) fn problems(view: &View, terminal: &Terminal) -> String {
+    match doubt(view, terminal) {
+        // The node's problems with other members follow from its own, so they are omitted.
+        Some(doubt) => doubt,
+        None if view.problems.is_empty() => "no problems found".to_owned(),
+        None => describe_all(&view.problems, &view.members, terminal).join("\n"),
+    }
 }
 
 /// The number of missing members that lower the level.

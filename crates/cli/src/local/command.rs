@@ -27,6 +27,7 @@ tag NODE... KEY=VALUE...  sets tags, and keeps the others
 drain NODE...             tells the cluster to send these nodes no work
 undrain NODE...           lets drained nodes serve again
 health [NODE]             shows the cluster's health and the links of a node
+doctor [NODE]             lists the problems that a node reports
 members [NODE]            lists the view of NODE, or of the first running node
 explain MEMBER [NODE]     tells why a member has its status in that view
 views                     shows who sees whom
@@ -46,6 +47,7 @@ pub(crate) enum Command {
     Link { nodes: Vec<String>, change: LinkChange },
     Cut { one: String, other: String },
     Health { observer: Option<String> },
+    Doctor { observer: Option<String> },
     Members { observer: Option<String> },
     Explain { member: String, observer: Option<String> },
     Views,
@@ -72,6 +74,7 @@ impl Command {
                 Command::Explain { member: words.remove(0), observer: words.pop() }
             }
             ("health", 0 | 1) => Command::Health { observer: words.pop() },
+            ("doctor", 0 | 1) => Command::Doctor { observer: words.pop() },
             ("cut", 2) => Command::Cut { one: words.remove(0), other: words.remove(0) },
             ("loss", _) => link(name, words, LinkChange::loss)?,
             ("delay", _) => link(name, words, LinkChange::delay)?,

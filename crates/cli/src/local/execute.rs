@@ -27,7 +27,15 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
     Ok(match command {
         Command::Nothing | Command::Quit => String::new(),
         Command::Help => HELP.to_owned(),
-        Command::Views => cluster.lock().await.views().text(&terminal),
+        Command::Views => {
+            let views = cluster.lock().await.views();
+            let links = if views.is_partitioned() { Vec::new() } else { views.cut_links() };
+            let links = links.iter().map(|link| format!("\n{}", terminal.wrap(link, 2)));
+            views.text(&terminal) + &String::from_iter(links)
+        }
+        Command::Doctor { observer } => {
+            health::problems(&view_of(&*cluster.lock().await, observer.as_deref())?.view, &terminal)
+        }
         Command::Versions { observer } => {
             version_vectors(&*cluster.lock().await, observer.as_deref(), &terminal).await?
         }

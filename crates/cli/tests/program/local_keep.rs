@@ -483,8 +483,10 @@ fn loss_and_delay_silence_a_node_until_they_are_healed() {
 #[test]
 fn a_cut_link_makes_its_ends_unreachable_for_each_other_until_it_is_healed() {
     at_the_prompt("", |session| {
+        session.expect("doctor n2\n", "no problems found");
         session.expect("cut n1-n2 n2\n", "error: n2 is at both ends of the cut");
         session.expect("cut n1 n2\n", "partially reachable");
+        session.expect("views\n", " is not reached from n");
         session.expect("nodes\n", "cut from n2");
         session.expect("heal\n", "n1-n3    up\r");
         assert!(session.screen().contains("restored all cut links"));

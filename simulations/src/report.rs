@@ -82,6 +82,7 @@ pub struct Report {
     /// | `converged_s` | the time from the last change to the cluster until views are equal |
     /// | `first_failed_s`, `all_failed_s` | the time from a crash until the first and the last node declare it; the median over all `crashes`, and with `_max_s` the maximum; likewise `first_suspected_s` |
     /// | `false_failures`, `excused_failures` | reports that a running member has failed, without and with an excuse; `_at_healthy` counts the false reports by nodes without a fault |
+    /// | `running_members_failed` | the number of members that those reports name |
     /// | `bytes_per_node_s`, `peak_bytes_per_node_s` | the mean traffic that a node sends; that of the busiest node in its busiest 10 s |
     /// | `calm_bytes_per_node_s`, `idle_*` | the mean in the last 10 s; the time and rates of `idle_within` |
     /// | `views_judged`, `views_excused` | the running members whose views are compared at the end, and the other running members |
@@ -151,6 +152,16 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { scenario, seed, nodes, virtual_s, trace_hash, .. } = self;
         writeln!(f, "{scenario} seed {seed}: {nodes} nodes, {virtual_s} s, trace {trace_hash}")?;
+        let metric = |name: &str| self.metrics.get(name).copied().unwrap_or_default();
+        let is_strict = self.checks.iter().any(|check| check.name == "no_running_member_fails");
+        if metric("excused_failures") > 0.0 && !is_strict {
+            let count = metric("running_members_failed");
+            let members = if count > 1.0 { "members were" } else { "member was" };
+            writeln!(
+                f,
+                "  note: {count} running {members} declared failed; expect.no_running_member_fails = true accepts no excuse"
+            )?;
+        }
         for check in &self.checks {
             let (mark, detail) = match check.detail.strip_prefix(SKIPPED) {
                 _ if !check.pass => ("FAIL", check.detail.as_str()),

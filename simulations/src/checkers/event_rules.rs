@@ -8,26 +8,29 @@ use crate::checkers::Violations;
 use crate::ground_truth::{GroundTruth, Process};
 use crate::record::ObservedEvent;
 use crate::report::Check;
-use crate::scenario::{EventRule, members_of};
+use crate::scenario::event_name::{EventName, WrittenRule};
+use crate::scenario::members_of;
 
 /// Counts the events of each process about each member, by rule.
 #[derive(Debug)]
 pub(crate) struct EventRules {
-    rules: Vec<EventRule>,
-    /// Number of initial nodes. Only these are observers.
+    rules: Vec<WrittenRule>,
+    /// Number of initial nodes. A rule applies to their first processes, if those run to the end.
     nodes: usize,
+    /// Whether `at_most` applies to the other processes too.
+    counts_all: bool,
     counts: Vec<BTreeMap<(usize, Option<MemberId>), u64>>,
 }
 
 impl EventRules {
-    pub(crate) fn new(rules: Vec<EventRule>, nodes: usize) -> EventRules {
+    pub(crate) fn new(rules: Vec<WrittenRule>, nodes: usize, counts_all: bool) -> EventRules {
         let counts = vec![BTreeMap::new(); rules.len()];
-        EventRules { rules, nodes, counts }
+        EventRules { rules, nodes, counts_all, counts }
     }
 
-    pub(crate) fn observe(&mut self, event: &ObservedEvent) {
+    pub(crate) fn observe(&mut self, event: &ObservedEvent, name: &'static str) {
         for (rule, counts) in self.rules.iter().zip(&mut self.counts) {
-            if rule.kind == event.kind {
+            if [EventName::Kind(event.kind), EventName::Name(name)].contains(&rule.kind) {
                 let subject = rule.about.as_ref().and(event.subject);
                 *counts.entry((event.process, subject)).or_default() += 1;
             }
@@ -41,7 +44,7 @@ impl EventRules {
 
     fn check_rule(
         &self,
-        rule: &EventRule,
+        rule: &WrittenRule,
         counts: &BTreeMap<(usize, Option<MemberId>), u64>,
         truth: &GroundTruth,
         faulted: &[usize],
@@ -50,12 +53,11 @@ impl EventRules {
         let subjects = rule.about.as_ref().map(|labels| subjects(labels, truth, faulted));
         let mut pairs = 0u64;
         let mut wrong = Violations::default();
+        let (mut uncounted, mut uncounted_nodes) = (0, BTreeSet::new());
         let mut started = BTreeSet::new();
         for (number, observer) in truth.processes().iter().enumerate() {
             let first = observer.node < self.nodes && started.insert(observer.node);
-            if !first || observer.ended.is_some() {
-                continue;
-            }
+            let runs_throughout = first && observer.ended.is_none();
             let about: Vec<Option<MemberId>> = match &subjects {
                 None => vec![None],
                 Some(all) => {
@@ -64,9 +66,16 @@ impl EventRules {
                 }
             };
             for subject in about {
-                pairs += 1;
                 let count = counts.get(&(number, subject)).copied().unwrap_or(0);
-                if !(rule.at_least..=most).contains(&count) {
+                if !runs_throughout && !self.counts_all {
+                    uncounted += count;
+                    uncounted_nodes.extend((count > 0).then_some(observer.node));
+                    continue;
+                }
+                let is_wrong = count > most || (runs_throughout && count < rule.at_least);
+                // A process that is exempt from `at_least` does not help to meet it.
+                pairs += u64::from(runs_throughout || is_wrong || rule.at_least == 0);
+                if is_wrong {
                     wrong.add(|| {
                         let about = subject.map_or(String::new(), |s| format!(" about {s}"));
                         format!("node {} reported {count}{about}", observer.node)
@@ -74,12 +83,27 @@ impl EventRules {
                 }
             }
         }
-        let name = format!("event_{:?}", rule.kind).to_lowercase();
-        wrong.share_check(&name, &expected(rule), pairs, rule.share)
+        let name = match rule.kind {
+            EventName::Kind(kind) => format!("event_{kind:?}").to_lowercase(),
+            EventName::Name(name) => format!("event_{name}"),
+        };
+        let mut check = wrong.share_check(&name, &expected(rule), pairs, rule.share);
+        if uncounted > 0 || (pairs == 0 && !self.counts_all) {
+            check.detail += &format!(
+                "\nnot counted: {uncounted} on {} of the nodes that join later, restart or end; \
+                 expect.count_all_processes = true applies `at_most` to them too",
+                uncounted_nodes.len()
+            );
+        }
+        if rule.about.is_some() && counts.keys().any(|(_, subject)| subject.is_none()) {
+            check.detail +=
+                "\nnot counted: events that are about no member; remove `about` to count them";
+        }
+        check
     }
 }
 
-fn expected(rule: &EventRule) -> String {
+fn expected(rule: &WrittenRule) -> String {
     let (bound, last) = match (rule.at_least, rule.at_most) {
         (least, None) => ("at least".to_owned(), least),
         (least, Some(most)) if least == most => ("exactly".to_owned(), most),
@@ -113,18 +137,18 @@ mod tests {
     use crate::record::EventKind;
     use crate::record::observed_event::fixture::event;
 
-    fn rule(about: Option<&str>, at_least: u64, at_most: Option<u64>) -> EventRule {
+    fn rule(about: Option<&str>, at_least: u64, at_most: Option<u64>) -> WrittenRule {
         let about = about.map(|label| vec![label.to_owned()]);
-        EventRule { kind: EventKind::Left, about, at_least, at_most, share: 1.0 }
+        WrittenRule { kind: EventName::Kind(EventKind::Left), about, at_least, at_most, share: 1.0 }
     }
 
-    fn check(rule: EventRule, seen: &[(usize, usize)]) -> Check {
+    fn check(rule: WrittenRule, seen: &[(usize, usize)]) -> Check {
         let mut truth = cluster(4);
         truth.ended(at(5), 3, Ending::Left);
-        let mut events = EventRules::new(vec![rule], 4);
+        let mut events = EventRules::new(vec![rule], 4, false);
         for (observer, subject) in seen {
-            events.observe(&event(6, *observer, EventKind::Left, *subject));
-            events.observe(&event(6, *observer, EventKind::Failed, *subject));
+            events.observe(&event(6, *observer, EventKind::Left, *subject), "left");
+            events.observe(&event(6, *observer, EventKind::Failed, *subject), "failed");
         }
         events.finish(&truth, &[3]).remove(0)
     }
@@ -142,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_share_tolerates_a_few_wrong_observers() {
-        let most = EventRule { share: 0.6, ..rule(Some("n3"), 1, None) };
+        let most = WrittenRule { share: 0.6, ..rule(Some("n3"), 1, None) };
         assert!(check(most.clone(), &[(0, 3), (1, 3)]).pass);
         assert!(!check(most, &[(0, 3)]).pass);
     }
@@ -159,7 +183,7 @@ mod tests {
     fn a_rule_without_observers_fails() {
         let mut truth = cluster(1);
         truth.ended(at(5), 0, Ending::Crashed);
-        let events = EventRules::new(vec![rule(None, 0, None)], 1);
+        let events = EventRules::new(vec![rule(None, 0, None)], 1, false);
         assert!(!events.finish(&truth, &[]).remove(0).pass);
     }
 }

@@ -82,8 +82,11 @@ impl FaultTraffic {
             fault.at()..fault.until().unwrap_or(otherwise).min(end)
         };
         let mut spans: Vec<Range<Duration>> = faults.map(span).collect();
-        let firewalls = scenario.extra_faults.iter().filter(|fault| fault.kind.is_firewall());
-        spans.extend(firewalls.map(|fault| fault.at..fault.until.unwrap_or(end)));
+        let extra = scenario
+            .extra_faults
+            .iter()
+            .filter(|fault| fault.kind.is_firewall() || fault.kind.is_directed());
+        spans.extend(extra.map(|fault| fault.at..fault.until.unwrap_or(end)));
         // The end of the run is calm if the faults are long over. Otherwise the time before them is.
         let first = spans.iter().map(|span| span.start).min().unwrap_or(end);
         let over = spans.iter().all(|span| span.end + window * 2 <= end);

@@ -46,8 +46,8 @@ pub(crate) struct Network {
     latency: Latency,
     loss: f64,
     sides: Option<Sides>,
-    /// The fault that causes the partition.
-    partition_fault: Option<usize>,
+    /// The partitions that make up `sides`, by their faults. A partition from Rust has no fault.
+    partitions: BTreeMap<Option<usize>, Sides>,
     rules: BTreeMap<RuleKey, Rule>,
     /// Firewalls act on packets that the rules have let through.
     pub(crate) firewalls: Firewalls,
@@ -124,7 +124,7 @@ impl Network {
             latency,
             loss,
             sides: None,
-            partition_fault: None,
+            partitions: BTreeMap::new(),
             rules: BTreeMap::new(),
             firewalls: Firewalls::default(),
             bottlenecks: Bottlenecks::default(),
@@ -133,9 +133,11 @@ impl Network {
         }
     }
 
-    pub(crate) fn set_sides(&mut self, sides: Option<Sides>, partition_fault: Option<usize>) {
-        self.sides = sides;
-        self.partition_fault = partition_fault;
+    /// Begins or ends the partition of a fault. Without a fault, it replaces or ends all partitions.
+    pub(crate) fn set_sides(&mut self, sides: Option<Sides>, fault: Option<usize>) {
+        self.partitions.retain(|other, _| fault.is_some() && *other != fault);
+        self.partitions.extend(sides.map(|sides| (fault, sides)));
+        self.sides = self.partitions.values().cloned().reduce(Sides::and);
     }
 
     pub(crate) fn sides(&self) -> Option<&Sides> {
@@ -301,7 +303,8 @@ impl Network {
         if !self.sides.as_ref().is_some_and(|sides| sides.separate(from, to)) {
             return Fate::Pass;
         }
-        if let Some(fault) = self.partition_fault {
+        let separating = self.partitions.iter().filter(|(_, sides)| sides.separate(from, to));
+        for fault in separating.filter_map(|(fault, _)| *fault) {
             *self.affected.entry(fault).or_default() += 1;
         }
         Fate::Drop(DropReason::Partition)

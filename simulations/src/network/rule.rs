@@ -149,6 +149,15 @@ impl Sides {
         self.of.get(&node).copied().unwrap_or(self.rest)
     }
 
+    /// Both partitions at once: two nodes share a side if neither separates them.
+    pub(crate) fn and(self, other: Sides) -> Sides {
+        let mut sides: BTreeMap<(usize, usize), Vec<usize>> = BTreeMap::new();
+        for node in self.of.keys().chain(other.of.keys()).copied() {
+            sides.entry((self.of(node), other.of(node))).or_default().push(node);
+        }
+        Sides::new(&Vec::from_iter(sides.into_values()))
+    }
+
     pub(crate) fn separate(&self, a: usize, b: usize) -> bool {
         self.of(a) != self.of(b)
     }

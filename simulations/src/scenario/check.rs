@@ -8,7 +8,7 @@ use headcount_swim::{Detector, VOTERS_MAX};
 
 use crate::checkers::completeness::MEMBERS_MAX;
 use crate::network::PACKET_HEADER_BYTES;
-use crate::scenario::fault::{ExtraFault, ExtraFaultKind, Fault, RestartFault};
+use crate::scenario::fault::{Fault, RestartFault};
 use crate::scenario::labels::{self, Label};
 use crate::scenario::{Scenario, ScenarioError};
 use crate::util::duration::show;
@@ -22,8 +22,8 @@ const LEAST_MTU: usize = PACKET_HEADER_BYTES;
 const MOST_MTU: usize = 65_535;
 
 /// Virtual time has steps of one microsecond.
-const SHORTEST: Duration = Duration::from_micros(1);
-const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+pub(super) const SHORTEST: Duration = Duration::from_micros(1);
+pub(super) const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Longest processing time of a message.
 const MOST_WORK: Duration = Duration::from_secs(10);
@@ -143,39 +143,7 @@ impl Scenario {
         validate_values(fault, &path)
     }
 
-    fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
-        let path =
-            |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
-        let wrong = |field, problem| Wrong { path: path(field), problem };
-        self.validate_times(fault.at, fault.until, &path)?;
-        for label in &fault.nodes {
-            self.validate_label(label).map_err(|problem| wrong("nodes", problem))?;
-        }
-        let unused = |field| {
-            Err(wrong(field, format!("does not apply to `{}`; leave it out", fault.kind.as_str())))
-        };
-        if fault.protocol.is_some() && !fault.kind.is_firewall() {
-            return unused("protocol");
-        }
-        if fault.until.is_some() && fault.kind == ExtraFaultKind::AddressChange {
-            return unused("until");
-        }
-        let missing = |what| Err(wrong("kind", format!("`bandwidth` needs {what}")));
-        match (fault.kind == ExtraFaultKind::Bandwidth, fault.kbit_per_s, fault.queue) {
-            (false, None, None) => Ok(()),
-            (false, Some(_), _) => unused("kbit_per_s"),
-            (false, _, Some(_)) => unused("queue"),
-            (true, None, _) => missing("a rate, such as `kbit_per_s = 64`"),
-            (true, _, None) => missing("the length of its queue, such as `queue = \"500ms\"`"),
-            _ if fault.affects_all() => missing("the hosts behind the link in `nodes` or `random`"),
-            (true, Some(rate), Some(queue)) => {
-                within(path("kbit_per_s"), rate, 1, u32::MAX)?;
-                within_time(path("queue"), queue, Duration::ZERO, LONGEST)
-            }
-        }
-    }
-
-    fn validate_times(
+    pub(super) fn validate_times(
         &self,
         at: Duration,
         until: Option<Duration>,
@@ -374,7 +342,7 @@ fn check_repetition(
     Ok(())
 }
 
-fn within_time(
+pub(super) fn within_time(
     path: FieldPath,
     value: Duration,
     least: Duration,

@@ -100,7 +100,7 @@ pub struct EventRule {
     pub share: f64,
 }
 
-fn all() -> f64 {
+pub(super) fn all() -> f64 {
     1.0
 }
 

@@ -1,4 +1,4 @@
-//! Reads a table that has the keys of a released struct, which cannot gain fields, and one further key.
+//! Reads a table that has the keys of a released struct, which cannot gain fields, and further keys.
 //!
 //! `#[serde(flatten)]` cannot read such a table, because errors would lose their lines and the list of valid keys.
 
@@ -9,58 +9,58 @@ use serde::de::value::{self, MapAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeSeed, Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// Reads the struct `T`, and the value `V` of the key `further`. `expecting` describes the table in an error.
-pub(super) fn read<'de, D, T, V>(
+/// The values of the further keys.
+pub(super) trait FurtherKeys: Default {
+    const KEYS: &[&str];
+
+    /// Reads the value of one of these keys.
+    fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error>;
+}
+
+/// Reads the struct `T` and the further keys `V`. `expecting` describes the table in an error.
+pub(super) fn read<'de, D: Deserializer<'de>, T: Deserialize<'de>, V: FurtherKeys>(
     input: D,
-    further: &'static str,
     expecting: &'static str,
-) -> Result<(T, Option<V>), D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de>,
-    V: Deserialize<'de>,
-{
-    input.deserialize_map(TableVisitor { further, expecting, result: PhantomData })
+) -> Result<(T, V), D::Error> {
+    input.deserialize_map(TableVisitor { expecting, result: PhantomData })
 }
 
 struct TableVisitor<T, V> {
-    further: &'static str,
     expecting: &'static str,
     result: PhantomData<(T, V)>,
 }
 
-impl<'de, T: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for TableVisitor<T, V> {
-    type Value = (T, Option<V>);
+impl<'de, T: Deserialize<'de>, V: FurtherKeys> Visitor<'de> for TableVisitor<T, V> {
+    type Value = (T, V);
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.expecting)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        let mut entries = Entries { map, further: self.further, value: None };
-        Ok((T::deserialize(MapAccessDeserializer::new(&mut entries))?, entries.value))
+        let mut entries = Entries { map, further: V::default() };
+        Ok((T::deserialize(MapAccessDeserializer::new(&mut entries))?, entries.further))
     }
 }
 
-/// Keeps the value of the further key, and passes all other entries on.
+/// Keeps the values of the further keys, and passes all other entries on.
 struct Entries<A, V> {
     map: A,
-    further: &'static str,
-    value: Option<V>,
+    further: V,
 }
 
-impl<'de, A: MapAccess<'de>, V: Deserialize<'de>> MapAccess<'de> for Entries<A, V> {
+impl<'de, A: MapAccess<'de>, V: FurtherKeys> MapAccess<'de> for Entries<A, V> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         mut seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
-        while let Some(key) = self.map.next_key_seed(KeySeed { seed, further: self.further })? {
+        while let Some(key) = self.map.next_key_seed(KeySeed { seed, further: V::KEYS })? {
             match key {
                 Key::Field(field) => return Ok(Some(field)),
-                Key::Further { unused_seed } => {
-                    self.value = Some(self.map.next_value()?);
+                Key::Further { key, unused_seed } => {
+                    self.further.read(&key, &mut self.map)?;
                     seed = unused_seed;
                 }
             }
@@ -75,13 +75,13 @@ impl<'de, A: MapAccess<'de>, V: Deserialize<'de>> MapAccess<'de> for Entries<A, 
 
 enum Key<K, F> {
     Field(F),
-    Further { unused_seed: K },
+    Further { key: String, unused_seed: K },
 }
 
 /// Reads a [`Key`]. The inner seed reads the name of a field of the struct.
 struct KeySeed<K> {
     seed: K,
-    further: &'static str,
+    further: &'static [&'static str],
 }
 
 impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for KeySeed<K> {
@@ -89,11 +89,15 @@ impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for KeySeed<K> {
 
     fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Self::Value, D::Error> {
         let (KeySeed { seed, further }, key) = (self, String::deserialize(input)?);
-        if key == further {
-            return Ok(Key::Further { unused_seed: seed });
+        if further.contains(&&*key) {
+            return Ok(Key::Further { key, unused_seed: seed });
         }
         let field = seed.deserialize(StrDeserializer::<value::Error>::new(&key));
         // The error ends with the list of valid keys.
-        field.map(Key::Field).map_err(|error| D::Error::custom(format!("{error}, `{further}`")))
+        field.map(Key::Field).map_err(|error| {
+            let (error, keys) = (error.to_string(), further.iter().map(|key| format!(", `{key}`")));
+            let unlisted = String::from_iter(keys.filter(|key| !error.contains(key)));
+            D::Error::custom(error + &unlisted)
+        })
     }
 }

@@ -4,8 +4,11 @@
 use std::time::Duration;
 
 use headcount_swim::GossipMode;
+use serde::de::MapAccess;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::event_name::WrittenRule;
+use super::extended_table::FurtherKeys;
 use super::write::is_default;
 use super::written::Written;
 use super::{
@@ -64,15 +67,23 @@ struct EngineTable {
     gossip: Option<GossipMode>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(transparent)]
 struct GossipValue(#[serde(with = "gossip")] Option<GossipMode>);
 
+impl FurtherKeys for GossipValue {
+    const KEYS: &[&str] = &["gossip"];
+
+    fn read<'de, A: MapAccess<'de>>(&mut self, _: &str, map: &mut A) -> Result<(), A::Error> {
+        map.next_value().map(|value| *self = value)
+    }
+}
+
 impl<'de> Deserialize<'de> for EngineTable {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<EngineTable, D::Error> {
-        let (settings, gossip) =
-            extended_table::read(input, "gossip", "a table of engine settings")?;
-        Ok(EngineTable { settings, gossip: gossip.and_then(|GossipValue(mode)| mode) })
+        let (settings, GossipValue(gossip)) =
+            extended_table::read(input, "a table of engine settings")?;
+        Ok(EngineTable { settings, gossip })
     }
 }
 
@@ -80,20 +91,42 @@ impl<'de> Deserialize<'de> for EngineTable {
 struct ExpectTable {
     #[serde(skip_serializing_if = "is_default")]
     no_alarms: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    no_running_member_fails: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    count_all_processes: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    events: Vec<WrittenRule>,
+    /// Without event rules.
     #[serde(flatten)]
     rules: Expect,
 }
 
+impl FurtherKeys for ExpectTable {
+    const KEYS: &[&str] =
+        &["events", "no_running_member_fails", "count_all_processes", "no_alarms"];
+
+    fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        match key {
+            "events" => self.events = map.next_value()?,
+            "no_running_member_fails" => self.no_running_member_fails = map.next_value()?,
+            "count_all_processes" => self.count_all_processes = map.next_value()?,
+            _ => self.no_alarms = map.next_value()?,
+        }
+        Ok(())
+    }
+}
+
 impl<'de> Deserialize<'de> for ExpectTable {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<ExpectTable, D::Error> {
-        let (rules, no_alarms) =
-            extended_table::read(input, "no_alarms", "a table of expectations")?;
-        Ok(ExpectTable { rules, no_alarms: no_alarms.unwrap_or_default() })
+        let (rules, further) = extended_table::read(input, "a table of expectations")?;
+        Ok(ExpectTable { rules, ..further })
     }
 }
 
 impl From<ScenarioFile> for Scenario {
     fn from(file: ScenarioFile) -> Scenario {
+        let (events, other_events) = WrittenRule::split(file.expect.events);
         Scenario {
             name: file.name,
             description: file.description,
@@ -113,7 +146,10 @@ impl From<ScenarioFile> for Scenario {
             faults: file.faults,
             extra_faults: file.extra_faults,
             wills: file.wills,
-            expect: file.expect.rules,
+            expect: Expect { events, ..file.expect.rules },
+            other_events,
+            no_running_member_fails: file.expect.no_running_member_fails,
+            count_all_processes: file.expect.count_all_processes,
             no_alarms: file.expect.no_alarms,
             regression: file.regression,
             file: None,
@@ -125,6 +161,7 @@ impl From<ScenarioFile> for Scenario {
 
 impl From<Scenario> for ScenarioFile {
     fn from(scenario: Scenario) -> ScenarioFile {
+        let events = scenario.event_rules();
         let gossip = Some(scenario.gossip).filter(|mode| !is_default(mode));
         ScenarioFile {
             name: scenario.name,
@@ -144,7 +181,13 @@ impl From<Scenario> for ScenarioFile {
             faults: scenario.faults,
             extra_faults: scenario.extra_faults,
             wills: scenario.wills,
-            expect: ExpectTable { rules: scenario.expect, no_alarms: scenario.no_alarms },
+            expect: ExpectTable {
+                events,
+                rules: Expect { events: Vec::new(), ..scenario.expect },
+                no_running_member_fails: scenario.no_running_member_fails,
+                count_all_processes: scenario.count_all_processes,
+                no_alarms: scenario.no_alarms,
+            },
             regression: scenario.regression,
         }
     }

@@ -2,7 +2,9 @@
 
 mod check;
 mod check_expect;
+mod check_extra;
 mod error;
+pub(crate) mod event_name;
 mod expect;
 mod extended_table;
 mod fault;
@@ -86,6 +88,12 @@ pub struct Scenario {
     pub expect: Expect,
     /// Whether the run checks that no node raises an alarm before the first fault. In a file, this is `expect.no_alarms`.
     pub(crate) no_alarms: bool,
+    /// Whether a failure of a running member fails the run even if a fault excuses it.
+    pub(crate) no_running_member_fails: bool,
+    /// Whether `at_most` of an event rule also applies to processes that start late or end.
+    pub(crate) count_all_processes: bool,
+    /// The events that the rules of the kind `Other` name, in their order.
+    pub(crate) other_events: Vec<event_name::EventName>,
     /// The bug that it once found, if any.
     pub regression: Option<Regression>,
     pub(crate) file: Option<String>,
@@ -315,6 +323,9 @@ impl Scenario {
             probe_phase: None,
             calm_from: None,
             no_alarms: false,
+            no_running_member_fails: false,
+            count_all_processes: false,
+            other_events: Vec::new(),
             engine: EngineSettings::default(),
             gossip: GossipMode::default(),
             network: NetworkSettings::default(),

@@ -44,9 +44,20 @@ impl Scenario {
     /// # Errors
     /// [`ScenarioError`] names the file, the line, the field and what to change.
     pub fn load(path: &Path) -> Result<Scenario, ScenarioError> {
+        Scenario::load_with(path, |bytes| {
+            String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+        })
+    }
+
+    /// Like [`Scenario::load`], for other encodings.
+    #[doc(hidden)]
+    pub fn load_with(
+        path: &Path,
+        decode: fn(Vec<u8>) -> io::Result<String>,
+    ) -> Result<Scenario, ScenarioError> {
         let file = path.display().to_string();
         let in_file = |error: ScenarioError| ScenarioError { file: Some(file.clone()), ..error };
-        let text = read_bounded(path).map_err(|error| {
+        let text = read_bounded(path).and_then(decode).map_err(|error| {
             let fix = match error.kind() {
                 ErrorKind::InvalidData => "save it as UTF-8",
                 _ => "give the path of a scenario file",
@@ -59,7 +70,7 @@ impl Scenario {
     }
 }
 
-fn read_bounded(path: &Path) -> io::Result<String> {
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     let (file, bytes_max) = (File::open(path)?, FILE_MIB_MAX << 20);
     let mut bytes = Vec::new();
     (&file).take(bytes_max + 1).read_to_end(&mut bytes)?;
@@ -70,7 +81,7 @@ fn read_bounded(path: &Path) -> io::Result<String> {
         let problem = format!("it has {size}more than the limit of {FILE_MIB_MAX} MiB");
         return Err(io::Error::new(ErrorKind::FileTooLarge, problem));
     }
-    String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+    Ok(bytes)
 }
 
 /// Refuses a text whose tables would exhaust the memory, before any is built.

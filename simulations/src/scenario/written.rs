@@ -31,11 +31,11 @@ impl Written {
     fn split<T>(
         &mut self,
         faults: impl IntoIterator<Item = T>,
-        kind: fn(&T) -> Option<&str>,
+        moves: fn(&T) -> Option<bool>,
     ) -> (Vec<T>, Vec<T>) {
         let (mut staying, mut moving) = (Vec::new(), Vec::new());
         for (position, fault) in faults.into_iter().enumerate() {
-            if kind(&fault).is_some_and(is_extra) {
+            if moves(&fault) == Some(true) {
                 self.moved.push(position);
                 moving.push(fault);
             } else {
@@ -67,7 +67,10 @@ impl Scenario {
         {
             let staying;
             (staying, moving) = written.split(std::mem::replace(faults, DeArray::new()), |fault| {
-                fault.get_ref().as_table()?.get("kind")?.get_ref().as_str()
+                let fields = fault.get_ref().as_table()?;
+                Some(is_extra(fields.get("kind")?.get_ref().as_str()?, |key| {
+                    fields.get(key).is_some()
+                }))
             });
             *faults = staying.into_iter().collect();
         }
@@ -82,8 +85,9 @@ impl Scenario {
     pub(super) fn deserialize_table(mut table: Table) -> Result<Scenario, Error> {
         let (mut written, mut moving) = (Written::default(), Vec::new());
         if let Some(Value::Array(faults)) = table.get_mut("faults") {
-            (*faults, moving) =
-                written.split(std::mem::take(faults), |it| it.get("kind")?.as_str());
+            (*faults, moving) = written.split(std::mem::take(faults), |fault| {
+                Some(is_extra(fault.get("kind")?.as_str()?, |key| fault.get(key).is_some()))
+            });
         }
         let mut scenario = Scenario { written, ..table.try_into()? };
         for fault in moving {

@@ -16,6 +16,8 @@ pub(crate) struct FaultLog {
     /// Why faults had no effect.
     ineffective: Vec<String>,
     fired: u64,
+    /// The labels of the nodes that have restarted while none of their seeds ran.
+    without_seed: BTreeSet<String>,
     /// How often each fault affected a node, by its number.
     nodes_hit: BTreeMap<usize, u64>,
     met: Met,
@@ -37,6 +39,10 @@ impl FaultLog {
     /// The states that nodes were in when faults affected them.
     pub(crate) fn met(&self) -> &Met {
         &self.met
+    }
+
+    pub(crate) fn started_without_seed(&mut self, label: &str) {
+        self.without_seed.insert(label.to_owned());
     }
 
     pub(crate) fn took_effect(&mut self) {
@@ -73,7 +79,14 @@ impl FaultLog {
         let ineffective: Vec<String> =
             self.ineffective.iter().cloned().chain(self.idle_faults(world)).collect();
         let pass = ineffective.is_empty();
-        let detail = if pass { fired } else { ineffective.join("\n") };
+        let mut detail = if pass { fired } else { ineffective.join("\n") };
+        if let Some(first) = self.without_seed.first() {
+            let more = self.without_seed.len() - 1;
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            detail += &format!(
+                "\n{first}{more} restarted without a working seed; raise start.seeds, or give the fault `memory = true`"
+            );
+        }
         Check::new("faults_struck", pass, detail)
     }
 
@@ -108,7 +121,7 @@ impl FaultLog {
         world: &'a World,
     ) -> impl Iterator<Item = (usize, &'a ExtraFault, u64)> {
         let faults = world.scenario.extra_faults.iter().enumerate();
-        faults.filter(|(_, it)| it.kind != ExtraFaultKind::AddressChange).map(|(index, fault)| {
+        faults.filter(|(_, it)| it.kind.affects_messages()).map(|(index, fault)| {
             let number = world.scenario.faults.len() + index;
             let messages =
                 world.network.affected_by(number) + world.translations.translated_by(number);

@@ -9,7 +9,7 @@
 //! Messages for a process that is frozen or still reading join its backlog. It reads them one by
 //! one; each takes `drain`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use headcount_state::Time;
@@ -24,6 +24,8 @@ pub(crate) struct Freeze {
     timers: FrozenTimers,
     drain: Duration,
     frozen: bool,
+    /// The numbers of the faults that keep it frozen.
+    pub(crate) faults: BTreeSet<usize>,
     backlog: VecDeque<Action>,
     /// Datagrams that it could not send.
     unsent: Vec<Transmit>,
@@ -35,7 +37,15 @@ impl Freeze {
     /// Freezes a process, which may still have the backlog of the freeze `before`.
     pub(crate) fn new(timers: FrozenTimers, drain: Duration, before: Option<Freeze>) -> Freeze {
         let backlog = before.map(|before| before.backlog).unwrap_or_default();
-        Freeze { timers, drain, frozen: true, backlog, unsent: Vec::new(), next_read: None }
+        Freeze {
+            timers,
+            drain,
+            frozen: true,
+            faults: BTreeSet::new(),
+            backlog,
+            unsent: Vec::new(),
+            next_read: None,
+        }
     }
 
     pub(crate) fn stops_timers(&self) -> bool {

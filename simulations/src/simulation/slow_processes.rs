@@ -35,29 +35,58 @@ pub(crate) struct Slowness {
     idle_at: Time,
     slowdown: Slowdown,
     rng: Random,
-    fault: usize,
+    /// The faults that cause it, with their numbers, the oldest first.
+    causes: Vec<(usize, SlowFault)>,
 }
 
 impl Slowness {
     pub(crate) fn new(slow: &SlowFault, fault: usize, seed: u64) -> Slowness {
-        let quota = (slow.cpu * SCHEDULER_PERIOD_US as f64).round() as u64;
-        Slowness {
-            work_us: u64::try_from(slow.per_message.as_micros()).unwrap_or(u64::MAX),
-            late_by: slow.late_by,
-            quota_us: quota.clamp(1, SCHEDULER_PERIOD_US),
-            buffer: slow.buffer,
+        let mut slowness = Slowness {
+            work_us: 0,
+            late_by: Duration::ZERO,
+            quota_us: SCHEDULER_PERIOD_US,
+            buffer: 0,
             waiting: VecDeque::new(),
             busy: false,
             idle_at: Time::ZERO,
             slowdown: Slowdown::default(),
             rng: Random::new(seed, "slowness"),
-            fault,
-        }
+            causes: Vec::new(),
+        };
+        slowness.add(fault, slow);
+        slowness
     }
 
-    /// The number of the fault that caused it.
-    pub(crate) fn fault(&self) -> usize {
-        self.fault
+    pub(crate) fn add(&mut self, fault: usize, slow: &SlowFault) {
+        self.causes.retain(|(number, _)| *number != fault);
+        self.causes.push((fault, slow.clone()));
+        self.combine();
+    }
+
+    /// Returns whether no cause is left.
+    pub(crate) fn remove(&mut self, fault: usize) -> bool {
+        if self.faults().next() == Some(fault) {
+            self.slowdown = Slowdown::default();
+        }
+        self.causes.retain(|(number, _)| *number != fault);
+        self.combine();
+        self.causes.is_empty()
+    }
+
+    /// Times add up, and the lowest limits apply.
+    fn combine(&mut self) {
+        let causes = || self.causes.iter().map(|(_, slow)| slow);
+        let work: Duration = causes().map(|slow| slow.per_message).sum();
+        let cpu = causes().map(|slow| slow.cpu).fold(1.0, f64::min);
+        self.work_us = u64::try_from(work.as_micros()).unwrap_or(u64::MAX);
+        self.late_by = causes().map(|slow| slow.late_by).sum();
+        self.quota_us = ((cpu * SCHEDULER_PERIOD_US as f64).round() as u64).max(1);
+        self.buffer = causes().map(|slow| slow.buffer).min().unwrap_or(usize::MAX);
+    }
+
+    /// The numbers of the faults that cause it. All harm is attributed to the first.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = usize> {
+        self.causes.iter().map(|(number, _)| *number)
     }
 
     /// The harm so far, including the wait of the messages that are still queued.

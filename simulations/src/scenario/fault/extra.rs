@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Protocol, Targets};
+use crate::network::Latency;
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
@@ -50,6 +51,37 @@ pub struct ExtraFault {
     /// The longest time that a packet waits at a limited link. The link drops packets that would wait longer.
     #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub queue: Option<Duration>,
+    /// How long each node of a rolling deploy is down, from the start of its leave. Default: 5 s.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    pub down: Option<Duration>,
+    /// The time from the return of one node until the next leaves. Default: 5 s.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
+    pub wait: Option<Duration>,
+    /// Whether the nodes of a rolling deploy remember their peers, as with a state file.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub memory: bool,
+    /// The senders whose packets are lost or delayed. Default: all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub from: Option<Vec<String>>,
+    /// The receivers of those packets. Default: all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub to: Option<Vec<String>>,
+    /// The fraction of datagrams that is lost.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(alias = "loss", deserialize_with = "rate")]
+    pub rate: Option<f64>,
+    /// The added latency.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "latency")]
+    pub latency: Option<Latency>,
+}
+
+fn rate<'de, D: Deserializer<'de>>(input: D) -> Result<Option<f64>, D::Error> {
+    crate::util::fraction::deserialize(input).map(Some)
+}
+
+fn latency<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Latency>, D::Error> {
+    Latency::read(input).map(Some)
 }
 
 /// The kind of an [`ExtraFault`].
@@ -78,6 +110,14 @@ pub enum ExtraFaultKind {
     /// The affected hosts reach all other hosts through one shared link with a limited rate. Requires targets,
     /// [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`].
     Bandwidth,
+    /// The nodes leave gracefully in turn, stay [`down`](ExtraFault::down), and return.
+    RollingDeploy,
+    /// Loses datagrams [`from`](ExtraFault::from) some nodes [`to`](ExtraFault::to) others. A file may write `loss`.
+    #[serde(alias = "loss")]
+    LinkLoss,
+    /// Adds a latency in the same way. A file may write `latency`.
+    #[serde(alias = "latency")]
+    LinkLatency,
 }
 
 impl ExtraFault {
@@ -93,6 +133,13 @@ impl ExtraFault {
             protocol: None,
             kbit_per_s: None,
             queue: None,
+            down: None,
+            wait: None,
+            memory: false,
+            from: None,
+            to: None,
+            rate: None,
+            latency: None,
         }
     }
 
@@ -102,12 +149,17 @@ impl ExtraFault {
     }
 
     pub(crate) fn affects_all(&self) -> bool {
-        self.nodes.is_empty() && self.random == 0
+        self.nodes.is_empty() && self.random == 0 && self.from.is_none() && self.to.is_none()
+    }
+
+    /// `down` and `wait`, or their defaults.
+    pub(crate) fn deploy_times(&self) -> [Duration; 2] {
+        [self.down, self.wait].map(|time| time.unwrap_or(Duration::from_secs(5)))
     }
 }
 
 impl ExtraFaultKind {
-    const ALL: [ExtraFaultKind; 8] = [
+    const ALL: [ExtraFaultKind; 11] = [
         ExtraFaultKind::PortMapping,
         ExtraFaultKind::SecondAddress,
         ExtraFaultKind::Sidecar,
@@ -116,6 +168,9 @@ impl ExtraFaultKind {
         ExtraFaultKind::RejectNewFlows,
         ExtraFaultKind::LoadBalancer,
         ExtraFaultKind::Bandwidth,
+        ExtraFaultKind::RollingDeploy,
+        ExtraFaultKind::LinkLoss,
+        ExtraFaultKind::LinkLatency,
     ];
 
     /// The kind as scenario files write it.
@@ -129,11 +184,23 @@ impl ExtraFaultKind {
             ExtraFaultKind::RejectNewFlows => "reject_new_flows",
             ExtraFaultKind::LoadBalancer => "load_balancer",
             ExtraFaultKind::Bandwidth => "bandwidth",
+            ExtraFaultKind::RollingDeploy => "rolling_deploy",
+            ExtraFaultKind::LinkLoss => "link_loss",
+            ExtraFaultKind::LinkLatency => "link_latency",
         }
     }
 
     pub(super) fn names() -> impl Iterator<Item = &'static str> {
         ExtraFaultKind::ALL.into_iter().map(ExtraFaultKind::as_str)
+    }
+
+    pub(crate) fn affects_messages(self) -> bool {
+        !matches!(self, ExtraFaultKind::AddressChange | ExtraFaultKind::RollingDeploy)
+    }
+
+    /// Whether it takes `from` and `to`.
+    pub(crate) fn is_directed(self) -> bool {
+        matches!(self, ExtraFaultKind::LinkLoss | ExtraFaultKind::LinkLatency)
     }
 
     pub(crate) fn is_firewall(self) -> bool {

@@ -66,7 +66,9 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
             None
         }
         // Only a caller that uses serde directly gets here.
-        Some(kind) if is_extra(kind) => return Err(format!("`{kind}` belongs in `extra_faults`")),
+        Some(kind) if is_extra(kind, |_| false) => {
+            return Err(format!("`{kind}` belongs in `extra_faults`"));
+        }
         Some(end @ ("heal" | "resume")) => {
             return Err(format!("`{end}` is not a fault; set `until` in the fault that it ends"));
         }
@@ -83,14 +85,19 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     })
 }
 
-/// Whether a fault of this kind is an [`ExtraFault`].
-pub(in crate::scenario) fn is_extra(kind: &str) -> bool {
+/// Whether a fault of this kind and with these keys is an [`ExtraFault`].
+pub(in crate::scenario) fn is_extra(kind: &str, has_key: impl Fn(&str) -> bool) -> bool {
     let kind = kind.replace([' ', '-'], "_");
     ExtraFaultKind::names().any(|name| name == kind)
+        || (matches!(&*kind, "loss" | "latency") && (has_key("from") || has_key("to")))
 }
 
 fn error_of(fields: Table) -> Option<String> {
-    if fields.get("kind").and_then(Value::as_str).is_some_and(is_extra) {
+    if fields
+        .get("kind")
+        .and_then(Value::as_str)
+        .is_some_and(|kind| is_extra(kind, |key| fields.contains_key(key)))
+    {
         return fields.try_into::<ExtraFault>().err().map(|error| error.message().to_owned());
     }
     fault(fields).err()

@@ -64,22 +64,18 @@ impl Simulation {
         self.drain_engine(index);
     }
 
-    /// Slows down the current and all later processes of a node. Returns whether they were not slow
-    /// before.
-    pub(crate) fn slow_down(&mut self, fault: usize, index: usize, slow: &SlowFault) -> bool {
+    /// Slows down the current and all later processes of a node.
+    pub(crate) fn slow_down(&mut self, fault: usize, index: usize, slow: &SlowFault) {
         let seed = derive(derive(self.world.seed, "slow", fault as u64), "node", index as u64);
-        let node = &mut self.world.nodes[index];
-        let was_fast = node.slowness.is_none();
-        if was_fast {
-            node.slowness = Some(Box::new(Slowness::new(slow, fault, seed)));
+        match &mut self.world.nodes[index].slowness {
+            Some(slowness) => slowness.add(fault, slow),
+            none => *none = Some(Box::new(Slowness::new(slow, fault, seed))),
         }
-        was_fast
     }
 
-    /// Ends a slowness that `fault` caused, and processes the whole queue at once.
+    /// Ends the slowness that `fault` caused. Without another such fault, processes the whole queue at once.
     pub(super) fn speed_up(&mut self, fault: usize, index: usize) {
-        let slowness =
-            self.world.nodes[index].slowness.take_if(|slowness| slowness.fault() == fault);
+        let slowness = self.world.nodes[index].slowness.take_if(|slowness| slowness.remove(fault));
         for action in slowness.into_iter().flat_map(|slowness| slowness.into_queue()) {
             self.handle_delayed(index, action);
         }
@@ -110,7 +106,9 @@ impl Simulation {
     /// Copies the harm of a slow process to the ground truth. For the checkers, the fault begins with its first harm.
     fn record_slowdown(&mut self, index: usize) {
         let Some(slowness) = &self.world.nodes[index].slowness else { return };
-        let (fault, slowdown) = (slowness.fault(), slowness.slowdown());
+        let (Some(fault), slowdown) = (slowness.faults().next(), slowness.slowdown()) else {
+            return;
+        };
         if self.world.ground_truth.slowdown(fault as u64, index) == slowdown {
             return;
         }
@@ -136,7 +134,9 @@ impl Simulation {
     pub(super) fn work_done(&mut self, index: usize) {
         let Some(slowness) = self.world.nodes[index].slowness.as_mut() else { return };
         let (first, next) = slowness.finish(self.world.now);
-        self.fault_log.slowed(slowness.fault(), u64::from(first.is_some()));
+        slowness
+            .faults()
+            .for_each(|fault| self.fault_log.slowed(fault, u64::from(first.is_some())));
         if let Some(done) = next {
             self.world.queue.push(done, Action::WorkDone(index));
         }

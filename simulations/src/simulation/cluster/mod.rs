@@ -254,13 +254,13 @@ impl Simulation {
         self.begin_leave(node, self.world.config.period * 10);
     }
 
-    /// Splits the network into these sides, and one more for all other nodes.
+    /// Splits the network into these sides, and one more for all other nodes. Replaces all earlier partitions.
     pub fn partition(&mut self, sides: &[&[usize]]) {
         let sides: Vec<Vec<usize>> = sides.iter().map(|side| side.to_vec()).collect();
         self.set_sides(Some(Sides::new(&sides)), None);
     }
 
-    /// Ends a partition.
+    /// Ends all partitions.
     pub fn heal(&mut self) {
         self.set_sides(None, None);
     }
@@ -398,8 +398,8 @@ impl Simulation {
     }
 
     fn set_sides(&mut self, sides: Option<Sides>, fault: Option<usize>) {
-        self.world.ground_truth.separated(self.world.now, sides.clone());
         self.world.network.set_sides(sides, fault);
+        self.world.ground_truth.separated(self.world.now, self.world.network.sides().cloned());
         self.links_changed();
     }
 }

@@ -51,7 +51,12 @@ impl Simulation {
         self.impair_nodes(number, fault, direction, effect)
     }
 
-    fn cut(&mut self, number: usize, from: Option<&[String]>, to: Option<&[String]>) -> bool {
+    /// The nodes that `from` and `to` name, and the links between them.
+    pub(super) fn links_between(
+        &self,
+        from: Option<&[String]>,
+        to: Option<&[String]>,
+    ) -> (Vec<usize>, Scope) {
         let labels = self.labels();
         let nodes = |side: Option<&[String]>| side.map(|s| named(s, &labels));
         let (from, to) = (nodes(from), nodes(to));
@@ -62,6 +67,11 @@ impl Simulation {
             (None, Some(to)) => Scope::Into(to),
             (None, None) => Scope::All,
         };
+        (chosen, scope)
+    }
+
+    fn cut(&mut self, number: usize, from: Option<&[String]>, to: Option<&[String]>) -> bool {
+        let (chosen, scope) = self.links_between(from, to);
         self.world.ground_truth.cut_begins(self.world.now, number as u64, scope.clone());
         self.add_rules(number, &chosen, vec![Rule { scope, effect: Effect::Cut }])
     }
@@ -125,7 +135,7 @@ impl Simulation {
     }
 
     /// Adds network rules that single out `nodes`, until the fault ends.
-    fn add_rules(&mut self, fault: usize, nodes: &[usize], rules: Vec<Rule>) -> bool {
+    pub(super) fn add_rules(&mut self, fault: usize, nodes: &[usize], rules: Vec<Rule>) -> bool {
         let took_effect = self.apply_to(fault, nodes, |_, _| true);
         self.world.ground_truth.trouble_begins(self.world.now, fault as u64, nodes);
         (0..).zip(rules).for_each(|(key, rule)| self.world.network.add((fault, key), rule));

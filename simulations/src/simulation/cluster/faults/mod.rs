@@ -1,10 +1,12 @@
 //! Applies the faults of a scenario to the cluster.
 
 mod churn;
+mod deploy;
 mod extra;
 mod links;
 mod node_states;
 mod operator;
+mod overlaps;
 mod restart;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -34,6 +36,11 @@ pub(crate) enum OngoingFault {
     },
     /// A rolling restart: the nodes that are left.
     RollingRestart(VecDeque<usize>),
+    /// A rolling deploy: the node that is down, and the nodes that are left.
+    Deploy {
+        down: Option<usize>,
+        left: VecDeque<usize>,
+    },
     Churn(ChurnState),
     /// Repeated changes of attributes or keys, and the number of the next one.
     Updates {
@@ -104,13 +111,16 @@ impl Simulation {
             Fault::Slow(slow) => {
                 let chosen = self.choose_for(fault, Candidates::Running);
                 self.world.ground_truth.trouble_begins(self.world.now, number as u64, &chosen);
-                self.apply_to(number, &chosen, |sim, node| sim.slow_down(number, node, slow))
+                self.apply_to(number, &chosen, |sim, node| {
+                    sim.slow_down(number, node, slow);
+                    true
+                })
             }
             Fault::Clock(clock) => {
                 let chosen = self.choose_for(fault, Candidates::Running);
                 let took_effect = self.apply_to(number, &chosen, |_, _| true);
-                self.set_clocks(&chosen, clock.jump_us, (clock.drift * 1e6).round() as i64);
-                self.ongoing.insert(number, OngoingFault::Drift(chosen));
+                self.ongoing.insert(number, OngoingFault::Drift(chosen.clone()));
+                self.set_clocks(&chosen, clock.jump_us);
                 took_effect
             }
             Fault::Churn(churn) => self.begin_churn(number, churn),
@@ -129,6 +139,9 @@ impl Simulation {
 
     pub(super) fn continue_fault(&mut self, number: usize) {
         let Some(ongoing) = self.ongoing.remove(&number) else { return };
+        if let OngoingFault::Deploy { down, left } = ongoing {
+            return self.continue_deploy(number, down, left);
+        }
         let Some(fault) = self.world.scenario.faults.get(number).cloned() else { return };
         match (ongoing, &fault) {
             (OngoingFault::Partition { sides, parted }, Fault::Partition(partition)) => {
@@ -169,13 +182,13 @@ impl Simulation {
         match fault {
             Fault::Partition(_) => {
                 self.ongoing.remove(&number);
-                self.set_sides(None, None);
+                self.set_sides(None, Some(number));
             }
             // The last of several freezes keeps its full length.
             Fault::Freeze(FreezeFault { frozen: Some(_), .. }) => {}
             Fault::Freeze(_) => {
                 for node in self.world.ground_truth.trouble_ends(self.world.now, key) {
-                    self.thaw(node);
+                    self.thaw_for(number, node);
                 }
             }
             Fault::Slow(_) => {
@@ -185,7 +198,7 @@ impl Simulation {
             }
             Fault::Clock(_) => {
                 if let Some(OngoingFault::Drift(nodes)) = self.ongoing.remove(&number) {
-                    self.set_clocks(&nodes, 0, 0);
+                    self.set_clocks(&nodes, 0);
                 }
             }
             Fault::Churn(_) | Fault::Update(_) | Fault::Write(_) => {}
@@ -199,7 +212,7 @@ impl Simulation {
     fn begin_freeze(&mut self, fault: usize, freeze: &FreezeFault, nodes: Vec<usize>) -> bool {
         self.world.ground_truth.trouble_begins(self.world.now, fault as u64, &nodes);
         let took_effect =
-            self.apply_to(fault, &nodes, |sim, node| sim.freeze(node, freeze.timers, freeze.drain));
+            self.apply_to(fault, &nodes, |sim, node| sim.freeze_for(fault, node, freeze));
         if let Some(frozen) = freeze.frozen {
             let next = OngoingFault::Freezes { nodes, frozen: true };
             self.continue_at(self.world.now + frozen, fault, next);
@@ -216,14 +229,14 @@ impl Simulation {
         frozen: bool,
     ) {
         if frozen {
-            nodes.iter().for_each(|node| self.thaw(*node));
+            nodes.iter().for_each(|node| self.thaw_for(fault, *node));
             if self.world.now + freeze.open >= Time::ZERO + freeze.until {
                 self.world.ground_truth.trouble_ends(self.world.now, fault as u64);
                 return;
             }
         } else {
             for node in &nodes {
-                self.freeze(*node, freeze.timers, freeze.drain);
+                self.freeze_for(fault, *node, freeze);
             }
         }
         let lasts = if frozen { freeze.open } else { freeze.frozen.unwrap_or_default() };
@@ -257,14 +270,6 @@ impl Simulation {
         let node = self.add_node(label.clone(), &label);
         self.start(node);
         node
-    }
-
-    /// The wall clocks of these hosts jump. Their monotonic clocks run fast from now on.
-    fn set_clocks(&mut self, nodes: &[usize], jump_us: i64, fast_ppm: i64) {
-        for index in nodes {
-            self.world.nodes[*index].set_clocks(self.world.now, jump_us, fast_ppm);
-            self.drain_engine(*index);
-        }
     }
 
     /// Starts another process under the name of `node`, on a host of its own.

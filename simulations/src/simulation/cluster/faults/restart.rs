@@ -95,7 +95,7 @@ impl Simulation {
 /// Whether a restart of the scenario uses the addresses that its host kept.
 pub(crate) fn uses_kept_addresses(scenario: &Scenario) -> bool {
     let uses = |fault: &Fault| matches!(fault, Fault::Restart(restart) if restart.memory);
-    scenario.faults.iter().any(uses)
+    scenario.faults.iter().any(uses) || scenario.extra_faults.iter().any(|fault| fault.memory)
 }
 
 /// The addresses of the other live members that a process knew: its host keeps them.

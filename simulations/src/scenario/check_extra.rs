@@ -1,0 +1,95 @@
+//! Checks the extra faults of a scenario.
+
+use std::time::Duration;
+
+use super::check::{LONGEST, PathStep, SHORTEST, Wrong, within, within_time};
+use super::{ExtraFault, ExtraFaultKind, Scenario, members_of};
+use crate::util::duration::show;
+
+impl Scenario {
+    pub(super) fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
+        let path =
+            |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
+        let (wrong, kind) =
+            (|field, problem| Wrong { path: path(field), problem }, fault.kind.as_str());
+        self.validate_times(fault.at, fault.until, &path)?;
+        for (field, labels) in [
+            ("nodes", Some(&fault.nodes)),
+            ("from", fault.from.as_ref()),
+            ("to", fault.to.as_ref()),
+        ] {
+            for label in labels.into_iter().flatten() {
+                self.validate_label(label).map_err(|problem| wrong(field, problem))?;
+            }
+        }
+        if let Some(field) = unused_field(fault) {
+            return Err(wrong(field, format!("does not apply to `{kind}`; leave it out")));
+        }
+        let missing = |what| wrong("kind", format!("`{kind}` needs {what}"));
+        match fault.kind {
+            ExtraFaultKind::Bandwidth => {
+                let rate =
+                    fault.kbit_per_s.ok_or_else(|| missing("a rate, such as `kbit_per_s = 64`"))?;
+                let queue = fault.queue.ok_or_else(|| {
+                    missing("the length of its queue, such as `queue = \"500ms\"`")
+                })?;
+                if fault.affects_all() {
+                    return Err(missing("the hosts behind the link in `nodes` or `random`"));
+                }
+                within(path("kbit_per_s"), rate, 1, u32::MAX)?;
+                within_time(path("queue"), queue, Duration::ZERO, LONGEST)
+            }
+            _ if fault.kind.is_directed() && fault.affects_all() => Err(missing("`from` or `to`")),
+            ExtraFaultKind::LinkLoss => {
+                let rate = fault.rate.ok_or_else(|| missing("a rate, such as `rate = \"2%\"`"))?;
+                within(path("rate"), rate, 0.0, 1.0)
+            }
+            ExtraFaultKind::LinkLatency => {
+                let latency =
+                    fault.latency.ok_or_else(|| missing("a time, such as `latency = \"40ms\"`"))?;
+                latency.check().map_err(|problem| wrong("latency", problem))
+            }
+            ExtraFaultKind::RollingDeploy => {
+                let [down, wait] = fault.deploy_times();
+                within_time(path("at"), fault.at, SHORTEST, self.duration)?;
+                within_time(path("down"), down, SHORTEST, LONGEST)?;
+                within_time(path("wait"), wait, Duration::ZERO, LONGEST)?;
+                let named = fault.nodes.iter().flat_map(|label| members_of(label)).count();
+                let nodes = if fault.affects_all() {
+                    self.nodes
+                } else {
+                    named + fault.random.min(self.most_nodes())
+                };
+                let end = fault.at + ((down + wait) * nodes as u32).saturating_sub(wait);
+                let problem = format!(
+                    "the deploy of {nodes} nodes takes until {}; make the `duration` longer than that",
+                    show(end)
+                );
+                if end < self.duration { Ok(()) } else { Err(wrong("at", problem)) }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A field that is set, and that the kind does not take.
+fn unused_field(fault: &ExtraFault) -> Option<&'static str> {
+    use ExtraFaultKind::{Bandwidth, LinkLatency, LinkLoss, RollingDeploy};
+    let kind = fault.kind;
+    let fields = [
+        ("protocol", fault.protocol.is_some(), kind.is_firewall()),
+        ("until", fault.until.is_some(), kind.affects_messages()),
+        ("kbit_per_s", fault.kbit_per_s.is_some(), kind == Bandwidth),
+        ("queue", fault.queue.is_some(), kind == Bandwidth),
+        ("down", fault.down.is_some(), kind == RollingDeploy),
+        ("wait", fault.wait.is_some(), kind == RollingDeploy),
+        ("memory", fault.memory, kind == RollingDeploy),
+        ("nodes", !fault.nodes.is_empty(), !kind.is_directed()),
+        ("random", fault.random > 0, !kind.is_directed()),
+        ("from", fault.from.is_some(), kind.is_directed()),
+        ("to", fault.to.is_some(), kind.is_directed()),
+        ("rate", fault.rate.is_some(), kind == LinkLoss),
+        ("latency", fault.latency.is_some(), kind == LinkLatency),
+    ];
+    fields.into_iter().find_map(|(name, is_set, applies)| (is_set && !applies).then_some(name))
+}

@@ -1,0 +1,39 @@
+//! A rolling deploy: nodes leave gracefully in turn, stay down, and return.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::{OngoingFault, Simulation};
+
+/// As the default of a `leave` fault.
+const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
+
+impl Simulation {
+    /// Starts the node that is `down`, or lets the next node leave.
+    pub(super) fn continue_deploy(
+        &mut self,
+        number: usize,
+        down: Option<usize>,
+        mut left: VecDeque<usize>,
+    ) {
+        let Some((_, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
+        let ([down_for, wait], memory, now) = (fault.deploy_times(), fault.memory, self.world.now);
+        if let Some(node) = down {
+            if self.world.nodes[node].running.as_ref().is_some_and(|running| running.leaving) {
+                self.stop(node);
+            }
+            self.world.nodes[node].uses_kept = memory;
+            self.start(node);
+            if !left.is_empty() {
+                self.continue_at(now + wait, number, OngoingFault::Deploy { down: None, left });
+            }
+        } else if let Some(node) = left.pop_front() {
+            self.apply_to(number, &[node], |sim, node| sim.begin_leave(node, LEAVE_DEADLINE));
+            self.continue_at(
+                now + down_for,
+                number,
+                OngoingFault::Deploy { down: Some(node), left },
+            );
+        }
+    }
+}

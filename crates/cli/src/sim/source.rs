@@ -1,5 +1,6 @@
 //! Options that select a scenario, its settings and its seeds.
 
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -11,9 +12,6 @@ use headcount_sim::{Class, Scenario, ScenarioError, swarm};
 use crate::failure::Failure;
 use crate::input;
 use crate::sim::{built_in, ignored, memory};
-
-/// The limit of [`Scenario::load`].
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The note on a scenario that does not enable fast crash detection.
 pub(super) const SLOW_CRASH_DETECTION: &str =
@@ -141,14 +139,12 @@ fn read_unescaped(file: &Path) -> Result<Scenario, Failure> {
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
         return Err(Failure::Input(format!("{error}, or a name: {}", built_in::advice(&stem))));
     }
-    // The simulator itself reads only plain UTF-8.
-    Scenario::load(file).or_else(|error| {
-        let Ok(text) = text::read_toml(file, FILE_BYTES_MAX) else { return Err(unusable(error)) };
-        Scenario::from_toml(&text).map_err(|mut invalid| {
-            invalid.file = error.file;
-            unusable(invalid)
-        })
-    })
+    // The simulator has limited the size, and adds the advice for an unknown encoding.
+    let decode = |bytes: Vec<u8>| {
+        text::decode_toml(&*bytes, bytes.len() as u64)
+            .map_err(|error| io::Error::new(error.kind(), "it is not UTF-8 text"))
+    };
+    Scenario::load_with(file, decode).map_err(unusable)
 }
 
 /// Applies settings. Errors name the `flag` that they come from.

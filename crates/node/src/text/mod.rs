@@ -53,7 +53,13 @@ pub fn decode(source: impl Read, bytes_max: u64) -> io::Result<String> {
 /// # Errors
 /// As [`read`].
 pub fn read_toml(path: &Path, bytes_max: u64) -> io::Result<String> {
-    let text = read(path, bytes_max)?;
+    decode_toml(File::open(path)?, bytes_max)
+}
+
+/// Like [`read_toml`], from an open file.
+#[doc(hidden)]
+pub fn decode_toml(source: impl Read, bytes_max: u64) -> io::Result<String> {
+    let text = decode(source, bytes_max)?;
     // After three quotes, any line may be part of a string.
     let strings = ["\"\"\"", "'''"].into_iter().filter_map(|quotes| text.find(quotes)).min();
     let (lines, rest) = text.split_at(strings.unwrap_or(text.len()));

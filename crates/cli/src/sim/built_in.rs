@@ -21,7 +21,13 @@ pub(crate) struct NewArgs {
 
 /// The name and the text of each scenario.
 pub(super) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let own = [(CLUSTER, include_str!("cluster.toml")), (EXAMPLE, include_str!("example.toml"))];
+    let own = [
+        (CLUSTER, include_str!("cluster.toml")),
+        (EXAMPLE, include_str!("example.toml")),
+        ("rolling-deploy", include_str!("rolling-deploy.toml")),
+        ("zone-loss", include_str!("zone-loss.toml")),
+        ("gc-pauses", include_str!("gc-pauses.toml")),
+    ];
     own.into_iter().chain(BUILT_IN_SCENARIOS.iter().copied())
 }
 

@@ -11,7 +11,10 @@ use crate::show::terminal::Terminal;
 use crate::sim::built_in;
 
 /// The scenarios that come first. Each is quick, and shows another part of the protocol.
-const FIRST: [&str; 12] = [
+const FIRST: [&str; 15] = [
+    "rolling-deploy",
+    "zone-loss",
+    "gc-pauses",
     "example",
     "cluster",
     "partition-heal",

@@ -46,6 +46,7 @@ mod sim_failures;
 mod sim_guide;
 #[cfg(feature = "system-tests")]
 mod sim_progress;
+mod sim_questions;
 mod sim_spellings;
 mod sim_views;
 mod socket;

@@ -1,0 +1,118 @@
+//! The scenarios that users copy, and the changes that they make first.
+
+use headcount::Event;
+use headcount_tests::headcount;
+
+/// Runs a scenario with these settings, and returns all output.
+fn run(scenario: &str, settings: &[&str], code: i32) -> String {
+    let settings = settings.iter().flat_map(|setting| ["--set", setting]);
+    let ended = headcount(&Vec::from_iter(["sim", "run", scenario].into_iter().chain(settings)));
+    let output = ended.stdout + &ended.stderr;
+    assert_eq!(ended.code, Some(code), "{output}");
+    output
+}
+
+#[track_caller]
+fn assert_prints(scenario: &str, settings: &[&str], code: i32, expected: &str) {
+    let output = run(scenario, settings, code);
+    assert!(output.contains(expected), "{output}");
+}
+
+#[test]
+fn the_first_three_scenarios_are_short_and_pass_without_reservations() {
+    let list = headcount(&["sim", "list"]).stdout;
+    for (line, name) in list.lines().skip(1).zip(["rolling-deploy", "zone-loss", "gc-pauses"]) {
+        assert!(line.starts_with(name), "{list}");
+        assert!(headcount(&["sim", "new", name]).stdout.lines().count() <= 20);
+        let output = run(name, &[], 0);
+        assert!(
+            !["note:", "not counted", "working seed"].iter().any(|text| output.contains(text)),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn a_deploy_takes_one_node_down_at_a_time_and_must_fit_into_the_run() {
+    let shown =
+        |at, node, status| format!("{{ at = '{at}s', about = ['{node}'], shown = '{status}' }}");
+    let statuses =
+        [shown(29, "n0", "left"), shown(34, "n0-n11", "alive"), shown(179, "n10", "left")];
+    run("rolling-deploy", &[&format!("expect.statuses=[{}]", statuses.join(","))], 0);
+    assert_prints("rolling-deploy", &["nodes=20"], 2, "the deploy of 20 nodes takes until");
+}
+
+#[test]
+fn a_restart_without_a_working_seed_is_named() {
+    let settings = ["start.seeds=1", "expect={}", "faults[0].memory=true"];
+    assert_prints("rolling-deploy", &settings[..2], 0, "n0 restarted without a working seed");
+    assert!(!run("rolling-deploy", &settings, 0).contains("working seed"));
+}
+
+#[test]
+fn events_of_restarted_nodes_are_counted_or_named() {
+    let faults = "faults=[{ kind = 'restart', at = '2s', nodes = ['n3'] }, { kind = 'partition', at = '5s', nodes = ['n3'] }]";
+    let settings = [
+        faults,
+        "expect={ events = [{ kind = 'isolated', at_most = 0 }] }",
+        "expect.count_all_processes=true",
+    ];
+    assert_prints("cluster", &settings[..2], 0, "not counted: 1 on 1 of the nodes");
+    assert_prints("cluster", &settings, 1, "FAIL event_isolated");
+}
+
+#[test]
+fn a_rule_can_name_each_event_or_is_refused_with_the_reason() {
+    let absent = ["snapshot", "gap", "missing", "removed", "census"];
+    let rules = Event::NAMES
+        .iter()
+        .filter(|name| !absent.contains(name))
+        .map(|name| format!("{{ kind = '{name}' }},"));
+    assert_prints(
+        "cluster",
+        &[&format!("expect.events=[{}]", String::from_iter(rules))],
+        0,
+        "event_cut_off",
+    );
+    for name in absent {
+        assert_prints(
+            "cluster",
+            &[&format!("expect.events=[{{ kind = '{name}' }}]")],
+            2,
+            "never emits",
+        );
+    }
+    let rules =
+        "expect.events=[{ kind = 'will_used', at_most = 0 }, { kind = 'seed', at_most = 0 }]";
+    assert_prints("cluster", &[rules, "nodes=3"], 1, "see event_seed above");
+}
+
+#[test]
+fn excused_failures_come_first_and_can_be_forbidden() {
+    assert_prints("gc-pauses", &["faults[0].frozen=8s"], 1, "FAIL no_running_member_fails");
+    let output = run("gc-pauses", &["faults[0].frozen=8s", "expect={}"], 0);
+    assert!(
+        output.lines().nth(1).unwrap().contains("2 running members were declared failed"),
+        "{output}"
+    );
+}
+
+#[test]
+fn a_loss_between_two_nodes_spares_their_other_links() {
+    let faults = "faults=[{ kind = 'loss', at = '5s', rate = '100%', from = ['n1'], to = ['n2'] }]";
+    let replay = headcount(&["sim", "replay", "cluster", "--set", faults, "--node", "n1"]).stdout;
+    let dropped = Vec::from_iter(replay.lines().filter(|line| line.contains("dropped")));
+    let is_on_link =
+        |line: &&str| line.split_whitespace().skip(1).step_by(2).take(2).eq(["n1", "n2"]);
+    assert!(!dropped.is_empty() && dropped.iter().all(is_on_link), "{dropped:?}");
+    assert_prints("cluster", &[faults, "faults[0].to=['n9']"], 2, "faults[0].to");
+}
+
+#[test]
+fn printed_commands_name_a_file_in_utf_16() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = "\u{feff}name = 'idle'\nnodes\u{a0}= 3\nduration = '5s'\n";
+    std::fs::write(&file, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    let path = file.path().to_str().unwrap();
+    assert_prints(path, &[], 0, &format!("sim plot {path} "));
+}

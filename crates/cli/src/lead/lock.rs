@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use headcount_failover::{Record, Written};
 use headcount_state::Time;
@@ -85,6 +86,11 @@ impl Lock {
     pub(super) fn write_text(&self, text: &str) -> io::Result<()> {
         self.file.write_all_at(text.as_bytes(), 0)?;
         self.file.set_len(text.len() as u64)
+    }
+
+    /// Changes the time of the file, unless another user owns it.
+    pub(super) fn touch(&self) {
+        let _ = self.file.set_modified(SystemTime::now());
     }
 
     /// Removes the file, once the next process needs nothing from it.

@@ -70,6 +70,8 @@ impl Takeover<'_> {
             if let Some(lock) =
                 Lock::take(path).map_err(|error| Failure::input(path.display(), error))?
             {
+                // Another waiting guard must not take this one for the stalled guard.
+                lock.touch();
                 // If the earlier guard has finished its demotion, a stop that has waited for it needs no second one.
                 let is_done = is_announced
                     && least_wait.is_zero()
@@ -83,10 +85,8 @@ impl Takeover<'_> {
             }
             let seen = Progress::of(path);
             let written = seen.written;
-            if last_seen.replace(seen) != Some(seen) {
-                if written.is_none() {
-                    watch.note_progress();
-                }
+            if last_seen.replace(seen).is_some_and(|last| last != seen) {
+                watch.note_progress();
                 // The guard runs again, or another waiting guard has taken over.
                 (holders, warner) = (HOLDERS.into_iter(), JoinSet::new());
             }

@@ -164,6 +164,15 @@ fn a_cut_that_heals_onto_a_lossy_network_needs_no_further_measurements() {
     }
 }
 
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time() {
+    let faults = cut_faults("zones", 30, 20, 80) + "{ kind = 'loss', at = '80s', rate = 0.1 }";
+    let avoided: usize = (1..=4).map(|seed| Run::new(30, &faults, seed).avoided_at(85).len()).sum();
+    // A fifth of the pings get no ack, so waiting for the next regular ping would leave over a tenth of the links.
+    assert!(avoided * 10 < 4 * broken_links("zones", 30).len(), "{avoided}");
+}
+
 /// Only the links of observers, about a third here, need a measurement.
 #[cfg(feature = "system-tests")]
 #[test]

@@ -197,8 +197,7 @@ impl FailureDetector {
         measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
         measurement.first_acked.get_or_insert(sent);
         let lost_since = measurement.lost_since_first_ack(sent);
-        let may_be_luck = self.records.get(subject).fault == LinkFault::HeavyLoss && lost_since > 1;
-        if measurement.acked * 2 >= PINGS && !may_be_luck {
+        if measurement.acked * 2 >= PINGS && (lost_since <= 1 || !self.needs_proof(subject)) {
             self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
         }
     }
@@ -253,6 +252,7 @@ impl FailureDetector {
             return;
         }
         let is_dead = acks == 0 && last_ack < measurement.unanswered.first().copied();
+        let needs_proof = self.needs_proof(subject);
         let record = self.records.entry(subject);
         record.is_lossy = finding != Finding::Vouch;
         // A cut that has healed may soon return, so the next measurement needs no pause.
@@ -269,7 +269,7 @@ impl FailureDetector {
             _ => LinkFault::Loss,
         };
         if finding == Finding::Vouch {
-            if earlier_fault != Some(LinkFault::HeavyLoss) {
+            if !needs_proof {
                 self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
             }
         } else if (is_dead || self.reaches_others_well(subject))
@@ -284,10 +284,16 @@ impl FailureDetector {
         }
         // The fault may be over, also if a single ping was lost since. Without a new measurement, the member would stay
         // unreachable until its next regular ping.
-        let has_one_loss = acks > 1 && measurement.lost_since_first_ack(cx.now) == 1;
+        let has_one_loss =
+            acks > 1 && measurement.lost_since_first_ack(cx.now) == 1 && !cx.is_congested(subject);
         if has_one_loss || last_ack > measurement.unanswered.last().copied() {
             self.remeasure_unreachable(cx, subject);
         }
+    }
+
+    /// Whether five acks may be luck. If the other links are lossy too, no link could give a better proof.
+    fn needs_proof(&self, subject: MemberId) -> bool {
+        self.records.get(subject).fault == LinkFault::HeavyLoss && self.reaches_others_well(subject)
     }
 
     /// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links

@@ -173,7 +173,10 @@
 //! - A node with a bad link, or that others report, pings all members.
 //!   - Why: It may have lost a whole zone.
 //!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
-//! - That sweep pauses during congestion and after a partition, and ends with its cause.
+//! - After a long silent member has answered, the other such members are pinged in each of two periods.
+//!   - Why: The network may have healed onto a lossy link.
+//!   - Test: `a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time` of the simulator.
+//! - The sweep pauses during congestion and after a partition, and ends with its cause.
 //!   - Why: Its pings can fill a slow link.
 //!   - Test: `link-between-large-sites`.
 //! - Sessions do not vote, nor does an agent on its own sessions.

@@ -35,6 +35,9 @@ const RECHECKS_AFTER_ACK: usize = 2;
 /// The most such pings in one period. After an outage of the whole network, all members send them at once.
 const RECHECKS_MAX: usize = 256;
 
+/// For this many periods after such an answer, the other unreachable members are due in every period.
+const HASTY_PERIODS: u32 = 2;
+
 /// A reported member is pinged by at most about this many members in two detection times.
 const REPORTED_PINGED_BY: usize = 128;
 
@@ -65,6 +68,7 @@ impl FailureDetector {
             return;
         }
         self.change_reach(id, |records| records.set_overdue(id, false));
+        self.watch.healed = Some(cx.now);
         // The network may have healed for other members too. Those not pinged in this period are next.
         if self.watch.rechecks < RECHECKS_MAX {
             self.watch.rechecks += RECHECKS_AFTER_ACK;
@@ -83,6 +87,7 @@ impl FailureDetector {
         }
         self.mark_overdue(cx);
         self.follow_cut_links(cx.now);
+        self.hasten_after_heal(cx);
         self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
         self.ping_reported(cx, period);
         self.sweep_links(cx);
@@ -100,6 +105,19 @@ impl FailureDetector {
             .filter(|id| !self.watch.subjects.contains(id) && !self.measurements.is_open(*id))
         {
             self.records.await_ack(now, id);
+        }
+    }
+
+    /// Otherwise each ping that is lost after a heal would cost a detection time.
+    fn hasten_after_heal(&mut self, cx: &Context<'_>) {
+        if self.watch.healed < Some(cx.now - self.timing.period * HASTY_PERIODS)
+            || self.spares_network(cx)
+        {
+            return;
+        }
+        let overdue = self.records.iter_mut().filter(|(_, record)| record.is_overdue());
+        for silence in overdue.filter_map(|(_, record)| record.silence.as_mut()) {
+            silence.next_ping = silence.next_ping.min(cx.now);
         }
     }
 

@@ -46,6 +46,8 @@ pub(crate) struct Watch {
     pub(crate) streams_checked: Option<u64>,
     /// Pings that the acks of unreachable members have caused in this period.
     pub(super) rechecks: usize,
+    /// When a long silent member last answered.
+    pub(super) healed: Option<Time>,
     /// The earliest time for the next contact probes.
     next_contact_probe: Time,
 }
@@ -60,6 +62,7 @@ impl Watch {
             alarm_until: Time::ZERO,
             streams_checked: None,
             rechecks: 0,
+            healed: None,
             next_contact_probe: now,
         }
     }

@@ -14,7 +14,8 @@ leave-failed  a node fails a process that has left, although nothing has kept th
 leave-lost    at the end, a node shows a process as failed, although a connected node knows that it has left
 false-leave   a node reports the leave of a process that has not left
 false-udp     a node reports that only TCP reaches a member
-stale-join    a node reports the arrival of a process that ended more than two detection times ago
+stale-join    a node reports the arrival of a process that ended more than two detection times ago, except just
+              after a freeze or a cut that has hidden that end from a node (see docs/known-faults.md)
 X-after-Y     event X is about a member in state Y, which the documentation of `Event` rules out
 X-never-ends  a condition is over, but the event that `Events` documents as its end has not come
 """
@@ -252,6 +253,9 @@ class Judge:
         is_arrival = kind in ("joined", "restarted", "recovered")
         may_be_new = kind in ("joined", "restarted", "failed", "left")  # A node may miss the whole life of a process.
         is_blamed = kind == "failed" and not self.is_hindered(time, observer, member)
+        was_hidden = any(
+            it.start < member.end + DETECTION_S and -0.001 < time - it.end < DETECTION_S for it in self.outages
+        )
         checks = {
             f"{kind}-after-{shown.state}": shown.state not in allowed,
             f"{kind}-after-same-process": kind in ("joined", "restarted") and shown.process is member,
@@ -262,7 +266,7 @@ class Judge:
             "leave-failed": is_blamed and time >= member.leaves_at,
             "false-leave": kind == "left" and time < member.leaves_at,
             "false-udp": kind == "datagrams_lost",
-            "stale-join": is_arrival and time > member.end + 2 * DETECTION_S,
+            "stale-join": is_arrival and time > member.end + 2 * DETECTION_S and not was_hidden,
         }
         self.record(checks, f"at {time:.3f} s, {observer.node} reports {kind} {member.node}")
         shown.state, shown.process = after or shown.state, member

@@ -154,13 +154,15 @@ impl fmt::Display for Report {
         writeln!(f, "{scenario} seed {seed}: {nodes} nodes, {virtual_s} s, trace {trace_hash}")?;
         let metric = |name: &str| self.metrics.get(name).copied().unwrap_or_default();
         let is_strict = self.checks.iter().any(|check| check.name == "no_running_member_fails");
-        if metric("excused_failures") > 0.0 && !is_strict {
+        if metric("excused_failures") > 0.0 {
+            let advice = if is_strict {
+                ""
+            } else {
+                "; expect.no_running_member_fails = true accepts no excuse"
+            };
             let count = metric("running_members_failed");
             let members = if count > 1.0 { "members were" } else { "member was" };
-            writeln!(
-                f,
-                "  note: {count} running {members} declared failed; expect.no_running_member_fails = true accepts no excuse"
-            )?;
+            writeln!(f, "  note: {count} running {members} declared failed{advice}")?;
         }
         for check in &self.checks {
             let (mark, detail) = match check.detail.strip_prefix(SKIPPED) {

@@ -88,7 +88,13 @@ impl EventRules {
             EventName::Name(name) => format!("event_{name}"),
         };
         let mut check = wrong.share_check(&name, &expected(rule), pairs, rule.share);
-        if uncounted > 0 || (pairs == 0 && !self.counts_all) {
+        if pairs == 0 {
+            check.detail += match rule.at_least {
+                0 => "\nif every node restarts or ends, set expect.count_all_processes = true",
+                _ => "\n`at_least` applies only to nodes that run from the start to the end",
+            };
+        }
+        if uncounted > 0 {
             check.detail += &format!(
                 "\nnot counted: {uncounted} on {} of the nodes that join later, restart or end; \
                  expect.count_all_processes = true applies `at_most` to them too",

@@ -10,8 +10,10 @@ impl Scenario {
     pub(super) fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
         let path =
             |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
-        let (wrong, kind) =
-            (|field, problem| Wrong { path: path(field), problem }, fault.kind.as_str());
+        let (wrong, kind) = (
+            |field, problem| Wrong { path: path(field), problem },
+            fault.kind.as_str().trim_start_matches("link_"),
+        );
         self.validate_times(fault.at, fault.until, &path)?;
         for (field, labels) in [
             ("nodes", Some(&fault.nodes)),
@@ -22,8 +24,16 @@ impl Scenario {
                 self.validate_label(label).map_err(|problem| wrong(field, problem))?;
             }
         }
-        if let Some(field) = unused_field(fault) {
-            return Err(wrong(field, format!("does not apply to `{kind}`; leave it out")));
+        if let Some((field, ..)) = fields(fault).find(|(_, is_set, applies)| *is_set && !applies) {
+            let taken = Vec::from_iter(
+                fields(fault).filter_map(|(name, _, applies)| applies.then_some(name)),
+            )
+            .join("`, `");
+            let form = if fault.kind.is_directed() { " with `from` or `to`" } else { "" };
+            return Err(wrong(
+                field,
+                format!("does not apply to `{kind}`{form}; leave it out, or use one of `{taken}`"),
+            ));
         }
         let missing = |what| wrong("kind", format!("`{kind}` needs {what}"));
         match fault.kind {
@@ -72,8 +82,8 @@ impl Scenario {
     }
 }
 
-/// A field that is set, and that the kind does not take.
-fn unused_field(fault: &ExtraFault) -> Option<&'static str> {
+/// Each optional field, whether it is set, and whether the kind takes it.
+fn fields(fault: &ExtraFault) -> impl Iterator<Item = (&'static str, bool, bool)> {
     use ExtraFaultKind::{Bandwidth, LinkLatency, LinkLoss, RollingDeploy};
     let kind = fault.kind;
     let fields = [
@@ -91,5 +101,5 @@ fn unused_field(fault: &ExtraFault) -> Option<&'static str> {
         ("rate", fault.rate.is_some(), kind == LinkLoss),
         ("latency", fault.latency.is_some(), kind == LinkLatency),
     ];
-    fields.into_iter().find_map(|(name, is_set, applies)| (is_set && !applies).then_some(name))
+    fields.into_iter()
 }

@@ -69,7 +69,7 @@ impl Scenario {
             (staying, moving) = written.split(std::mem::replace(faults, DeArray::new()), |fault| {
                 let fields = fault.get_ref().as_table()?;
                 Some(is_extra(fields.get("kind")?.get_ref().as_str()?, |key| {
-                    fields.get(key).is_some()
+                    Some(fields.get(key)?.get_ref().as_str().unwrap_or(""))
                 }))
             });
             *faults = staying.into_iter().collect();
@@ -86,7 +86,9 @@ impl Scenario {
         let (mut written, mut moving) = (Written::default(), Vec::new());
         if let Some(Value::Array(faults)) = table.get_mut("faults") {
             (*faults, moving) = written.split(std::mem::take(faults), |fault| {
-                Some(is_extra(fault.get("kind")?.as_str()?, |key| fault.get(key).is_some()))
+                Some(is_extra(fault.get("kind")?.as_str()?, |key| {
+                    Some(fault.get(key)?.as_str().unwrap_or(""))
+                }))
             });
         }
         let mut scenario = Scenario { written, ..table.try_into()? };

@@ -16,8 +16,8 @@ pub(crate) struct FaultLog {
     /// Why faults had no effect.
     ineffective: Vec<String>,
     fired: u64,
-    /// The labels of the nodes that have restarted while none of their seeds ran.
-    without_seed: BTreeSet<String>,
+    /// The restarted processes that no seed has let in, with the labels of their nodes.
+    without_seed: BTreeMap<usize, String>,
     /// How often each fault affected a node, by its number.
     nodes_hit: BTreeMap<usize, u64>,
     met: Met,
@@ -41,8 +41,12 @@ impl FaultLog {
         &self.met
     }
 
-    pub(crate) fn started_without_seed(&mut self, label: &str) {
-        self.without_seed.insert(label.to_owned());
+    pub(crate) fn awaits_seed(&mut self, process: usize, label: &str) {
+        self.without_seed.insert(process, label.to_owned());
+    }
+
+    pub(crate) fn joined_through_seed(&mut self, process: usize) {
+        self.without_seed.remove(&process);
     }
 
     pub(crate) fn took_effect(&mut self) {
@@ -80,8 +84,8 @@ impl FaultLog {
             self.ineffective.iter().cloned().chain(self.idle_faults(world)).collect();
         let pass = ineffective.is_empty();
         let mut detail = if pass { fired } else { ineffective.join("\n") };
-        if let Some(first) = self.without_seed.first() {
-            let more = self.without_seed.len() - 1;
+        if let Some(first) = self.without_seed.values().next() {
+            let more = BTreeSet::from_iter(self.without_seed.values()).len() - 1;
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             detail += &format!(
                 "\n{first}{more} restarted without a working seed; raise start.seeds, or give the fault `memory = true`"

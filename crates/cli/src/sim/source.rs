@@ -141,8 +141,12 @@ fn read_unescaped(file: &Path) -> Result<Scenario, Failure> {
     }
     // The simulator has limited the size, and adds the advice for an unknown encoding.
     let decode = |bytes: Vec<u8>| {
-        text::decode_toml(&*bytes, bytes.len() as u64)
-            .map_err(|error| io::Error::new(error.kind(), "it is not UTF-8 text"))
+        text::decode_toml(&*bytes, bytes.len() as u64).map_err(|error| {
+            match str::from_utf8(&bytes) {
+                Err(place) => io::Error::new(error.kind(), place),
+                Ok(_) => io::Error::new(error.kind(), "it is not UTF-8 text"),
+            }
+        })
     };
     Scenario::load_with(file, decode).map_err(unusable)
 }

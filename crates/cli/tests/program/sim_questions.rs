@@ -116,3 +116,29 @@ fn printed_commands_name_a_file_in_utf_16() {
     let path = file.path().to_str().unwrap();
     assert_prints(path, &[], 0, &format!("sim plot {path} "));
 }
+
+#[test]
+fn a_deploy_starts_no_node_that_another_fault_keeps_down() {
+    let faults = "faults=[{ kind = 'power-off', at = '5s', nodes = ['n2'] }, \
+        { kind = 'rolling_deploy', at = '10s', nodes = ['n3'], down = '60s' }, \
+        { kind = 'rolling_deploy', at = '20s', nodes = ['n2-n4'] }]";
+    let expect = "expect={ statuses = [{ at = '69s', about = ['n2'], shown = 'failed' }, \
+        { at = '69s', about = ['n3'], shown = 'left' }, { at = '75s', about = ['n3-n4'], shown = 'alive' }] }";
+    run("rolling-deploy", &[faults, expect], 0);
+}
+
+#[test]
+fn the_latencies_to_different_sites_do_not_add_up_to_an_excuse() {
+    let links =
+        (0..5).flat_map(|from| (0..5).filter(move |to| *to != from).map(move |to| (from, to)));
+    let latency = |(from, to)| {
+        format!(
+            "{{ kind = 'latency', at = '0s', latency = '150ms', from = ['n{from}'], to = ['n{to}'] }},"
+        )
+    };
+    let faults = format!(
+        "faults=[{} {{ kind = 'power-off', at = '10s', nodes = ['n4'] }}]",
+        String::from_iter(links.map(latency))
+    );
+    assert_prints("cluster", &["nodes=5", &faults, "expect.detect_within=1s"], 1, "FAIL detection");
+}

@@ -66,7 +66,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
             None
         }
         // Only a caller that uses serde directly gets here.
-        Some(kind) if is_extra(kind, |_| false) => {
+        Some(kind) if is_extra(kind, |_| None) => {
             return Err(format!("`{kind}` belongs in `extra_faults`"));
         }
         Some(end @ ("heal" | "resume")) => {
@@ -85,8 +85,14 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     })
 }
 
-/// Whether a fault of this kind and with these keys is an [`ExtraFault`].
-pub(in crate::scenario) fn is_extra(kind: &str, has_key: impl Fn(&str) -> bool) -> bool {
+/// Whether a fault of this kind and with these keys is an [`ExtraFault`]. A value that is no string has an empty text.
+pub(in crate::scenario) fn is_extra<'a>(
+    kind: &str,
+    text_of: impl Fn(&str) -> Option<&'a str>,
+) -> bool {
+    // A time in `from` or `to` is a mistake for `at` or `until`, which the error of the plain fault lists.
+    let has_key =
+        |key| text_of(key).is_some_and(|text| crate::util::duration::parse(text).is_err());
     let kind = kind.replace([' ', '-'], "_");
     ExtraFaultKind::names().any(|name| name == kind)
         || (matches!(&*kind, "loss" | "latency") && (has_key("from") || has_key("to")))
@@ -96,7 +102,7 @@ fn error_of(fields: Table) -> Option<String> {
     if fields
         .get("kind")
         .and_then(Value::as_str)
-        .is_some_and(|kind| is_extra(kind, |key| fields.contains_key(key)))
+        .is_some_and(|kind| is_extra(kind, |key| Some(fields.get(key)?.as_str().unwrap_or(""))))
     {
         return fields.try_into::<ExtraFault>().err().map(|error| error.message().to_owned());
     }

@@ -76,6 +76,9 @@ impl Simulation {
                 let process = running.process;
                 self.wills.carry_out(&mut self.world, node, process, step);
             } else if let Some(event) = running.engine.poll_event() {
+                if matches!(event, Event::Seed { result: Ok(_), .. }) {
+                    self.fault_log.joined_through_seed(running.process);
+                }
                 departed |= matches!(event, Event::Departed { .. });
                 let observed =
                     ObservedEvent::of(&event, &running.engine, now, node, running.process);

@@ -1,7 +1,6 @@
 //! Starts and ends processes on hosts.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use crate::simulation::action::Action;
 use crate::simulation::clock::ProcessClock;
 use crate::simulation::node::{Node, Running};
 use crate::simulation::stores;
-use crate::simulation::translation::BALANCER;
 
 impl Simulation {
     /// Adds a host at a fresh address, without a process.
@@ -32,34 +30,19 @@ impl Simulation {
     /// Starts a process on a node without one, and joins through the seeds.
     pub(crate) fn start(&mut self, index: usize) {
         let is_restart = self.fault_log.faulted().contains(&index);
+        let must_join = is_restart && self.world.nodes.iter().any(Node::is_member);
         if !self.boot(index) {
             return;
-        }
-        if is_restart && self.lacks_running_seed(index) {
-            self.fault_log.started_without_seed(&self.world.nodes[index].label);
         }
         let node = &mut self.world.nodes[index];
         let seeds = node.seeds(&self.seeds);
         if let Some(running) = node.running.as_mut() {
+            if must_join {
+                self.fault_log.awaits_seed(running.process, &node.label);
+            }
             seeds.into_iter().for_each(|seed| running.engine.join(self.world.now, seed));
         }
         self.drain_engine(index);
-    }
-
-    /// Whether other members run, but none of this node's seeds.
-    fn lacks_running_seed(&self, index: usize) -> bool {
-        let runs = |node: usize| node != index && self.world.nodes[node].is_member();
-        let works = |seed: &SocketAddr| {
-            *seed == BALANCER
-                || self
-                    .world
-                    .addresses
-                    .number(*seed)
-                    .and_then(|number| self.world.addresses.owner(number))
-                    .is_some_and(runs)
-        };
-        !self.world.nodes[index].seeds(&self.seeds).iter().any(works)
-            && (0..self.world.nodes.len()).any(runs)
     }
 
     /// Starts a process on every node. Each knows all others.

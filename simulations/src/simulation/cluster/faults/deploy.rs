@@ -27,13 +27,17 @@ impl Simulation {
             if !left.is_empty() {
                 self.continue_at(now + wait, number, OngoingFault::Deploy { down: None, left });
             }
-        } else if let Some(node) = left.pop_front() {
-            self.apply_to(number, &[node], |sim, node| sim.begin_leave(node, LEAVE_DEADLINE));
-            self.continue_at(
-                now + down_for,
-                number,
-                OngoingFault::Deploy { down: Some(node), left },
-            );
+            return;
+        }
+        // A node that is down already belongs to another fault.
+        while let Some(node) = left.pop_front() {
+            if self.apply_to(number, &[node], |sim, node| sim.begin_leave(node, LEAVE_DEADLINE)) {
+                return self.continue_at(
+                    now + down_for,
+                    number,
+                    OngoingFault::Deploy { down: Some(node), left },
+                );
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use headcount::Problem;
+use headcount::{Problem, ProblemKind};
 
 /// What is wrong with the voters.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,7 +70,7 @@ impl VoterProblem {
                 "check its disk, and restart it".to_owned(),
             ),
         };
-        Problem::custom("voters", message).with_remedy(remedy)
+        Problem::of(ProblemKind::Voters, message).with_remedy(remedy)
     }
 }
 
@@ -95,7 +95,7 @@ impl CurrentProblem {
         if let Some(new) = &problem
             && current.as_ref().map(discriminant) != Some(discriminant(new))
         {
-            tracing::event!(tracing::Level::WARN, problem = %"voters", "{new}");
+            tracing::event!(tracing::Level::WARN, problem = %ProblemKind::Voters.as_str(), "{new}");
         }
         *current = problem;
     }

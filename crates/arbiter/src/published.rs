@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use headcount::{Node, Problem};
+use headcount::{Node, Problem, ProblemKind};
 use headcount_lead::ledger::Status;
 
 use crate::voters::Voters;
@@ -28,7 +28,7 @@ pub(crate) fn compare_lists(node: &Node, voters: &Voters) -> Option<Problem> {
         String::from_utf8_lossy(&other)
     );
     let remedy = "give all members the same list; see \"Changing the voters\" in docs/leaders.md";
-    Some(Problem::custom("voters", message).with_remedy(remedy))
+    Some(Problem::of(ProblemKind::Voters, message).with_remedy(remedy))
 }
 
 /// Publishes the groups whose state has changed.

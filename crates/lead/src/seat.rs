@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use headcount::{Problem, ProblemReporter};
+use headcount::{Problem, ProblemKind, ProblemReporter};
 use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -146,8 +146,8 @@ impl<A: Arbiter> Candidacy<A> {
             .problem
             .as_ref()
             .filter(|_| self.clock.now().since(self.answered) >= PROBLEM_DELAY)?;
-        let problem = Problem::custom(
-            "cannot_lead",
+        let problem = Problem::of(
+            ProblemKind::CannotLead,
             format!("this member cannot compete in the group {group:?}: {error}"),
         );
         Some(match error {

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::builder::Builder;
 use crate::error::NodeError;
 use crate::lookup::lookup;
+use crate::problem::ProblemKind;
 use crate::problem::cluster::{SILENT_TOGETHER, cut_off};
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
@@ -369,7 +370,7 @@ impl Inspector {
 /// Adds the problem `cut_off` to the view of a node that runs 0.1.7 or older, and reports a likely partition only as the
 /// cause in its health. Also replaces that node's advice to forget the silent members.
 pub fn add_partition(view: &mut View, health: &HealthView) {
-    let is_listed = view.problems.iter().any(|problem| problem.kind == "cut_off");
+    let is_listed = view.problems.iter().any(|problem| problem.is(ProblemKind::CutOff));
     if is_listed || !view.joined || health.cause.as_deref() != Some("cut_off") {
         return;
     }
@@ -379,7 +380,8 @@ pub fn add_partition(view: &mut View, health: &HealthView) {
         let accusation =
             problem.about.as_deref().and_then(|name| member(name)?.accusation.as_ref());
         let has_crashed = accusation.is_some_and(|it| it.reason.as_deref() == Some("refused"));
-        let is_down = matches!(problem.kind.as_str(), "failed" | "missing");
+        let is_down =
+            matches!(problem.known_kind(), Some(ProblemKind::Failed | ProblemKind::Missing));
         if is_down && !has_crashed && problem.replaced_by.is_empty() {
             // The first two releases send the remedy as part of the message.
             problem.message.truncate(problem.message.find("; ").unwrap_or(usize::MAX));

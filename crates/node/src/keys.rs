@@ -25,7 +25,7 @@ pub use headcount_state::{KeyId, KeyIds};
 use tokio::sync::mpsc;
 
 use crate::error::NodeError;
-use crate::problem::{Problem, ProblemReporter};
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
 use crate::random::random;
 use crate::shared::command::Command;
 use crate::task::spawn_blocking;
@@ -150,7 +150,7 @@ pub(crate) async fn watch(
             Err(error) => {
                 let message =
                     format!("this node keeps its keys, and would not start again: {error}");
-                Some(Problem::new("key_file", message, "restore the file"))
+                Some(Problem::new(ProblemKind::KeyFile, message, "restore the file"))
             }
         };
         reporter.set(problem);

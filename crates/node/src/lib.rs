@@ -132,6 +132,8 @@ pub use headcount_swim::{Event, GossipMode, Member, Members};
 pub use headcount_wire::CallFailure;
 pub use node::group_calls::CallResults;
 pub use node::{Leave, Node, WeakNode};
+#[doc(hidden)]
+pub use problem::ProblemKind;
 pub use problem::{Problem, ProblemReporter};
 pub use rpc::service::{Call, CallScope};
 pub use shared::events::Events;

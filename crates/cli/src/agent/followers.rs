@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::{Node, ProblemReporter};
+use headcount::{Node, ProblemKind, ProblemReporter};
 use tokio::time::timeout;
 
-use crate::agent::groups::{self, NO_LEADER, PAUSED};
+use crate::agent::groups;
 use crate::agent::warnings;
 use crate::api::leaders::LeaderView;
 
@@ -29,12 +29,14 @@ pub(crate) async fn watch_groups(node: Node) {
         let mut before = std::mem::take(&mut reporters);
         let name = |group: &str, kind: &str| format!("{group}\n{kind}");
         let is_stuck = |group: &str| {
-            before.get(&name(group, NO_LEADER)).is_some_and(|(polls, _)| *polls >= STUCK_POLLS)
+            before
+                .get(&name(group, ProblemKind::NoLeader.as_str()))
+                .is_some_and(|(polls, _)| *polls >= STUCK_POLLS)
         };
         let of_groups = groups::problems(&node, is_stuck).into_iter().map(|(group, problem)| {
-            let needed = match problem.kind.as_str() {
-                PAUSED => 0,
-                NO_LEADER => NO_LEADER_POLLS,
+            let needed = match problem.known_kind() {
+                Some(ProblemKind::GroupPaused) => 0,
+                Some(ProblemKind::NoLeader) => NO_LEADER_POLLS,
                 _ => 1,
             };
             (name(&group, &problem.kind), needed, problem)

@@ -3,19 +3,13 @@
 use std::collections::BTreeMap;
 
 use headcount::text::{shell_operand, shell_word};
-use headcount::{Node, Problem};
+use headcount::{Node, Problem, ProblemKind};
 use headcount_arbiter::published_groups;
 use headcount_lead::ledger::{Member, Obstacle, Status};
 
 use crate::agent::warnings;
 use crate::api::groups::{CandidateView, GroupView, nobody_leads};
 use crate::show::format::list;
-
-/// The kind of the problem of a paused group.
-pub(crate) const PAUSED: &str = "group_paused";
-
-/// The kind of the problem of a group without a leader.
-pub(crate) const NO_LEADER: &str = "no_leader";
 
 /// A problem names at most this many different failures of candidates.
 const FAILURES_MAX: usize = 3;
@@ -31,7 +25,7 @@ pub(crate) fn problems(node: &Node, is_stuck: impl Fn(&str) -> bool) -> Vec<(Str
     let (mut problems, mut failures) = (Vec::new(), warnings::failures(node));
     for (group, status) in statuses(node) {
         if let Some(problem) = problem(&group, &status, is_stuck(&group)) {
-            if [PAUSED, NO_LEADER].contains(&problem.kind.as_str()) {
+            if problem.is(ProblemKind::GroupPaused) || problem.is(ProblemKind::NoLeader) {
                 failures.remove(&group);
             }
             problems.push((group, problem));
@@ -55,7 +49,7 @@ fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
     }
     let reasons = members.iter().map(|(failure, at)| format!("on {}, {failure}", list(at)));
     let reasons: Vec<_> = reasons.take(FAILURES_MAX).collect();
-    Problem::custom(NO_LEADER, nobody_leads(group) + &reasons.join(" / ")).with_remedy(
+    Problem::of(ProblemKind::NoLeader, nobody_leads(group) + &reasons.join(" / ")).with_remedy(
         "correct that on one candidate at least, whose `headcount lead` logs the details",
     )
 }
@@ -64,7 +58,7 @@ fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
 /// added only once the agent reports it as a lasting problem.
 fn warning(node: &Node, group: &str, status: &Status) -> Option<String> {
     let problem = problem(group, status, false)?;
-    if problem.kind != NO_LEADER {
+    if !problem.is(ProblemKind::NoLeader) {
         return Some(problem.text);
     }
     match node.problems().into_iter().find(|it| it.message == problem.message) {
@@ -113,11 +107,15 @@ fn problem(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             let message = format!("{group} is PAUSED: {who}, and nothing fails over");
             let word = shell_operand(group);
             let remedy = format!("end that with `headcount resume {word}`");
-            Some(Problem::custom(PAUSED, message).with_remedy(remedy).without_secrets())
+            Some(
+                Problem::of(ProblemKind::GroupPaused, message)
+                    .with_remedy(remedy)
+                    .without_secrets(),
+            )
         }
         Some(leader) => why_no_failover(leader, status).map(|(why, remedy)| {
             let message = format!("{group} cannot fail over if {leader} fails: {why}");
-            Problem::custom("no_failover", message).with_remedy(remedy).without_secrets()
+            Problem::of(ProblemKind::NoFailover, message).with_remedy(remedy).without_secrets()
         }),
         None => no_leader(group, status, is_stuck),
     }
@@ -177,7 +175,7 @@ fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             &format!(", or risk lost writes with `headcount lead --group {word} --accept-loss`");
     }
     Some(
-        Problem::custom(NO_LEADER, nobody_leads(group) + &why)
+        Problem::of(ProblemKind::NoLeader, nobody_leads(group) + &why)
             .with_remedy(remedy)
             .without_secrets(),
     )

@@ -10,7 +10,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use headcount::config::{Detector, Parameters};
-use headcount::{Node, Problem};
+use headcount::{Node, Problem, ProblemKind};
 use humantime::format_duration;
 use tokio::time::timeout;
 
@@ -70,6 +70,7 @@ fn problem(
     }
     let (own, used) = (own.join(" "), used.join(" "));
     let message = format!("this agent was started with {own}, but its cluster uses {used}");
-    (!own.is_empty())
-        .then(|| Problem::custom("setting_ignored", message).with_remedy(remedy).without_secrets())
+    (!own.is_empty()).then(|| {
+        Problem::of(ProblemKind::SettingIgnored, message).with_remedy(remedy).without_secrets()
+    })
 }

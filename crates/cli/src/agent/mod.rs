@@ -30,7 +30,7 @@ mod warnings;
 use std::net::SocketAddr;
 
 use headcount::text::{escape_controls, shell_word};
-use headcount::{Builder, Node, NodeError, OpenedNode, Problem};
+use headcount::{Builder, Node, NodeError, OpenedNode, Problem, ProblemKind};
 
 use crate::api::{TICKET_VARIABLE, default_paths};
 use crate::failure::Failure;
@@ -201,7 +201,7 @@ fn unknown_variables(configuration: &Configuration) -> Option<Problem> {
             configuration.unknown.join(", ")
         );
         let remedy = "correct or remove them: `headcount agent --help` lists the options";
-        Problem::custom("unknown_variables", message).with_remedy(remedy)
+        Problem::of(ProblemKind::UnknownVariables, message).with_remedy(remedy)
     })
 }
 

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use headcount::{Node, NodeError, Problem, ProblemReporter};
+use headcount::{Node, NodeError, Problem, ProblemKind, ProblemReporter};
 
 use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
@@ -29,7 +29,7 @@ pub(crate) async fn reload(
     reporter: &ProblemReporter,
 ) {
     let problem = apply(configuration, node, serving, log).await.err().map(|refusal| {
-        Problem::custom("configuration", format!("SIGHUP: the agent {refusal}"))
+        Problem::of(ProblemKind::Configuration, format!("SIGHUP: the agent {refusal}"))
             .with_remedy("correct the file, and send SIGHUP again")
     });
     if problem.is_some() {

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use headcount::{Node, NodeError, Problem, ProblemReporter, Serving};
+use headcount::{Node, NodeError, Problem, ProblemKind, ProblemReporter, Serving};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -208,10 +208,12 @@ impl ServingControl {
 
     /// Returns the result of [`ServingControl::change`].
     fn note_drain(&self, is_drained: bool) -> bool {
-        let problem =
-            Problem::custom("persistent_drain", "this member is drained, also after a restart")
-                .with_remedy("run `headcount undrain` when it may get work again")
-                .without_secrets();
+        let problem = Problem::of(
+            ProblemKind::PersistentDrain,
+            "this member is drained, also after a restart",
+        )
+        .with_remedy("run `headcount undrain` when it may get work again")
+        .without_secrets();
         self.0.drain_reporter.set(is_drained.then_some(problem));
         self.change(|inputs| inputs.is_drained = is_drained)
     }
@@ -299,7 +301,7 @@ impl ServingControl {
         check.reporter.set(error.as_ref().filter(|_| *state == CheckState::Failing).map(|error| {
             let message =
                 format!("this member gets no work, because its check {target} fails: {error}");
-            Problem::custom("check_failing", message)
+            Problem::of(ProblemKind::CheckFailing, message)
                 .with_remedy("repair the service, or correct the check")
         }));
         if has_changed {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::{Node, Problem};
+use headcount::{Node, Problem, ProblemKind};
 
 use crate::api::groups::{FINDINGS_PREFIX, Findings, WARNINGS_PER_HOOK, printable};
 
@@ -52,7 +52,7 @@ pub(crate) fn problems(node: &Node) -> Vec<(String, Problem)> {
         for (index, line) in findings.warnings.iter().take(WARNINGS_MAX).enumerate() {
             let line = printable(line);
             let problem = |what| {
-                Problem::custom("hook_warning", format!("{member} in group {group}: {what}"))
+                Problem::of(ProblemKind::HookWarning, format!("{member} in group {group}: {what}"))
             };
             let problem = match line.split_once("; ") {
                 Some((what, remedy)) => problem(what).with_remedy(remedy),

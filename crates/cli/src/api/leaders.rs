@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use headcount::Problem;
 use headcount::text::shell_word;
+use headcount::{Problem, ProblemKind};
 use headcount_lead::{Fitness, Leader, Token};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -53,7 +53,7 @@ impl LeaderView {
         let remedy = format!(
             "start `headcount lead --group {word}` on another host, or see there why its check fails"
         );
-        Some(Problem::custom("no_follower", message).with_remedy(remedy).without_secrets())
+        Some(Problem::of(ProblemKind::NoFollower, message).with_remedy(remedy).without_secrets())
     }
 }
 

@@ -36,9 +36,6 @@ pub(crate) const AGENT_VARIABLE: &str = "HEADCOUNT_AGENT";
 /// The kind of problem that `--node` adds to the view of a node that tells only its member table.
 pub(crate) const OLD_RELEASE: &str = "old_release";
 
-/// The kind of problem that reports a likely partition.
-pub(crate) const CUT_OFF: &str = "cut_off";
-
 /// The health level of a node that tells only its member table.
 pub(crate) const UNKNOWN_LEVEL: &str = "UNKNOWN";
 

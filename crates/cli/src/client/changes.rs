@@ -8,7 +8,6 @@ use headcount::member::Instance;
 use headcount::view::{MemberView, View};
 use serde_json::{Value, json};
 
-use crate::api::CUT_OFF;
 use crate::client::node::NodeClient;
 use crate::failure::Failure;
 use crate::show::state::{attributes, reason_of};
@@ -52,7 +51,7 @@ impl Polled {
             events.push(removed);
         }
         let cut_off = partition(after).filter(|_| partition(before).is_none());
-        events.extend(cut_off.map(|problem| document(CUT_OFF, problem.message.clone(), None)));
+        events.extend(cut_off.map(|problem| document("cut_off", problem.message.clone(), None)));
         events
     }
 }
@@ -122,7 +121,7 @@ mod tests {
     #[test]
     fn removed_and_unreachable_members_and_a_partition_are_reported_once() {
         let before = view(vec![member("a", "alive"), member("b", "left")]);
-        let problems = vec![problem(CUT_OFF, None, ["a partition", "check it"])];
+        let problems = vec![problem("cut_off", None, ["a partition", "check it"])];
         let after = View {
             problems,
             ..view(vec![MemberView { unreachable: true, ..member("a", "alive") }])

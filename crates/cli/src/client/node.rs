@@ -13,7 +13,7 @@ use headcount::inspector::{HistoryDocument, InspectError, Inspection, Inspector}
 use headcount::keys::Ticket;
 use headcount::text::{clean, shell_word};
 use headcount::view::{HealthView, MemberView, RemoteDocument, View};
-use headcount::{Builder, Node, Problem};
+use headcount::{Builder, Node, Problem, ProblemKind};
 
 use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
@@ -330,8 +330,9 @@ fn problems_of_table(view: &View) -> Vec<Problem> {
     let old = Problem::custom(OLD_RELEASE, message)
         .with_remedy("upgrade it, or use --agent if it is an agent");
     let failed = |member: &MemberView| {
-        let mut problem = Problem::custom("failed", format!("failed {} ago", age(member.since_s)))
-            .with_remedy("restart it, or check its machine and its network");
+        let mut problem =
+            Problem::of(ProblemKind::Failed, format!("failed {} ago", age(member.since_s)))
+                .with_remedy("restart it, or check its machine and its network");
         problem.about = Some(member.name.clone());
         problem
     };

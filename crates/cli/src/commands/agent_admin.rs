@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headcount::ProblemKind;
 use headcount::config::Detector;
 use headcount::text::shell_operand;
 use headcount::view::View;
@@ -173,7 +174,7 @@ pub(crate) async fn undrain(args: UndrainArgs) -> Result<(), Failure> {
     let wanted = set_serving(&agent, "serving").await?.serving;
     let View { node, problems, .. } = agent.get("/v1/view").await?;
     let is_damped =
-        problems.iter().any(|it| it.kind == "damped" && it.about.as_ref() == Some(&node));
+        problems.iter().any(|it| it.is(ProblemKind::Damped) && it.about.as_ref() == Some(&node));
     let (flags, name) = (agent.flags(), shell_operand(&node));
     say(&match wanted.as_str() {
         "serving" if is_damped => format!(

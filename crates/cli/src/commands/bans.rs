@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use headcount::ProblemKind;
 use headcount::text::shell_operand;
 use headcount::view::{ReportView, View};
 use headcount_wire::MAX_BANS;
@@ -161,10 +162,9 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     }
     let is_member = view.members.iter().any(|member| member.name == name);
     // An older agent names a member without a record only in its problems, whose list may be cut short.
-    let is_missing = view
-        .problems
-        .iter()
-        .any(|problem| problem.about.as_ref() == Some(&name) || problem.kind == "more_members");
+    let is_missing = view.problems.iter().any(|problem| {
+        problem.about.as_ref() == Some(&name) || problem.is(ProblemKind::MoreMembers)
+    });
     if !is_member && !is_missing && !is_remembered(&agent, &name).await? {
         let problem =
             format!("is unknown; `headcount doctor{}` lists missing members", agent.flags());

@@ -1,5 +1,6 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
+use headcount::ProblemKind;
 use headcount::inspector::VitalsView;
 use headcount::text::shell_operand;
 use headcount::view::{ClaimView, MemberView, View};
@@ -138,7 +139,10 @@ fn text(
     // The lines above already tell the other kinds.
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)
-            && !["failed", "missing", "partially_reachable"].contains(&problem.kind.as_str())
+            && !matches!(
+                problem.known_kind(),
+                Some(ProblemKind::Failed | ProblemKind::Missing | ProblemKind::PartiallyReachable)
+            )
     });
     lines.extend(causes.map(|problem| terminal.wrap(&format!("  {}", problem.message), 2)));
     lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use headcount::Problem;
 use headcount::health::HealthLevel;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
+use headcount::{Problem, ProblemKind};
 
 use crate::api::UNKNOWN_LEVEL;
 use crate::client::source::SourceArgs;
@@ -211,9 +211,10 @@ fn describe_all(problems: &[Problem], members: &[MemberView], terminal: &Termina
 /// What is wrong. The problem of a failed member also says who has declared it so.
 fn describe(problem: &Problem, members: &[MemberView]) -> String {
     let Some(about) = &problem.about else { return problem.message.clone() };
-    let is_failure = matches!(problem.kind.as_str(), "failed" | "missing")
-        && problem.remedy.is_some()
-        && problem.replaced_by.is_empty();
+    let is_failure =
+        matches!(problem.known_kind(), Some(ProblemKind::Failed | ProblemKind::Missing))
+            && problem.remedy.is_some()
+            && problem.replaced_by.is_empty();
     match members.iter().find(|member| member.name == *about) {
         Some(member) if is_failure && State::of(member) == State::Down => sentence(member),
         _ => format!("{about}: {}", problem.message),

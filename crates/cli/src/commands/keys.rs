@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stdout};
 use std::path::{Path, PathBuf};
 
+use headcount::ProblemKind;
 use headcount::keys::{self, KeyIds, KeyList, Ticket};
 use headcount::text;
 use headcount::view::{KeyView, KeysView};
@@ -136,7 +137,7 @@ pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
         Some(doubt) => output::line(doubt)?,
         None => output::line(&describe(&view))?,
     }
-    for problem in cluster.problems.iter().filter(|problem| problem.kind == "revoked_key") {
+    for problem in cluster.problems.iter().filter(|problem| problem.is(ProblemKind::RevokedKey)) {
         output::note(&format!("warning: {}", text::escape_controls(&problem.text)));
     }
     if doubt.is_none() { Ok(()) } else { Err(Failure::Reported) }

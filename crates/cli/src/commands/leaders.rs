@@ -1,7 +1,7 @@
 //! `headcount leaders`: the leader of each group, the lag of its replicas, and what the group waits for.
 
-use headcount::Problem;
 use headcount::view::View;
+use headcount::{Problem, ProblemKind};
 
 use crate::api::groups::{GroupView, nobody_leads};
 use crate::api::leaders::LeaderView;
@@ -15,7 +15,13 @@ use crate::show::terminal::Terminal;
 use crate::show::verdict::Doubt;
 
 /// The kinds of the agent's problems that concern leaders, and are not among the warnings of a group or a leader.
-const PROBLEMS: [&str; 5] = ["no_leader", "voters", "no_quorum", "cannot_lead", "hook_warning"];
+const PROBLEMS: [ProblemKind; 5] = [
+    ProblemKind::NoLeader,
+    ProblemKind::Voters,
+    ProblemKind::NoQuorum,
+    ProblemKind::CannotLead,
+    ProblemKind::HookWarning,
+];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -66,7 +72,7 @@ fn warnings(leaders: &[LeaderView], groups: &[GroupView], problems: &[Problem]) 
     let shown: Vec<_> =
         warned.chain(leaders.iter().map(|it| &it.group)).map(|it| nobody_leads(it)).collect();
     let problems = problems.iter().filter(|problem| {
-        PROBLEMS.contains(&problem.kind.as_str())
+        PROBLEMS.iter().any(|kind| problem.is(*kind))
             && !shown.iter().any(|it| problem.text.starts_with(it))
     });
     let of_groups = groups.iter().filter_map(|group| group.warning.clone());

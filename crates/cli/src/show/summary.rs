@@ -1,11 +1,11 @@
 //! What every screen about a cluster says: its members by state, whether the peers agree, whether this node is part of
 //! it, and what to do next.
 
-use headcount::Problem;
 use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
+use headcount::{Problem, ProblemKind};
 
-use crate::api::{CUT_OFF, OLD_RELEASE};
+use crate::api::OLD_RELEASE;
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::format::plural;
 use crate::show::names::ranges;
@@ -35,9 +35,13 @@ pub(crate) fn heading_with(view: &View, agreement: &str, terminal: &Terminal) ->
 pub(crate) fn findings(view: &View) -> Vec<String> {
     let of_kind =
         |kind: &'static str| view.problems.iter().filter(move |problem| problem.kind == kind);
-    let of_cluster = [CUT_OFF, "none_serving", OLD_RELEASE].into_iter().flat_map(of_kind);
-    let lossy =
-        ranges(of_kind("lossy_link").filter_map(|problem| problem.about.as_deref()), NAMES_WIDTH);
+    let of_cluster = [ProblemKind::CutOff.as_str(), ProblemKind::NoneServing.as_str(), OLD_RELEASE]
+        .into_iter()
+        .flat_map(of_kind);
+    let lossy = ranges(
+        of_kind(ProblemKind::LossyLink.as_str()).filter_map(|problem| problem.about.as_deref()),
+        NAMES_WIDTH,
+    );
     let lossy = (!lossy.is_empty()).then(|| format!("{} keeps losing pings to {lossy}", view.node));
     of_cluster.map(|problem| problem.message.clone()).chain(lossy).collect()
 }
@@ -107,7 +111,7 @@ pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
         match &problem.remedy {
             // The first line already describes the problem.
-            Some(remedy) if doubt == Doubt::Isolated && problem.kind == "isolated" => {
+            Some(remedy) if doubt == Doubt::Isolated && problem.is(ProblemKind::Isolated) => {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
             }
             _ => explain(problem, terminal),

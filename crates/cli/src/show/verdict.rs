@@ -2,12 +2,11 @@
 //!
 //! It depends on nothing but the view, so that a command can judge the view of an older agent.
 
-use headcount::Problem;
 use headcount::text::{escape_controls, shell_operand};
 use headcount::view::{MemberView, View};
+use headcount::{Problem, ProblemKind};
 use serde::Serialize;
 
-use crate::api::CUT_OFF;
 use crate::show::format::{list, plural};
 use crate::show::state::{State, replaced_count, successor};
 
@@ -30,13 +29,13 @@ impl Doubt {
 
     /// The doubts that apply to a view, the most serious first.
     pub(crate) fn all(view: &View) -> impl Iterator<Item = Doubt> {
-        let has = |kind: &str| view.problems.iter().any(|problem| problem.kind == kind);
+        let has = |kind: ProblemKind| view.problems.iter().any(|problem| problem.is(kind));
         let doubts = [
             (Doubt::NotJoined, !view.joined),
-            (Doubt::Stalled, has("stalled")),
+            (Doubt::Stalled, has(ProblemKind::Stalled)),
             // Hearing no peer is normal for the only live member.
-            (Doubt::Isolated, has("isolated") && view.live > 1),
-            (Doubt::NotReached, has("not_reached")),
+            (Doubt::Isolated, has(ProblemKind::Isolated) && view.live > 1),
+            (Doubt::NotReached, has(ProblemKind::NotReached)),
         ];
         doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt))
     }
@@ -68,7 +67,7 @@ pub(crate) fn is_sure(view: &View) -> bool {
 
 /// The problem that reports a likely partition, if the node has it.
 pub(crate) fn partition(view: &View) -> Option<&Problem> {
-    view.problems.iter().find(|problem| problem.kind == CUT_OFF)
+    view.problems.iter().find(|problem| problem.is(ProblemKind::CutOff))
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
@@ -252,7 +251,7 @@ mod tests {
         let zone = with(&["b", "c", "d", "e"].map(|name| (name, "failed")));
         let last = View { problems: troubled("isolated").problems, ..with(&[("b", "failed")]) };
         let cut_off = View {
-            problems: troubled(CUT_OFF).problems,
+            problems: troubled("cut_off").problems,
             ..with(&[("b", "failed"), ("c", "failed")])
         };
         let split = View { agree: 1, ..well() };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headcount::ProblemKind;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
@@ -48,7 +49,8 @@ impl Trust {
         peers.retain(|peer| State::of(peer).is_live());
         let is_member = own.iter().any(|own| State::of(own).is_live());
         // An agent in rejoin back-off is no member, but still learns of every change.
-        let waits_to_rejoin = view.problems.iter().any(|problem| problem.kind == "backing_off");
+        let waits_to_rejoin =
+            view.problems.iter().any(|problem| problem.is(ProblemKind::BackingOff));
         // The members and the problems of a view are not read at the same instant, so both are checked.
         let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);
         let doubt = Doubt::all(view)

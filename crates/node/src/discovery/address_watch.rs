@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::discovery::advertise::{self, Origin};
 use crate::discovery::interfaces::{self, is_missing, is_routable};
 use crate::discovery::seeds::ResolvedSeeds;
-use crate::problem::{Problem, ProblemReporter};
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
 use crate::text::Network;
 
 /// The routes to at most this many members and seeds are examined.
@@ -151,7 +151,7 @@ impl AddressWatch {
         let message =
             format!("this node waits to join, because no address of its host matches {network}");
         let remedy = "bring up that network, or restart this node with another subnet or interface to advertise";
-        Some(Problem::public("local_address", message, remedy))
+        Some(Problem::public(ProblemKind::LocalAddress, message, remedy))
     }
 
     fn lost(&self, address: SocketAddr) -> Problem {
@@ -170,7 +170,7 @@ impl AddressWatch {
             }
         };
         let message = format!("the advertised address {} has left this host", address.ip());
-        Problem::public("address_lost", message, remedy)
+        Problem::public(ProblemKind::AddressLost, message, remedy)
     }
 }
 

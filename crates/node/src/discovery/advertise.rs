@@ -10,7 +10,7 @@ use crate::discovery::interfaces;
 use crate::discovery::seeds::resolve;
 use crate::error::NodeError;
 use crate::lookup::lookup;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::text::{self, Address, Advertised, Network};
 
 /// Log filters name this released target, which differs from the module path.
@@ -81,12 +81,12 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
              interface"
         );
         let remedy = "advertise a global or a unique local address";
-        return Some(Problem::public("local_address", message, remedy));
+        return Some(Problem::public(ProblemKind::LocalAddress, message, remedy));
     }
     (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
         let message = format!("other hosts cannot reach this node at {address}");
         let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
-        Problem::public("local_address", message, remedy)
+        Problem::public(ProblemKind::LocalAddress, message, remedy)
     })
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::problem::{Problem, ProblemReporter};
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
 
 /// Congestion is a problem once messages have been withheld for this many periods, and ends after as many without.
 const LASTING_PERIODS: u32 = 30;
@@ -32,7 +32,7 @@ impl CongestionWatch {
         let is_lasting = self.span.is_some_and(|(first, last)| last.since(first) >= lasting);
         self.reporter.set(is_lasting.then(|| {
             Problem::public(
-                "congested",
+                ProblemKind::Congested,
                 "packets to some members are delayed and lost, as in a full queue, so this node sends them fewer messages",
                 "give the link more bandwidth, prioritize the gossip port, or raise the detection time",
             )

@@ -8,7 +8,9 @@ use headcount_state::{Instance, MemberId, Table, Time};
 use headcount_wire::{ClusterId, MAGIC};
 
 use crate::driver::endpoint::Endpoint;
-use crate::problem::{LogFields, Problem, ProblemReporter, RecurringFault, ReportedProblems};
+use crate::problem::{
+    LogFields, Problem, ProblemKind, ProblemReporter, RecurringFault, ReportedProblems,
+};
 use crate::stats::SealStats;
 use crate::transport::Transport;
 use crate::transport::connection::KeyMismatch;
@@ -67,7 +69,11 @@ impl Sealing {
             endpoint.stats.send_errors += 1;
             return self.failed_seals.report(|| {
                 let message = "this node drops datagrams because it cannot encrypt them";
-                Problem::public("cannot_encrypt", message, "restart the node, and report this bug")
+                Problem::public(
+                    ProblemKind::CannotEncrypt,
+                    message,
+                    "restart the node, and report this bug",
+                )
             });
         };
         self.stats.overhead_sent += (sealed.len() - datagram.len()) as u64;
@@ -143,7 +149,7 @@ fn listed_and_revoked(keys: &KeyList) -> Option<Problem> {
     let remedy = format!(
         "remove the key, or remove `revoked {id}` if it refers to an older key with the same id"
     );
-    Some(Problem::public("revoked_key", message, remedy))
+    Some(Problem::public(ProblemKind::RevokedKey, message, remedy))
 }
 
 fn report(
@@ -154,7 +160,11 @@ fn report(
 ) {
     let from = canonical(from);
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
-        Problem::public("refused_peer", format!("this node ignores {from}: {reason}"), remedy)
+        Problem::public(
+            ProblemKind::RefusedPeer,
+            format!("this node ignores {from}: {reason}"),
+            remedy,
+        )
     });
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::problem::{LogFields, Problem, RecurringFault, ReportedProblems};
+use crate::problem::{LogFields, Problem, ProblemKind, RecurringFault, ReportedProblems};
 use crate::stats::SocketStats;
 use crate::transport::{PortNotShared, Transport};
 
@@ -149,7 +149,7 @@ impl ErrorBackoff {
             let message = format!("a socket of this node cannot {direction}{to}: {error}");
             let remedy =
                 "check the routes and the firewall of this host, and its limit of open files";
-            Problem::public("socket", message, remedy)
+            Problem::public(ProblemKind::Socket, message, remedy)
         });
     }
 

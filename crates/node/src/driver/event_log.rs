@@ -12,6 +12,7 @@ use tracing::Level;
 use tracing::field::display;
 
 use super::member_changes::MemberChanges;
+use crate::problem::ProblemKind;
 use crate::problem::diagnosis::no_datagrams_over_tcp;
 use crate::shared::restarts::Restarts;
 
@@ -230,7 +231,7 @@ fn write(level: Level, Entry { event, changes }: &Entry) {
     let reason = evidence.map(|evidence| display(evidence.reason.as_str()));
     let last_ack_age_ms = evidence.map(|evidence| evidence.last_ack_age.as_millis() as u64);
     let member = member.map(|member| display(member.name()));
-    let problem = problem_kind(event).map(display);
+    let problem = problem_kind(event).map(|kind| display(kind.as_str()));
     log!(level, event = %event.name(), member, address, reason, last_ack_age_ms, problem, "{text}");
 }
 
@@ -249,28 +250,28 @@ pub(super) fn refuted_failure() {
 }
 
 /// The kind of the [`Problem`](crate::Problem) that begins with this event.
-fn problem_kind(event: &Event) -> Option<&'static str> {
+fn problem_kind(event: &Event) -> Option<ProblemKind> {
     Some(match event {
-        Event::Failed(_) => "failed",
-        Event::CutOff { .. } => "cut_off",
-        Event::NameWanted { .. } => "name_conflict",
-        Event::StillHeard { .. } => "failed_but_heard",
-        Event::Displaced(_) => "displaced",
-        Event::DatagramsLost { .. } => "no_datagrams",
-        Event::Isolated => "isolated",
-        Event::NotReached { .. } => "not_reached",
-        Event::LargeDatagramsLost { .. } => "mtu",
-        Event::ClockDiffers { .. } => "clock",
-        Event::BackingOff { .. } => "backing_off",
-        Event::Evicted => "evicted",
+        Event::Failed(_) => ProblemKind::Failed,
+        Event::CutOff { .. } => ProblemKind::CutOff,
+        Event::NameWanted { .. } => ProblemKind::NameConflict,
+        Event::StillHeard { .. } => ProblemKind::FailedButHeard,
+        Event::Displaced(_) => ProblemKind::Displaced,
+        Event::DatagramsLost { .. } => ProblemKind::NoDatagrams,
+        Event::Isolated => ProblemKind::Isolated,
+        Event::NotReached { .. } => ProblemKind::NotReached,
+        Event::LargeDatagramsLost { .. } => ProblemKind::Mtu,
+        Event::ClockDiffers { .. } => ProblemKind::Clock,
+        Event::BackingOff { .. } => ProblemKind::BackingOff,
+        Event::Evicted => ProblemKind::Evicted,
         Event::QuorumChanged { verdict, quorum }
             if quorum.basis != Basis::Learned
                 && (quorum.excess > 0 || *verdict != QuorumVerdict::Majority) =>
         {
-            "no_quorum"
+            ProblemKind::NoQuorum
         }
         // The other parts are queues and limits, which an ordinary start can fill for a moment.
-        Event::NearlyFull { what: "records", .. } => "table_full",
+        Event::NearlyFull { what: "records", .. } => ProblemKind::TableFull,
         _ => return None,
     })
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::seed_search::{NextSeeds, SeedSearch};
 use crate::discovery::seeds::ResolvedSeeds;
 use crate::problem::seeds::{SeedProblems, seed_is_itself};
-use crate::problem::{LogFields, Problem, ProblemReporter};
+use crate::problem::{LogFields, Problem, ProblemKind, ProblemReporter};
 use crate::shared::command::SeedAnswer;
 use crate::transport::cause::Cause;
 use crate::transport::udp::canonical;
@@ -152,7 +152,7 @@ impl JoinAttempts {
                 let remedy =
                     "start them, or stop this node and delete its state file if they are gone";
                 if let Some(alone) = &self.alone {
-                    alone.set(Some(Problem::public("old_peers_silent", message, remedy)));
+                    alone.set(Some(Problem::public(ProblemKind::OldPeersSilent, message, remedy)));
                 }
                 self.set_founder();
             }

@@ -42,7 +42,7 @@ use self::wills::{WillInput, Wills};
 use crate::clock::{Clock, WallSteps};
 use crate::discovery::address_watch::AddressWatch;
 use crate::discovery::seeds::{ResolvedSeeds, Seeds};
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::service::ServicesOwner;
@@ -556,8 +556,9 @@ impl<T: Transport> Driver<T> {
             }
             Event::WillUsed => {
                 let remedy = "if a proxy carries the traffic between members, set --will off";
-                let problem = Problem::ending_in("will_used", &event.to_string(), &[remedy])
-                    .without_secrets();
+                let problem =
+                    Problem::ending_in(ProblemKind::WillUsed, &event.to_string(), &[remedy])
+                        .without_secrets();
                 self.answers.shared.problems.report_until_restart(problem);
             }
             Event::Departed { .. } => {

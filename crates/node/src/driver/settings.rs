@@ -3,7 +3,7 @@
 use headcount_swim::{Config, Detector, Engine};
 
 use crate::builder::Builder;
-use crate::problem::{Problem, ProblemReporter, ReportedProblems};
+use crate::problem::{Problem, ProblemKind, ProblemReporter, ReportedProblems};
 
 #[derive(Debug)]
 pub(crate) struct SettingsWatch {
@@ -40,7 +40,7 @@ impl SettingsWatch {
         set(
             &self.ignored,
             (!findings.is_empty())
-                .then(|| Problem::public("setting_ignored", findings.join("; "), remedy)),
+                .then(|| Problem::public(ProblemKind::SettingIgnored, findings.join("; "), remedy)),
         );
         let remedy =
             "give all members the same parameters with `headcount set`, or upgrade this node";
@@ -48,7 +48,7 @@ impl SettingsWatch {
             &self.conflict,
             engine
                 .parameter_conflict()
-                .map(|reason| Problem::public("parameters_differ", reason, remedy)),
+                .map(|reason| Problem::public(ProblemKind::ParametersDiffer, reason, remedy)),
         );
     }
 }

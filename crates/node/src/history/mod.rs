@@ -15,7 +15,7 @@ use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Evidence, Name};
 
 use crate::error::NodeError;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::task::spawn_blocking;
 use file::HistoryFile;
 use line::ObserverEvent;
@@ -131,7 +131,7 @@ fn unrelated_file(path: &str) -> Problem {
         "{path} is not a history file, so this node leaves it unchanged and saves no history"
     );
     Problem::new(
-        "history_file",
+        ProblemKind::HistoryFile,
         message,
         "choose another path or move that file, and restart this node",
     )

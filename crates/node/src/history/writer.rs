@@ -3,7 +3,7 @@ use tokio::task::JoinHandle;
 
 use super::SharedHistory;
 use super::file::HistoryFile;
-use crate::problem::{Problem, ProblemReporter};
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
 use crate::task::spawn_blocking;
 
 /// At most this many bytes of lines wait while the disk is busy. Beyond that they are dropped, and
@@ -100,7 +100,9 @@ impl Writer {
                 Some((format!("the history file is closed: {error}"), "restart this node"))
             }
         };
-        self.reporter.set(problem.map(|(what, remedy)| Problem::new("history_file", what, remedy)));
+        self.reporter.set(
+            problem.map(|(what, remedy)| Problem::new(ProblemKind::HistoryFile, what, remedy)),
+        );
     }
 
     /// Writes all remaining lines and syncs them to disk.

@@ -1,5 +1,6 @@
 //! The problems of a whole cluster: a likely partition, and no member that serves.
 
+use super::ProblemKind;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub(crate) fn cut_off(finding: &str, address: SocketAddr) -> Problem {
          (with the cluster's keys, if any) finds silent members that still run. If they are really dead, restart them \
          or run `headcount forget --all-down`"
     );
-    Problem::public("cut_off", format!("{finding}: probably a network partition"), remedy)
+    Problem::public(ProblemKind::CutOff, format!("{finding}: probably a network partition"), remedy)
 }
 
 /// The zones that have failed members and no live member.
@@ -103,5 +104,5 @@ pub(super) fn of_serving(health: &ClusterHealth, listing: &Listing) -> Option<Pr
         0 => "repair the services of the members",
         _ => "end the drain of a member, as with `headcount undrain`",
     };
-    Some(Problem::public("none_serving", message, remedy))
+    Some(Problem::public(ProblemKind::NoneServing, message, remedy))
 }

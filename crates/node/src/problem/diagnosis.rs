@@ -1,5 +1,6 @@
 //! What is wrong at a node or in its cluster, as far as the node can tell, and what to do about it.
 
+use super::ProblemKind;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +31,7 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
         let message =
             format!("the name of this {what} is {name:?}, with quotes or blanks around it");
         let remedy = format!("if that is an accident, restart {who} with {clean:?}");
-        Problem::public("quoted_name", message, remedy)
+        Problem::public(ProblemKind::QuotedName, message, remedy)
     };
     quoted.map(problem).collect()
 }
@@ -123,19 +124,24 @@ impl Diagnosis<'_> {
             0 => format!("{more} more members have problems"),
             count => format!("{more} more members have problems, including {count} replaced"),
         };
-        let problem = Problem::public("more_members", message, "`headcount members` lists them");
+        let problem =
+            Problem::public(ProblemKind::MoreMembers, message, "`headcount members` lists them");
         Problem { replaced_by, ..problem }
     }
 
     fn of_process(&self) -> Option<Problem> {
         let Condition { running, stalled, last_tick, .. } = self.condition;
         if !running {
-            return Some(Problem::public("stopped", "the node has stopped", "restart its process"));
+            return Some(Problem::public(
+                ProblemKind::Stopped,
+                "the node has stopped",
+                "restart its process",
+            ));
         }
         stalled.then(|| {
             let message = format!("the protocol has not run for {:.1} s", last_tick.as_secs_f64());
             let remedy = "do not block the async runtime, and give the process more CPU time";
-            Problem::public("stalled", message, remedy)
+            Problem::public(ProblemKind::Stalled, message, remedy)
         })
     }
 
@@ -146,7 +152,11 @@ impl Diagnosis<'_> {
             Standing::Displaced { .. } => {
                 let owner = owner.map_or_else(String::new, |address| format!(" at {address}"));
                 let message = format!("another live process{owner} has the name {name}");
-                Some(Problem::public("displaced", message, "stop one of the two, or rename it"))
+                Some(Problem::public(
+                    ProblemKind::Displaced,
+                    message,
+                    "stop one of the two, or rename it",
+                ))
             }
             Standing::Evicted => {
                 let (left_ms, why) = self.ban.clone().unwrap_or_default();
@@ -155,7 +165,7 @@ impl Diagnosis<'_> {
                 let name = text::shell_operand(name.as_ref());
                 let message = format!("an operator evicted this node for another {left}{why}");
                 let remedy = format!("`headcount unban {name}` lets it return");
-                Some(Problem::public("evicted", message, remedy))
+                Some(Problem::public(ProblemKind::Evicted, message, remedy))
             }
             Standing::BackingOff if !self.condition.not_reached => {
                 let left = rough_duration(self.rejoins_at.unwrap_or(self.now).since(self.now));
@@ -163,7 +173,7 @@ impl Diagnosis<'_> {
                     "this node was declared failed because its link loses packets; if the link stays as it is, it rejoins in {left}"
                 );
                 let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
-                Some(Problem::public("backing_off", message, remedy))
+                Some(Problem::public(ProblemKind::BackingOff, message, remedy))
             }
             _ => None,
         }
@@ -180,27 +190,31 @@ impl Diagnosis<'_> {
             );
             let protocols = if self.tcp_only { "TCP" } else { "UDP and TCP" };
             let remedy = format!("advertise another address, or open the port for {protocols}");
-            problems.push(Problem::public("not_reached", message, remedy));
+            problems.push(Problem::public(ProblemKind::NotReached, message, remedy));
         }
         problems.extend(self.of_own_address().filter(|_| !not_reached));
         if isolated {
             let message = "this node has no contact with any other member";
-            problems.push(Problem::public("isolated", message, "check its network"));
+            problems.push(Problem::public(ProblemKind::Isolated, message, "check its network"));
         }
         if late {
             let remedy = "give it or its machine more CPU time";
-            problems.push(Problem::public("late", "this process wakes up late", remedy));
+            problems.push(Problem::public(ProblemKind::Late, "this process wakes up late", remedy));
         }
         if self.condition.loses_large_datagrams {
             let message = "large datagrams get lost and small ones arrive";
             let remedy = "correct the MTU of the network, or start the agents with a lower --datagram-budget, such as 1200 for an MTU of 1280";
-            problems.push(Problem::public("mtu", message, remedy));
+            problems.push(Problem::public(ProblemKind::Mtu, message, remedy));
         }
         if clock_difference_ms != 0 {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
             let message = format!("the clock of this node is {by} {side} those of its peers");
-            problems.push(Problem::public("clock", message, "correct the one that is wrong"));
+            problems.push(Problem::public(
+                ProblemKind::Clock,
+                message,
+                "correct the one that is wrong",
+            ));
         }
         problems
     }
@@ -213,7 +227,7 @@ impl Diagnosis<'_> {
             format!("{who} not reach this node at its advertised address {}", own.address());
         let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
                       between the hosts";
-        Some(Problem::public("partially_reachable", message, remedy))
+        Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
     }
 
     /// Configured voters that match no member.
@@ -230,7 +244,7 @@ impl Diagnosis<'_> {
             };
             let message = format!("the voter {voter:?} matches no member");
             let remedy = format!("{remedy} in the voters of all members");
-            Problem::public("unknown_voter", message, remedy)
+            Problem::public(ProblemKind::UnknownVoter, message, remedy)
         })
     }
 
@@ -247,7 +261,11 @@ impl Diagnosis<'_> {
         let message = format!(
             "it has failed repeatedly, so it is damped and takes no work for another {left}"
         );
-        Some(Problem::public("damped", message, "check its network and the load of its machine"))
+        Some(Problem::public(
+            ProblemKind::Damped,
+            message,
+            "check its network and the load of its machine",
+        ))
     }
 
     fn of_flapping(&self, member: &Member) -> Option<Problem> {
@@ -255,7 +273,7 @@ impl Diagnosis<'_> {
         let remedy = "check its network and the load of its machine";
         member
             .is_flapping(self.now)
-            .then(|| Problem::public("flapping", message, remedy).about(member.name()))
+            .then(|| Problem::public(ProblemKind::Flapping, message, remedy).about(member.name()))
     }
 
     fn of_lossy_link(&self, member: &Member) -> Option<Problem> {
@@ -268,7 +286,7 @@ impl Diagnosis<'_> {
         let remedy = "check the network and the load of both hosts, starting with the host that has the most lossy links";
         member
             .is_live()
-            .then(|| Problem::public("lossy_link", message, remedy).about(member.name()))
+            .then(|| Problem::public(ProblemKind::LossyLink, message, remedy).about(member.name()))
     }
 
     fn of_member(&self, member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
@@ -289,7 +307,8 @@ impl Diagnosis<'_> {
         let gone = self.listing.expired();
         let gone = gone.filter(move |it| missing.successor_of(it.id()).is_some() == are_replaced);
         gone.map(|it| {
-            Problem { kind: "missing".to_owned(), ..self.of_failed(it, at) }.about(it.name())
+            Problem { kind: ProblemKind::Missing.as_str().to_owned(), ..self.of_failed(it, at) }
+                .about(it.name())
         })
     }
 
@@ -302,15 +321,18 @@ impl Diagnosis<'_> {
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
             );
             return Problem::public(
-                "failed_but_heard",
+                ProblemKind::FailedButHeard,
                 message,
                 "`headcount doctor` there tells which",
             );
         }
         if let Some(successor) = self.listing.missing.successor_of(member.id()) {
             let message = format!("failed {ago} ago: replaced by {successor} at {address}");
-            let problem =
-                Problem::public("failed", message, format!("{forget} removes it from the list"));
+            let problem = Problem::public(
+                ProblemKind::Failed,
+                message,
+                format!("{forget} removes it from the list"),
+            );
             return Problem {
                 replaced_by: map_of([(name.to_string(), successor.to_string())]),
                 ..problem
@@ -321,7 +343,7 @@ impl Diagnosis<'_> {
             let remedy = format!(
                 "{occupant} has its address now: restart {name} at another address, or {forget} if {occupant} has replaced it"
             );
-            return Problem::public("failed", message, remedy);
+            return Problem::public(ProblemKind::Failed, message, remedy);
         }
         let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
             Some(Reason::Refused) if member.is_session() => {
@@ -336,7 +358,7 @@ impl Diagnosis<'_> {
                 true => cluster::SILENT_TOGETHER.to_owned(),
                 false => format!("{remedy}, or {forget} if it does not return"),
             };
-        Problem::public("failed", format!("failed {ago} ago: {why}"), remedy)
+        Problem::public(ProblemKind::Failed, format!("failed {ago} ago: {why}"), remedy)
     }
 }
 
@@ -350,7 +372,11 @@ fn of_shared_address(member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
     let message = format!(
         "it has the same address as {other}, {address}, so another process answers there for some members"
     );
-    Some(Problem::public("shared_address", message, "give each host an address of its own"))
+    Some(Problem::public(
+        ProblemKind::SharedAddress,
+        message,
+        "give each host an address of its own",
+    ))
 }
 
 /// Whether two names differ only in case, in quotes, or in the domain that one of them lacks.
@@ -374,7 +400,7 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
             "let members leave, or restart all with a larger expected size",
         ),
     };
-    Some(Problem::public("no_quorum", message, remedy))
+    Some(Problem::public(ProblemKind::NoQuorum, message, remedy))
 }
 
 /// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The other parts are queues,
@@ -383,7 +409,7 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
         let message = format!("the member table holds {len} of at most {bound} records");
         let remedy = "let restarted members keep their names, or shorten --tombstone-ttl";
-        Problem::public("table_full", message, remedy)
+        Problem::public(ProblemKind::TableFull, message, remedy)
     })
 }
 
@@ -391,19 +417,23 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
 pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
     let message = "it accepts streams, but does not answer the pings of this TCP-only node";
     let remedy = "start all members with --tcp-only, and upgrade those that are behind a proxy";
-    Problem::public("no_datagrams", message, remedy).about(member.name())
+    Problem::public(ProblemKind::NoDatagrams, message, remedy).about(member.name())
 }
 
 fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem> {
     let port = member.address().port();
     if let Some(host) = member.namesake() {
         let message = format!("a process at {host} has the same name and waits for it");
-        return Some(Problem::public("name_conflict", message, "stop that process, or rename it"));
+        return Some(Problem::public(
+            ProblemKind::NameConflict,
+            message,
+            "stop that process, or rename it",
+        ));
     }
     if member.is_unreachable() {
         let message = "this node cannot reach it, and the cluster has not declared it failed";
         let remedy = "check its machine, and the network between the two";
-        return Some(Problem::public("unreachable", message, remedy));
+        return Some(Problem::public(ProblemKind::Unreachable, message, remedy));
     }
     if member.has_lost_datagrams() && tcp_only {
         return Some(no_datagrams_over_tcp(member));
@@ -413,11 +443,11 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
         let remedy = format!(
             "open port {port} for UDP in both directions, and use one family of addresses; if one of the two was restored from a snapshot of a virtual machine, restart it"
         );
-        return Some(Problem::public("no_datagrams", message, remedy));
+        return Some(Problem::public(ProblemKind::NoDatagrams, message, remedy));
     }
     let message = format!("{} not reach it, though others do", reporters(member, members)?);
     let remedy = "check the routes and firewalls between these hosts";
-    Some(Problem::public("partially_reachable", message, remedy))
+    Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
 }
 
 /// The members that cannot reach `member`, as the subject of a sentence. `None` if there are none.

@@ -1,5 +1,6 @@
 //! Why a node cannot join its cluster, and what to do about it.
 
+use super::ProblemKind;
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 
@@ -47,12 +48,14 @@ impl SeedProblems {
     /// A node that has joined needs no seed that answers. A wrong name matters at its next start. `reported` has the
     /// errors of the sources.
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
-        let is_empty = self.none_listed && reported.iter().all(|it| it.kind != "seed_source");
+        let is_empty =
+            self.none_listed && reported.iter().all(|it| !it.is(ProblemKind::SeedSource));
         let mut failing = Vec::from_iter(
             self.failing.iter().map(|(seed, (error, cause))| self.of_seed(*seed, error, *cause)),
         );
-        let are_all_down =
-            failing.iter().all(|it| matches!(&*it.kind, "seed_refused" | "seed_silent"));
+        let are_all_down = failing.iter().all(|it| {
+            matches!(it.known_kind(), Some(ProblemKind::SeedRefused | ProblemKind::SeedSilent))
+        });
         if let Some(last) = failing.pop_if(|_| are_all_down) {
             let remedy = format!("{}; {RUN_ALONE}", last.remedy.as_deref().unwrap_or_default());
             failing.push(last.with_remedy(remedy).without_secrets());
@@ -90,18 +93,21 @@ impl SeedProblems {
 
 fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Problem {
     let kind = match error {
-        SeedError::Refused => "seed_refused",
-        SeedError::NoCommonKey(_) => "seed_without_common_key",
-        SeedError::Foreign(_) => "seed_foreign",
-        SeedError::Rejected { .. } | SeedError::Parameters(_) => "seed_rejects",
-        _ => "seed_silent",
+        SeedError::Refused => ProblemKind::SeedRefused,
+        SeedError::NoCommonKey(_) => ProblemKind::SeedWithoutCommonKey,
+        SeedError::Foreign(_) => ProblemKind::SeedForeign,
+        SeedError::Rejected { .. } | SeedError::Parameters(_) => ProblemKind::SeedRejects,
+        _ => ProblemKind::SeedSilent,
     };
     let mut problem = Problem::ending_in(kind, &error.to_string(), &ENDINGS);
     if problem.remedy.is_none() {
         problem = problem.with_remedy(remedy(error, cause));
     }
     if let (Some(ip), Some(remedy)) = (other_reading(seed), &problem.remedy)
-        && matches!(kind, "seed_refused" | "seed_silent" | "seed_foreign")
+        && matches!(
+            kind,
+            ProblemKind::SeedRefused | ProblemKind::SeedSilent | ProblemKind::SeedForeign
+        )
     {
         let remedy = format!("{remedy}; if you meant the host {ip}, write it in brackets: [{ip}]");
         problem = problem.with_remedy(remedy);
@@ -167,7 +173,7 @@ pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
                       pod waits for ever. Name servers cache \"no such name\", usually for 30 s";
         (error.to_owned(), remedy)
     };
-    Problem::new("seed_unresolved", format!("the seed {message}"), remedy)
+    Problem::new(ProblemKind::SeedUnresolved, format!("the seed {message}"), remedy)
 }
 
 /// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask for SRV records.
@@ -181,25 +187,25 @@ fn is_srv(host: &str) -> bool {
 pub(crate) fn slow_seed(seed: &str) -> Problem {
     let message = format!("the seed {seed:?} does not resolve: no answer from the name server yet");
     let remedy = "check that each name server in /etc/resolv.conf answers";
-    Problem::new("seed_unresolved", message, remedy)
+    Problem::new(ProblemKind::SeedUnresolved, message, remedy)
 }
 
 pub(crate) fn seed_is_itself() -> Problem {
     let message = "all seeds are this node itself";
     let remedy = "add another member as a seed; to start the cluster here, remove all seeds or set --bootstrap-expect 1";
-    Problem::public("seed_is_itself", message, remedy)
+    Problem::public(ProblemKind::SeedIsItself, message, remedy)
 }
 
 fn no_seed_listed() -> Problem {
     let remedy = "let the seed file or the source list a running member";
-    Problem::public("seed_source", "no source has listed a seed yet", remedy)
+    Problem::public(ProblemKind::SeedSource, "no source has listed a seed yet", remedy)
 }
 
 fn too_few_members((seen, expected): (usize, usize)) -> Problem {
     let message =
         format!("this node sees {seen} of the {expected} members that a new cluster waits for");
     let remedy = "start the others, and run `headcount doctor` there; or lower --bootstrap-expect";
-    Problem::public("too_few_members", message, remedy)
+    Problem::public(ProblemKind::TooFewMembers, message, remedy)
 }
 
 #[cfg(test)]

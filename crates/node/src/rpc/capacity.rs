@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use headcount_wire::Request;
 
-use crate::problem::{Problem, RecurringFault, ReportedProblems};
+use crate::problem::{Problem, ProblemKind, RecurringFault, ReportedProblems};
 use crate::stats::CallStats;
 
 /// The name of the voters' service, in the agent and in all examples of every release.
@@ -128,7 +128,7 @@ impl Overload {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
             let message = format!("calls to its service {service} find no room");
             let remedy = "make fewer calls at once, or find out why they take long";
-            Problem::public("overloaded", message, remedy).about(member)
+            Problem::public(ProblemKind::Overloaded, message, remedy).about(member)
         });
     }
 
@@ -164,7 +164,7 @@ impl Overload {
                     "send fewer or smaller ones",
                 ),
             };
-            Problem::public("overloaded", message, remedy)
+            Problem::public(ProblemKind::Overloaded, message, remedy)
         });
     }
 }

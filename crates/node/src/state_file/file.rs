@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 
 use super::{Saved, SavedPeer, VERSION};
 use crate::error::NodeError;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::task::spawn_blocking;
 
 /// Log filters name this released target, which differs from the module path.
@@ -132,7 +132,7 @@ impl StateFile {
                 self.path.display()
             );
             let remedy = "make sure that the folder exists, is writable and has room";
-            Problem::new("state_file", message, remedy)
+            Problem::new(ProblemKind::StateFile, message, remedy)
         })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use headcount_state::{Name, rough_duration};
 use headcount_store::Lag;
 
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::store::downloads::Progress;
 
 /// Catching up for this long is a problem. A new cluster needs about half as long.
@@ -45,5 +45,5 @@ pub(super) fn problem(
         let remedy = if lags_itself { CHECK_NETWORK } else { "run `headcount doctor` there" };
         (member, message, remedy)
     };
-    Some(Problem::public("keys_differ", message, remedy).about(member))
+    Some(Problem::public(ProblemKind::KeysDiffer, message, remedy).about(member))
 }

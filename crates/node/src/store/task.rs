@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::shared::Shared;
 use crate::shared::events::Events;
 use crate::store::{Store, behind};
@@ -123,7 +123,7 @@ impl StoreTask {
                 room / 1024
             );
             let remedy = "delete entries, or use maps with a lifetime";
-            Problem::public("maps_full", message, remedy)
+            Problem::public(ProblemKind::MapsFull, message, remedy)
         })
     }
 

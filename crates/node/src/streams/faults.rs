@@ -9,7 +9,7 @@ use headcount_swim::Engine;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
-use crate::problem::{Problem, ProblemReporter};
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
 use crate::transport::meter::{Meter, PACKET_BYTES};
 
 /// The faults of at most this many addresses are remembered.
@@ -144,7 +144,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
     };
     match &fault.latest {
         Outcome::NotOpened(reason) => Problem::public(
-            "no_streams",
+            ProblemKind::NoStreams,
             format!(
                 "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}"
             ),
@@ -154,7 +154,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
             ),
         ),
         _ => Problem::public(
-            "mtu",
+            ProblemKind::Mtu,
             format!(
                 "it answers pings and accepts connections, but transfers have stalled for {span}{others}: the \
                  network probably drops large packets (an MTU black hole)"

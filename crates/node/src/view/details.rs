@@ -14,7 +14,7 @@ use super::history::HistoryDocument;
 use super::vitals::VitalsView;
 use super::{HealthView, View};
 use crate::node::Node;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemKind};
 use crate::shared::remote_view;
 use crate::view::doubt::DoubtView;
 
@@ -86,18 +86,28 @@ fn has_observations(member: &Member) -> bool {
 /// the output of a command.
 fn for_inspector(problem: Problem) -> Problem {
     let kind = problem.kind.as_str();
-    let message = match kind {
+    let message = match problem.known_kind() {
         _ if problem.has_no_secrets => return problem,
-        "check_failing" => "a health check of this node fails".to_owned(),
-        "configuration" => "the configuration file of this node is invalid".to_owned(),
-        "history_file" => "this node cannot write its history file".to_owned(),
-        "hook_warning" => "a hook of `headcount lead` reports a problem".to_owned(),
-        "key_file" => "the key file of this node is unreadable or invalid".to_owned(),
-        "no_leader" => "a group has no leader, because the hooks of its candidates fail".to_owned(),
-        "seed_source" => "the seed file or source of this node is unreadable or invalid".to_owned(),
-        "seed_unresolved" => "the host name of a seed of this node does not resolve".to_owned(),
-        "state_file" => "this node cannot write its state file".to_owned(),
-        "voters" => {
+        Some(ProblemKind::CheckFailing) => "a health check of this node fails".to_owned(),
+        Some(ProblemKind::Configuration) => {
+            "the configuration file of this node is invalid".to_owned()
+        }
+        Some(ProblemKind::HistoryFile) => "this node cannot write its history file".to_owned(),
+        Some(ProblemKind::HookWarning) => "a hook of `headcount lead` reports a problem".to_owned(),
+        Some(ProblemKind::KeyFile) => {
+            "the key file of this node is unreadable or invalid".to_owned()
+        }
+        Some(ProblemKind::NoLeader) => {
+            "a group has no leader, because the hooks of its candidates fail".to_owned()
+        }
+        Some(ProblemKind::SeedSource) => {
+            "the seed file or source of this node is unreadable or invalid".to_owned()
+        }
+        Some(ProblemKind::SeedUnresolved) => {
+            "the host name of a seed of this node does not resolve".to_owned()
+        }
+        Some(ProblemKind::StateFile) => "this node cannot write its state file".to_owned(),
+        Some(ProblemKind::Voters) => {
             "voters are silent, stopped, behind, or too slow for the shortest lease".to_owned()
         }
         _ => format!("this node has the problem {kind}"),

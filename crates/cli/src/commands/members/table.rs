@@ -1,5 +1,6 @@
 //! The table of `headcount members`.
 
+use headcount::ProblemKind;
 use headcount::inspector::VitalsView;
 use headcount::view::{MemberView, View};
 
@@ -113,7 +114,7 @@ pub(super) fn members(
 
 /// Missing members that the view does not list, with their problems. Older agents list only members with a record.
 fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
-    let problems = view.problems.iter().filter(|problem| problem.kind == "missing");
+    let problems = view.problems.iter().filter(|problem| problem.is(ProblemKind::Missing));
     let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.message)));
     named.filter(|(name, _)| !view.members.iter().any(|member| member.name == *name))
 }

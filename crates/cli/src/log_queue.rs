@@ -43,6 +43,8 @@ impl Format {
 
 enum Entry {
     Line(Vec<u8>),
+    /// What a user's command has printed.
+    Output(Vec<u8>),
     Flush(SyncSender<()>),
 }
 
@@ -67,7 +69,11 @@ impl Queue {
     }
 
     fn push(&self, line: &[u8]) {
-        if let Err(TrySendError::Full(_)) = self.entries.try_send(Entry::Line(line.to_vec())) {
+        self.push_entry(Entry::Line(line.to_vec()));
+    }
+
+    fn push_entry(&self, entry: Entry) {
+        if let Err(TrySendError::Full(_)) = self.entries.try_send(entry) {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -93,6 +99,14 @@ pub(crate) fn write(line: &[u8]) {
     match QUEUE.get() {
         Some(queue) => queue.push(line),
         None => write_redacted(io::stderr(), line),
+    }
+}
+
+/// As [`write`], for the output of a user's handler or hook, which is not redacted.
+pub(crate) fn write_output(bytes: &[u8]) {
+    match QUEUE.get() {
+        Some(queue) => queue.push_entry(Entry::Output(bytes.to_vec())),
+        None => _ = io::stderr().write_all(bytes),
     }
 }
 
@@ -136,7 +150,7 @@ impl Write for Writer {
     }
 }
 
-/// Every line of the standard error passes here, so none shows a misplaced key or ticket. Ignores write errors.
+/// All of this program's own lines pass here, so none shows a misplaced key or ticket. Ignores write errors.
 fn write_redacted(mut out: impl Write, line: &[u8]) {
     let _ = match str::from_utf8(line) {
         Ok(line) => out.write_all(redact(line).as_bytes()),
@@ -154,6 +168,7 @@ fn write_all(
     while let Some(entry) = entries.blocking_recv() {
         match entry {
             Entry::Line(line) => write_redacted(&mut out, &line),
+            Entry::Output(bytes) => _ = out.write_all(&bytes),
             // The receiver is gone if `flush` has timed out.
             Entry::Flush(written) => drop(written.try_send(())),
         }

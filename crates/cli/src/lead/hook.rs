@@ -77,7 +77,7 @@ impl Running {
         let shared = Arc::clone(&warnings);
         let on_stderr = move |bytes: &[u8]| {
             if logs_stderr {
-                log_queue::write(bytes);
+                log_queue::write_output(bytes);
             }
             shared.lock().unwrap_or_else(PoisonError::into_inner).read(bytes);
         };
@@ -91,6 +91,7 @@ impl Running {
         let lines = exit.stderr.lines().filter(|line| !line.starts_with(warnings::PREFIX));
         let lines: Vec<_> = lines.map(str::trim).filter(|line| !line.is_empty()).collect();
         let last = lines[lines.len().saturating_sub(LINES)..].join(" / ");
+        headcount::text::spare(&last);
         let colon = if last.is_empty() { "" } else { ": " };
         Err(format!("{failure}{colon}{last}"))
     }

@@ -83,7 +83,7 @@ impl Command {
             program,
             arguments: arguments.to_vec(),
             time_limit,
-            log: log_queue::write,
+            log: log_queue::write_output,
             merges_output: false,
         }))
     }
@@ -102,14 +102,14 @@ impl Command {
             program,
             arguments: vec!["-c".into(), line.into()],
             time_limit,
-            log: log_queue::write,
+            log: log_queue::write_output,
             merges_output: false,
         })
     }
 
     /// For a command that may print the bytes of other members: a terminal gets its output escaped.
     pub(crate) fn escaping_output(self) -> Command {
-        let escaped: fn(&[u8]) = |bytes| log_queue::write(output::escaped(bytes).as_bytes());
+        let escaped: fn(&[u8]) = |bytes| log_queue::write_output(output::escaped(bytes).as_bytes());
         Command { log: if io::stderr().is_terminal() { escaped } else { self.log }, ..self }
     }
 

@@ -21,6 +21,7 @@ mod gossip;
 mod group_admin;
 mod help;
 mod inspect;
+mod intact;
 mod lead;
 #[cfg(feature = "system-tests")]
 mod lead_commands;

@@ -519,6 +519,9 @@ impl<T: Transport> Driver<T> {
     }
 
     fn handle_event(&mut self, event: Event) {
+        if let Some(member) = event.member() {
+            crate::text::spare(member.name().as_str());
+        }
         match &event {
             // Events are handled before their effects are published, so readers still see the earlier state.
             Event::Updated(member) => {

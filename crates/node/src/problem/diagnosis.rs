@@ -70,6 +70,7 @@ pub(crate) struct Diagnosis<'a> {
 
 impl Diagnosis<'_> {
     pub(crate) fn problems(&self) -> Vec<Problem> {
+        self.listing.iter().for_each(|member| text::spare(member.name().as_str()));
         let mut problems = Vec::new();
         problems.extend(self.of_process());
         problems.extend(self.of_standing());

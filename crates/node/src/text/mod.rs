@@ -12,7 +12,7 @@ pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 pub use advertised::{Advertised, Network};
 #[doc(hidden)]
-pub use redact::redact;
+pub use redact::{redact, spare};
 
 /// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order mark. All
 /// line breaks become `\n`.

@@ -1,7 +1,9 @@
 //! Keeps misplaced encryption keys and tickets out of messages.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const REPLACEMENT: &str = "[secret]";
 
@@ -22,19 +24,49 @@ const LAST_KEY_CHARS: &[u8] = b"AEIMQUYcgkosw048";
 /// All but one in 10,000 keys have this many letters of each case. Names, paths and hexadecimal hashes rarely do.
 const LETTERS_PER_CASE_MIN: usize = 6;
 
-/// Replaces everything that has the form of an encryption key or of a ticket.
+/// Beyond this many spared words, all are forgotten. Those that are still in use are soon spared again.
+const SPARED_MAX: usize = 1 << 15;
+
+/// The ends of the words that [`redact`] leaves alone. The set belongs to the process, because errors and log lines are
+/// redacted far from any member table.
+static SPARED: Mutex<BTreeSet<Box<str>>> = Mutex::new(BTreeSet::new());
+
+/// Declares that a text is no misplaced secret, whatever its form: a member's name, or what a user's hook has printed.
+#[doc(hidden)]
+pub fn spare(text: &str) {
+    for word in secrets(text) {
+        let mut spared = spared();
+        if spared.len() >= SPARED_MAX {
+            spared.clear();
+        }
+        spared.insert(end_of(&text[word]).into());
+    }
+}
+
+fn spared() -> MutexGuard<'static, BTreeSet<Box<str>>> {
+    SPARED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The start of a secret depends on the text before it, such as a colour code.
+fn end_of(secret: &str) -> &str {
+    &secret[secret.len().saturating_sub(CUT_KEY_CHARS_MIN)..]
+}
+
+/// Replaces everything that has the form of an encryption key or of a ticket, unless it was [spared](spare).
 #[doc(hidden)]
 pub fn redact(text: &str) -> Cow<'_, str> {
-    let Some(mut secret) = first_secret(text) else { return Cow::Borrowed(text) };
-    let (mut redacted, mut rest) = (String::new(), text);
-    loop {
-        redacted.extend([&rest[..secret.start], REPLACEMENT]);
-        rest = &rest[secret.end..];
-        match first_secret(rest) {
-            Some(next) => secret = next,
-            None => return Cow::Owned(redacted + rest),
-        }
+    let (mut redacted, mut copied) = (String::new(), 0);
+    for secret in secrets(text).filter(|word| !spared().contains(end_of(&text[word.clone()]))) {
+        redacted.extend([&text[copied..secret.start], REPLACEMENT]);
+        copied = secret.end;
     }
+    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(redacted + &text[copied..]) }
+}
+
+fn secrets(text: &str) -> impl Iterator<Item = Range<usize>> {
+    std::iter::successors(first_secret(text), |last| {
+        first_secret(&text[last.end..]).map(|next| last.end + next.start..last.end + next.end)
+    })
 }
 
 fn first_secret(text: &str) -> Option<Range<usize>> {

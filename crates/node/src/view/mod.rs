@@ -28,12 +28,13 @@ use std::time::Duration;
 
 use headcount_state::{Evidence, MemberId, Name, Time};
 use headcount_swim::{Census, Event, Member, Members};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
 use crate::sort::{map_of, sort_by};
+use crate::text::spare;
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};
 pub use quorum::QuorumView;
@@ -124,6 +125,7 @@ impl CensusView {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberView {
     /// Name of the member.
+    #[serde(deserialize_with = "spared_name")]
     pub name: String,
     /// The member's address, for datagrams and streams.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
@@ -270,6 +272,11 @@ impl View {
     }
 }
 
+/// A client's messages must name the members that its agent lists.
+fn spared_name<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    String::deserialize(input).inspect(|name| spare(name))
+}
+
 impl MemberView {
     /// Returns the named member as `node` currently sees it, or `None` if the member is unknown.
     pub fn of(node: &Node, name: &str) -> Option<MemberView> {
@@ -302,6 +309,7 @@ impl MemberView {
     }
 
     fn new(member: &Member, names: &Names<'_>, now: Time) -> MemberView {
+        spare(member.name().as_str());
         let history = member.accusations().iter().map(|claim| ClaimView {
             ago_s: now.since(claim.at).as_secs_f64(),
             status: claim.status.as_str().to_owned(),

@@ -1,0 +1,26 @@
+//! What the program prints and stores arrives intact.
+
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
+
+/// The SHA-256 hashes of "a" and "b", which have the form of keys.
+const HASH: &str = "ypeBEsobvcr6wjGzmiPcTaeG7/gUfE5yuYB3ha/uSLs=";
+const OTHER_HASH: &str = "PiPoFgA5WUoziU9lZOGxNIu9egCI1CxKy3PurtWcAJ0=";
+
+#[test]
+fn the_output_of_a_handler_is_not_redacted() {
+    let agent = Agent::join("a", &[]);
+    let watch = headcount(&["watch", "--agent", &agent.http, "--once", "--", "echo", HASH]);
+    assert!(watch.stderr.contains(HASH), "{}", watch.stderr);
+}
+
+#[test]
+fn a_name_in_the_form_of_a_key_is_redacted_only_if_no_member_has_it() {
+    let agent = Agent::join("a", &[]);
+    let member = Agent::join(HASH, &[&agent.gossip]);
+    eventually("it joins", || agent.log().contains(&format!("{HASH} joined")));
+    member.kill();
+    let doctor = || headcount(&["doctor", "--agent", &agent.http]).stdout;
+    eventually("doctor names it", || doctor().contains(&format!("forget '{HASH}' --agent")));
+    assert!(!(doctor() + &agent.log()).contains("[secret]"));
+    assert_refused(&["explain", OTHER_HASH, "--agent", &agent.http], &["member [secret]"]);
+}

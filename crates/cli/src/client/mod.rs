@@ -318,7 +318,9 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8], agent: &Agen
         Code::UnknownPath if agent.is_socket_only => {
             Some("the agent runs an older release, so upgrade it".to_owned())
         }
-        Code::NoAnswer => Some(format!("`headcount members{flags}` tells its status")),
+        Code::NoAnswer => {
+            Some(format!("check its host and the network to it, and see `headcount doctor{flags}`"))
+        }
         _ => None,
     };
     error.remedy = command.or(error.remedy);

@@ -2,14 +2,14 @@
 
 use headcount::Problem;
 
+use crate::show::command::{in_backticks, unquoted, with_flags};
+
 /// The suggested commands that take `--agent` and `--node`. A remedy names `doctor`, `lead` and `agent` only for use on
 /// another host, so they are in neither list.
 const READING: [&str; 6] = ["explain", "health", "members", "report", "rtt", "view"];
 
 /// The suggested commands that take only `--agent`.
 const AGENT_ONLY: [&str; 6] = ["forget", "leaders", "resume", "set", "unban", "undrain"];
-
-const PROGRAM: &str = "`headcount ";
 
 /// The flags that select an agent or a node. Each begins with a space.
 #[derive(Clone, Copy, Debug)]
@@ -34,40 +34,27 @@ impl Flags<'_> {
 
     /// Adds the flags to each command in backticks that takes them, and says if a command needs an agent instead.
     pub(crate) fn add_to(self, text: &str) -> String {
-        let mut parts = text.split(PROGRAM);
-        let mut result = parts.next().unwrap_or_default().to_owned();
-        let mut note = String::new();
-        for part in parts {
-            let (command, rest) = part.split_at(place_of_flags(part));
-            let name = command.split(' ').next().unwrap_or_default();
+        let (mut result, mut copied, mut note) = (String::new(), 0, String::new());
+        for place in in_backticks(text) {
+            let command = &text[place.clone()];
+            let Some(arguments) = command.strip_prefix("headcount ") else { continue };
+            let name = arguments.split(' ').next().unwrap_or_default();
             let (is_reading, is_agent_only) = (READING.contains(&name), AGENT_ONLY.contains(&name));
-            let (command, flags) = match (self, command.split_once(" --node ")) {
+            let (command, flags) = match (self, unquoted(command, " --node ").next()) {
                 // The node's own address lacks the keys, and any forwarded port, that the user has given.
-                (Flags::Node(flags), Some((command, _))) if is_reading => (command, flags),
+                (Flags::Node(flags), Some(at)) if is_reading => (&command[..at], flags),
                 (Flags::Node(flags), None) if is_reading => (command, flags),
                 (Flags::Agent(flags), None) if is_reading || is_agent_only => (command, flags),
                 _ => (command, ""),
             };
-            result.extend([PROGRAM, command, flags, rest]);
+            result.extend([&text[copied..place.start], &with_flags(command, flags)]);
+            copied = place.end;
             if is_agent_only && matches!(self, Flags::Node(_)) {
                 note = format!(" (`{name}` needs an agent)");
             }
         }
-        result + &note
+        result + &text[copied..] + &note
     }
-}
-
-/// Where flags go in a command: before its closing backtick or its `--`, and outside the quotes around a name.
-fn place_of_flags(command: &str) -> usize {
-    let mut is_quoted = false;
-    for (at, char) in command.char_indices() {
-        match char {
-            '\'' if is_quoted || !command[..at].ends_with('\\') => is_quoted = !is_quoted,
-            _ if !is_quoted && (char == '`' || command[at..].starts_with(" -- ")) => return at,
-            _ => {}
-        }
-    }
-    command.len()
 }
 
 #[cfg(test)]

@@ -261,10 +261,11 @@ fn why(
     }
     let (latest, by) = if is_first(one.0.since_s <= other.0.since_s) { one } else { other };
     let ago = age(latest.since_s);
+    let end_of_flags = if one.1.starts_with('-') || other.1.starts_with('-') { " --" } else { "" };
     match latest.since_s < SPREAD_S {
         true => format!("{by} learned the latest {ago} ago, and the news is on its way"),
         false => format!(
-            "{by} has known the latest for {ago}: `headcount rtt{flags} {} {}` tells whether the two have a link",
+            "{by} has known the latest for {ago}: `headcount rtt{flags}{end_of_flags} {} {}` tells whether the two have a link",
             shell_word(one.1),
             shell_word(other.1)
         ),

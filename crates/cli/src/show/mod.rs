@@ -1,5 +1,6 @@
 //! Text, tables and pages for people.
 
+pub(crate) mod command;
 pub(crate) mod convergence;
 pub(crate) mod format;
 pub mod html;

@@ -1,5 +1,6 @@
 //! Fits text that is already laid out, such as help and reports, to a terminal.
 
+use crate::show::command::unquoted;
 use crate::show::terminal::{Terminal, columns};
 
 /// How a suggested command begins.
@@ -19,13 +20,16 @@ impl Terminal {
         if columns(line) <= self.width {
             return line.to_owned();
         }
-        let is_command =
-            |text: &str| PROGRAMS.iter().any(|it| text.starts_with(it)) && !text.contains("  ");
+        let is_command = |text: &str| {
+            PROGRAMS.iter().any(|it| text.starts_with(it)) && unquoted(text, "  ").next().is_none()
+        };
         let margin = line.len() - line.trim_start().len();
         if is_command(line.trim_start()) {
             return self.break_command(line, margin + 2);
         }
-        if let Some((label, command)) = line.rsplit_once(": ").filter(|(_, it)| is_command(it)) {
+        let mut labelled =
+            line.match_indices(": ").map(|(at, colon)| (&line[..at], &line[at + colon.len()..]));
+        if let Some((label, command)) = labelled.find(|(_, it)| is_command(it)) {
             return self.reflow(&format!("{label}:\n{:margin$}  {command}", ""), indent);
         }
         let gaps = line.rmatch_indices("  ").map(|(at, gap)| at + gap.len());
@@ -39,16 +43,16 @@ impl Terminal {
 
     /// Breaks only before flags, so that a shell reads the same command. A longer part is left to the terminal.
     fn break_command(&self, command: &str, indent: usize) -> String {
-        let mut parts = command.split(" --");
-        let mut text = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let last_line = text.rsplit('\n').next().unwrap_or_default();
-            let is_quoted = text.matches('\'').count() % 2 == 1;
-            if is_quoted || columns(&format!("{last_line} --{part} \\")) <= self.width {
-                text += &format!(" --{part}");
+        let (mut text, mut start) = (String::new(), 0);
+        for end in unquoted(command, " --").chain([command.len()]) {
+            let (part, last_line) =
+                (&command[start..end], text.rsplit('\n').next().unwrap_or_default());
+            if start == 0 || columns(&format!("{last_line}{part} \\")) <= self.width {
+                text += part;
             } else {
-                text += &format!(" \\\n{:indent$}--{part}", "");
+                text += &format!(" \\\n{:indent$}{}", "", part.trim_start());
             }
+            start = end;
         }
         text
     }

@@ -8,6 +8,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::command::in_backticks;
 
 /// Width of tables that go to a file or to another program.
 const DEFAULT_WIDTH: usize = 80;
@@ -73,7 +74,8 @@ impl Terminal {
     }
 
     /// Breaks a text into lines between words. All lines after the first begin with `indent` spaces. Files and
-    /// programs get one line, so that they can search for a phrase.
+    /// programs get one line, so that they can search for a phrase. A command in backticks stays in one line, even if
+    /// that is too long: only the terminal can continue a line so that it is pasted whole.
     pub(crate) fn wrap(&self, text: &str, indent: usize) -> String {
         if self.height.is_none() {
             return text.to_owned();
@@ -84,7 +86,15 @@ impl Terminal {
 
     fn wrap_line(&self, text: &str, indent: usize) -> String {
         let (mut lines, mut used) = (String::new(), 0);
-        for (number, word) in text.split(' ').enumerate() {
+        let (commands, mut start) = (in_backticks(text), 0);
+        let spaces = text
+            .match_indices(' ')
+            .map(|(at, _)| at)
+            .filter(|at| !commands.iter().any(|command| command.contains(at)));
+        for (number, end) in spaces.chain([text.len()]).enumerate() {
+            let word = &text[start..end];
+            let has_command = commands.iter().any(|command| (start..end).contains(&command.start));
+            start = end + 1;
             if number > 0 && used + 1 + columns(word) > self.width {
                 lines += &format!("\n{}", " ".repeat(indent));
                 used = indent;
@@ -94,7 +104,7 @@ impl Terminal {
             }
             // A longer word continues in the next line.
             for (char, width) in with_widths(word) {
-                if used + width > self.width {
+                if used + width > self.width && !has_command {
                     lines.push('\n');
                     used = 0;
                 }

@@ -13,6 +13,7 @@ use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
+use crate::show::command::with_flags;
 use crate::show::summary;
 use crate::show::terminal::Terminal;
 use crate::show::verdict::{Verdict, is_sure};
@@ -95,12 +96,8 @@ fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Ter
     let heading = summary::heading(view, terminal);
     let members = table::members(view, vitals, &selection, args.wide, terminal);
     let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
-    let next = next.map(|next| {
-        let (command, operand) = next.split_at(next.find(" -- ").unwrap_or(next.len()));
-        let next = terminal.reflow(&format!("next: {command}{}{operand}", source.flags()), 2);
-        // A long name can still exceed the width.
-        terminal.wrap(&next, 6)
-    });
+    let next = next
+        .map(|next| terminal.reflow(&format!("next: {}", with_flags(&next, &source.flags())), 2));
     [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 

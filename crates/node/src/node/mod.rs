@@ -3,6 +3,7 @@
 mod calls;
 pub(crate) mod catching_up;
 pub(crate) mod group_calls;
+mod parameters;
 mod stopping;
 mod watch;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
 use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
-use headcount_swim::{Ban, Census, ClusterHealth, Detector, Member, Members};
+use headcount_swim::{Ban, Census, ClusterHealth, Member, Members};
 use headcount_wire::{Request, ViewMessage};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -457,28 +458,6 @@ impl Node {
     pub fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
         let report = self.inner.shared.report.load();
         (report.parameters, report.set_at_ms)
-    }
-
-    /// Changes the failure detector and the detection time of the whole cluster.
-    ///
-    /// The detection time is how long a member may be silent before it is declared failed: 800 ms to 150 s. If that time
-    /// changes, the protocol period becomes a fifth of it, limited to between 200 ms and 5 s.
-    ///
-    /// The change applies to this node at once, and to other members within a few protocol periods. Members that join
-    /// later adopt it too. Suspicion timers restart. After a restart of the whole cluster, the configured settings
-    /// apply again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
-    ///
-    /// # Errors
-    /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
-    /// [`NodeError::Stopped`] if the node has stopped.
-    pub async fn set_parameters(
-        &self,
-        detector: Detector,
-        detection_time: Duration,
-    ) -> Result<Parameters, NodeError> {
-        Ok(self
-            .execute(|reply| Command::SetParameters { detector, detection_time, reply })
-            .await??)
     }
 
     /// Removes a member from the cluster, and bans its name for `duration`. The ban survives network partitions and

@@ -89,6 +89,8 @@ pub mod discovery;
 mod doubt;
 mod driver;
 mod error;
+#[doc(hidden)]
+pub mod files;
 mod history;
 #[doc(hidden)]
 pub mod inspector;

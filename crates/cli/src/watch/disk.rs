@@ -3,21 +3,20 @@
 //! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a bind mount, has hard
 //! links, or is in a directory that the watcher cannot write to. The ACL is kept only on Linux.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
 
+use headcount::files::{Draft, resolve};
 use rustix::fs::{Access, access};
-use tempfile::NamedTempFile;
-
-/// As in Linux.
-const LINKS_MAX: usize = 40;
 
 /// Fails if [`replace`] would.
 pub(super) fn check(path: &Path) -> io::Result<()> {
     let path = resolve(path)?;
-    draft(&path).map(drop).or_else(|error| access(&path, Access::WRITE_OK).map_err(|_| error))
+    Draft::new(&path, Draft::SHARED)
+        .map(drop)
+        .or_else(|error| access(&path, Access::WRITE_OK).map_err(|_| error))
 }
 
 /// `None` if there is no file.
@@ -53,38 +52,18 @@ pub(super) fn replace(path: &Path, contents: &[u8]) -> io::Result<bool> {
     Ok(true)
 }
 
-/// The target of symbolic links, which need not exist yet.
-fn resolve(path: &Path) -> io::Result<PathBuf> {
-    let mut path = path.to_owned();
-    for _ in 0..LINKS_MAX {
-        let Ok(target) = fs::read_link(&path) else { return Ok(path) };
-        path.pop();
-        path.push(target);
-    }
-    Err(rustix::io::Errno::LOOP.into())
-}
-
-/// A new file beside `path`. It is hidden and has no extension, so that `include *.conf` does not match it.
-fn draft(path: &Path) -> io::Result<NamedTempFile> {
-    let folder = path.parent().ok_or(ErrorKind::InvalidFilename)?;
-    let mut builder = tempfile::Builder::new();
-    builder.prefix(".headcount-").permissions(Permissions::from_mode(0o666)).tempfile_in(folder)
-}
-
 fn rename_draft(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let mut draft = draft(path)?;
+    let mut draft = Draft::new(path, Draft::SHARED)?;
     if let Ok(old) = fs::metadata(path) {
         // Only root may choose the owner. Other users can at least keep a group of their own.
-        let _ = fchown(&draft, Some(old.uid()), Some(old.gid()))
-            .or_else(|_| fchown(&draft, None, Some(old.gid())));
+        let _ = fchown(&draft.file, Some(old.uid()), Some(old.gid()))
+            .or_else(|_| fchown(&draft.file, None, Some(old.gid())));
         #[cfg(target_os = "linux")]
-        copy_extended_attributes(path, draft.as_file());
-        draft.as_file().set_permissions(old.permissions())?;
+        copy_extended_attributes(path, &draft.file);
+        draft.file.set_permissions(old.permissions())?;
     }
-    draft.write_all(contents)?;
-    draft.as_file().sync_all()?;
-    draft.persist(path)?;
-    Ok(())
+    draft.file.write_all(contents)?;
+    draft.commit().map(drop)
 }
 
 fn overwrite(path: &Path, contents: &[u8]) -> io::Result<()> {
@@ -112,7 +91,8 @@ fn copy_extended_attributes(from: &Path, to: &File) {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::fs::Permissions;
+    use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
 

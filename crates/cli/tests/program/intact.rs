@@ -24,3 +24,22 @@ fn a_name_in_the_form_of_a_key_is_redacted_only_if_no_member_has_it() {
     assert!(!(doctor() + &agent.log()).contains("[secret]"));
     assert_refused(&["explain", OTHER_HASH, "--agent", &agent.http], &["member [secret]"]);
 }
+
+#[test]
+fn the_state_and_the_history_go_to_the_targets_of_their_links() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    std::fs::create_dir(path("disk")).unwrap();
+    let flags = ["state", "history"].map(|name| {
+        std::os::unix::fs::symlink(format!("disk/{name}"), path(name)).unwrap();
+        format!("--{name}={}", path(name).display())
+    });
+    let agent = Agent::start("a", &[&flags[0], &flags[1]]);
+    eventually("both are written", || path("disk/state").exists() && path("disk/history").exists());
+    assert_eq!(headcount(&["drain", "--persist", "--agent", &agent.http]).code, Some(0));
+    assert!(
+        path("state").is_symlink()
+            && path("history").is_symlink()
+            && path("state.drained").exists()
+    );
+}

@@ -12,11 +12,11 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use headcount_analytics::History;
-use tempfile::NamedTempFile;
 
 use super::line::{Line, LineError, VERSION};
 use crate::clock::unix_millis;
 use crate::error::NodeError;
+use crate::files::{self, Draft};
 
 /// Longest line in bytes. 64 events of a member with the longest name take a sixth of it.
 const LINE_MAX_BYTES: usize = 64 << 10;
@@ -99,10 +99,8 @@ impl HistoryFile {
             return Ok(None);
         }
         // With the resolved path, a rewrite keeps a symbolic link intact.
-        let resolved_path = match &file {
-            Some(_) => fs::canonicalize(path).map_err(cannot("resolved"))?,
-            None => path.to_owned(),
-        };
+        let resolved_path =
+            files::resolve(path).and_then(std::path::absolute).map_err(cannot("resolved"))?;
         let contents = file.as_ref().map(FileContents::read).transpose().map_err(cannot("read"))?;
         let contents = contents.unwrap_or_default();
         if let Some(other) = contents.cluster.as_ref().filter(|other| *other != cluster) {
@@ -164,30 +162,23 @@ impl HistoryFile {
         if needs_copy && is_unrelated(&File::open(&self.path)?)? {
             return Err(io::Error::other("it is not a history file"));
         }
-        let folder = self.path.parent().unwrap_or(Path::new("."));
-        let fresh = tempfile::Builder::new().prefix(".headcount-history-").tempfile_in(folder)?;
-        let mut out = BufWriter::new(fresh);
+        let fresh = Draft::new(&self.path, Draft::PRIVATE)?;
+        let mut out = BufWriter::new(&fresh.file);
         let head = Line::Head { version: VERSION, cluster: self.cluster.clone() };
         out.write_all(head.text().as_bytes())?;
         out.write_all(Line::Sum(history.save()).text().as_bytes())?;
         for member in history.save_members() {
             out.write_all(Line::Member(member).text().as_bytes())?;
         }
-        let fresh = out.into_inner()?;
+        out.into_inner()?;
         if let Some(Ok(metadata)) = self.file.as_ref().map(File::metadata) {
-            fresh.as_file().set_permissions(metadata.permissions())?;
+            fresh.file.set_permissions(metadata.permissions())?;
         }
-        fresh.as_file().sync_all()?;
         // Missing support for locks was logged when the file was opened.
-        let _ = fresh.as_file().try_lock();
-        let file = if needs_copy {
-            self.replace_and_keep_copy(fresh)?
-        } else {
-            fresh.persist(&self.path)?
-        };
+        let _ = fresh.file.try_lock();
+        let file = if needs_copy { self.replace_and_keep_copy(fresh)? } else { fresh.commit()? };
         self.has_unread_lines = false;
-        // Syncing the folder makes the new name durable. Not every system supports that.
-        let _ = File::open(folder).and_then(|folder| folder.sync_all());
+        let _ = files::sync_folder_of(&self.path);
         self.size_bytes = file.metadata()?.len();
         self.file = Some(file);
         self.size_max_bytes =
@@ -197,11 +188,11 @@ impl HistoryFile {
 
     /// Copies the file, unchanged, to a new name beside it, and then replaces it. If either step fails, the copy is
     /// removed, because the next attempt makes another.
-    fn replace_and_keep_copy(&self, fresh: NamedTempFile) -> io::Result<File> {
+    fn replace_and_keep_copy(&self, fresh: Draft) -> io::Result<File> {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".unreadable-{}", unix_millis()));
         let copy = PathBuf::from(name);
-        let replaced = fs::copy(&self.path, &copy).and_then(|_| Ok(fresh.persist(&self.path)?));
+        let replaced = fs::copy(&self.path, &copy).and_then(|_| fresh.commit());
         match replaced {
             // Not a `Problem`: it happens once.
             Ok(_) => {
@@ -371,8 +362,9 @@ mod tests {
     fn a_failed_replacement_leaves_neither_a_copy_nor_a_draft() {
         let folder = tempfile::tempdir().expect("a folder");
         let (file, _) = open(&written(folder.path()).0);
-        let draft = NamedTempFile::new_in(&folder).expect("a draft");
-        fs::remove_file(&draft).expect("removed");
+        // No file can have so long a name.
+        let draft =
+            Draft::new(&folder.path().join("x".repeat(300)), Draft::PRIVATE).expect("a draft");
         assert!(file.replace_and_keep_copy(draft).is_err());
         assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1);
     }

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use headcount_state::Name;
-use tempfile::NamedTempFile;
 
 use super::{Saved, SavedPeer, VERSION};
 use crate::error::NodeError;
+use crate::files::{self, Draft};
 use crate::problem::{Problem, ProblemKind};
 use crate::task::spawn_blocking;
 
@@ -23,13 +23,15 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct StateFile {
     path: PathBuf,
+    /// Where the path led when it was read. A link that changes later may lead to a file that was never checked.
+    target: PathBuf,
     /// The file at the path, with a shared lock that tells other processes that this node runs.
     held: Option<File>,
 }
 
 impl StateFile {
     pub(crate) fn new(path: PathBuf) -> StateFile {
-        StateFile { path, held: None }
+        StateFile { target: path.clone(), path, held: None }
     }
 
     /// Reads the file, if there is one. A damaged state file is reported and ignored. The file of another member is
@@ -49,8 +51,15 @@ impl StateFile {
         let path = self.path.display();
         let problem = |problem: String| NodeError::setting("state_file", &path, problem);
         let file = self.path.clone();
-        let read = spawn_blocking(move || read_bounded(&file)).await;
-        let (file, text, is_in_use) = match read.map_err(io::Error::other).flatten() {
+        let read = spawn_blocking(move || {
+            files::resolve(&file).map(|target| (read_bounded(&target), target))
+        })
+        .await;
+        let read = read.map_err(io::Error::other).flatten().and_then(|(read, target)| {
+            self.target = target;
+            read
+        });
+        let (file, text, is_in_use) = match read {
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(fresh),
             Err(error) => return Err(problem(format!("cannot be read: {error}"))),
@@ -124,7 +133,7 @@ impl StateFile {
         saved: &Saved,
         write: fn(&Saved, &Path) -> io::Result<T>,
     ) -> Result<T, Problem> {
-        let (saved, path) = (saved.clone(), self.path.clone());
+        let (saved, path) = (saved.clone(), self.target.clone());
         let result = spawn_blocking(move || write(&saved, &path)).await;
         result.map_err(io::Error::other).flatten().map_err(|error| {
             let message = format!(
@@ -165,35 +174,23 @@ fn read_bounded(path: &Path) -> io::Result<(File, Vec<u8>, bool)> {
     Ok((file, text, is_in_use))
 }
 
-/// Writes a temporary file beside `path`.
-fn write_draft(saved: &Saved, path: &Path) -> io::Result<NamedTempFile> {
-    let draft = tempfile::Builder::new().prefix(".headcount-state-").tempfile_in(folder(path));
-    // The full error would quote the folder, which is a part of the key if a key stands in place of the path.
-    let mut draft = draft.map_err(|error| error.kind())?;
-    draft.write_all(&serde_json::to_vec_pretty(saved)?)?;
+fn write_draft(saved: &Saved, path: &Path) -> io::Result<Draft> {
+    let mut draft = Draft::new(path, Draft::PRIVATE)?;
+    draft.file.write_all(&serde_json::to_vec_pretty(saved)?)?;
     Ok(draft)
 }
 
-/// A crash leaves the old or the new file whole. Returns the new one with its lock.
+/// Returns the new file with its lock.
 fn replace(saved: &Saved, path: &Path) -> io::Result<File> {
-    commit(write_draft(saved, path)?, path)
-}
-
-fn commit(draft: NamedTempFile, path: &Path) -> io::Result<File> {
-    draft.as_file().sync_all()?;
-    let _ = draft.as_file().try_lock_shared();
-    let file = draft.persist(path)?;
-    // Syncing the folder makes the new name durable. Not every system supports that.
-    let _ = File::open(folder(path)).and_then(|folder| folder.sync_all());
-    Ok(file)
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    let draft = write_draft(saved, path)?;
+    let _ = draft.file.try_lock_shared();
+    draft.commit().inspect(|_| _ = files::sync_folder_of(path))
 }
 
 #[cfg(test)]
 mod tests {
+    use tempfile::NamedTempFile;
+
     use super::*;
 
     async fn read(path: &Path, cluster: &str, name: &str) -> Result<Saved, String> {
@@ -265,17 +262,6 @@ mod tests {
             read(&path, "c", "b").await,
             Ok(Saved { name: "b".to_owned(), inherited: true, ..saved })
         );
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn a_draft_that_cannot_be_synced_does_not_replace_the_file() {
-        let [path, draft] = [(); 2].map(|()| NamedTempFile::new().unwrap().into_temp_path());
-        std::fs::write(&path, "old").unwrap();
-        // Syncing a pipe fails.
-        let pipe = File::from(std::os::fd::OwnedFd::from(io::pipe().unwrap().1));
-        assert!(commit(NamedTempFile::from_parts(pipe, draft), &path).is_err());
-        assert_eq!(std::fs::read(&path).unwrap(), b"old");
     }
 
     #[tokio::test]

@@ -78,17 +78,15 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
 
 /// An error begins with the name of a setting, such as `detection_time`. If the setting was typed as a flag, the result
 /// begins with that flag instead.
-pub(crate) fn with_typed_flag(
-    message: &str,
-    mut arguments: impl Iterator<Item = OsString>,
-) -> String {
-    let Some((setting, problem)) =
-        message.split_once(": ").filter(|(setting, _)| setting.contains('_'))
-    else {
+pub(crate) fn with_typed_flag(message: &str, arguments: impl Iterator<Item = OsString>) -> String {
+    let Some((setting, problem)) = message.split_once(": ") else {
         return message.to_owned();
     };
     let flag = format!("--{}", setting.replace('_', "-"));
-    match arguments.any(|argument| argument.to_string_lossy().split('=').next() == Some(&flag)) {
+    match arguments
+        .take_while(|argument| argument != "--")
+        .any(|argument| argument.to_string_lossy().split('=').next() == Some(&flag))
+    {
         true => format!("{flag}: {problem}"),
         false => message.to_owned(),
     }

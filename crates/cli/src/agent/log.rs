@@ -6,7 +6,7 @@
 //! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The count of dropped lines
 //!   is the only exception.
 
-use std::io::{self, IsTerminal};
+use std::io::{self};
 use std::sync::OnceLock;
 
 use headcount::Node;
@@ -19,6 +19,7 @@ use tracing_subscriber::{Registry, reload};
 
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
+use crate::show::terminal::Terminal;
 
 const OPENRAFT: &str = "openraft";
 
@@ -54,10 +55,14 @@ fn without_openraft(filter: Targets) -> Targets {
 
 /// Parses a level, or a filter with levels for some modules.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
+    // `Targets` would take a space for a part of a module name.
+    let trimmed = |part: &str| Vec::from_iter(part.split('=').map(str::trim)).join("=");
+    let text = Vec::from_iter(text.split(',').map(trimmed)).join(",");
     // `Targets` would take a misspelt level for a module name, and log only that module. It would take an empty string
     // for the level `error`.
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
-    let is_clear = |part: &str| part.contains('=') || is_level(part.trim());
+    let is_clear =
+        |part: &str| (part.contains('=') && !part.contains(char::is_whitespace)) || is_level(part);
     let filter = text.parse::<Targets>().ok().filter(|_| text.split(',').all(is_clear));
     let filter = match text.contains(OPENRAFT) {
         true => filter,
@@ -85,7 +90,9 @@ impl Log {
         log_queue::start(format)?;
         let layer = tracing_subscriber::fmt::layer().with_writer(log_queue::Writer::default());
         let layer = match format {
-            Format::Text => layer.with_ansi(io::stderr().is_terminal()).with_target(false).boxed(),
+            Format::Text => {
+                layer.with_ansi(Terminal::of(&io::stderr()).colour).with_target(false).boxed()
+            }
             Format::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
         };
         let (changeable, filter) = reload::Layer::new(with_node_span(filter));
@@ -116,7 +123,15 @@ mod tests {
             let filter = filter(text).expect("a filter");
             assert_eq!(filter.would_enable("openraft::core", &Level::ERROR), is_logged, "{text}");
         }
-        for bad in ["loud", "headcount", "info,headcount", "headcount=loud", "info,"] {
+        assert_eq!(filter(" headcount = debug, info "), filter("headcount=debug,info"));
+        for bad in [
+            "info headcount=debug",
+            "loud",
+            "headcount",
+            "info,headcount",
+            "headcount=loud",
+            "info,",
+        ] {
             assert!(filter(bad).is_err_and(|error| error.contains("info")), "{bad}");
         }
     }

@@ -1,8 +1,10 @@
 //! Asks before a change that cannot be undone.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use crate::failure::Failure;
+
+const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// The flag that answers the question in advance.
 #[derive(clap::Args)]
@@ -28,7 +30,13 @@ impl Consent {
         let mut stderr = io::stderr().lock();
         write!(stderr, "{change}. Continue? [y/N] ")?;
         let mut answer = String::new();
-        stdin.read_line(&mut answer)?;
+        if stdin.lock().take(ANSWER_BYTES_MAX + 1).read_line(&mut answer)? as u64 > ANSWER_BYTES_MAX
+        {
+            return Err(Failure::input(
+                "answer",
+                format!("exceeds {ANSWER_BYTES_MAX} bytes; type y or n"),
+            ));
+        }
         match answer.trim().to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(Failure::Unmet("nothing was changed".to_owned())),

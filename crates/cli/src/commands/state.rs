@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::time::Duration;
 
+use headcount::store::Limits;
 use http_body_util::{BodyExt, Full};
 use humantime::format_duration;
 use hyper::body::Bytes;
@@ -145,8 +146,15 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
             let mut bytes = value.into_bytes();
             if bytes == b"-" {
                 bytes.clear();
-                let read = std::io::stdin().read_to_end(&mut bytes);
+                let limit = Limits::default().value_bytes;
+                let read = std::io::stdin().take(limit as u64 + 1).read_to_end(&mut bytes);
                 read.map_err(|error| Failure::input("standard input", error))?;
+                if bytes.len() > limit {
+                    let problem = format!(
+                        "exceeds {limit} bytes; store a reference to the data, such as a URL"
+                    );
+                    return Err(Failure::input("value", problem));
+                }
             }
             let time = duration.map(|time| format!("for={}ms", time.as_millis()));
             let path = scope.path(Some(&key)) + &time.unwrap_or_default();

@@ -43,3 +43,43 @@ fn the_state_and_the_history_go_to_the_targets_of_their_links() {
             && path("state.drained").exists()
     );
 }
+
+#[test]
+fn an_error_names_a_flag_of_one_word_as_typed() {
+    assert_refused(&["agent", "--bind", "127.0.0.1:0", "--fanout", "0"], &["error: --fanout: "]);
+}
+
+#[test]
+fn an_endless_value_is_refused_with_the_limit() {
+    let endless = std::fs::File::open("/dev/zero").unwrap();
+    let set = headcount_tests::program_command()
+        .args(["state", "set", "k", "-"])
+        .stdin(endless)
+        .output()
+        .unwrap();
+    let limit = headcount::store::Limits::default().value_bytes;
+    assert!(
+        String::from_utf8_lossy(&set.stderr).contains(&format!("exceeds {limit} bytes")),
+        "{set:?}"
+    );
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn the_log_on_a_terminal_respects_no_color() {
+    // The agent logs its address, and then refuses the state file.
+    let agent = format!(
+        "{:?} agent --bind 127.0.0.1:0 --http 127.0.0.1:0 --socket off --state /dev/null",
+        headcount_tests::program()
+    );
+    for no_color in ["", "1"] {
+        let mut script = std::process::Command::new("script");
+        script.args(["-qc", &agent, "/dev/null"]).envs([("TERM", "xterm"), ("NO_COLOR", no_color)]);
+        let shown = String::from_utf8(script.output().unwrap().stdout).unwrap();
+        assert_eq!(
+            (shown.contains("INFO"), shown.contains('\x1b')),
+            (true, no_color.is_empty()),
+            "{shown}"
+        );
+    }
+}

@@ -83,6 +83,15 @@ impl KeySettings {
         Ok(Some(ticket))
     }
 
+    /// Whether the node will refuse unencrypted traffic. A pipe can be read only once, and is assumed to have keys.
+    pub(crate) async fn refuse_plain(&self, cluster: &str) -> bool {
+        if self.file.as_ref().is_some_and(|path| !path.is_file()) {
+            return true;
+        }
+        // The start reports any error.
+        matches!(self.list(self.ticket(cluster).unwrap_or_default()).await, Ok(Some(list)) if !list.plain)
+    }
+
     /// The keys to start with. `None`: the settings say nothing about keys. A key file wins over
     /// other keys, because it can change while the node runs.
     ///

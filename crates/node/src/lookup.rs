@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -33,6 +33,21 @@ static RUNNING: Mutex<Running> = Mutex::new(BTreeMap::new());
 /// ([`ErrorKind::TimedOut`]).
 pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
     lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())).await
+}
+
+/// The address to use instead of a loopback address of `host`: one of `found` that this host has and others can reach, IPv4
+/// first. Debian maps a host's own name to 127.0.1.1, whatever other addresses the name has.
+pub(crate) fn beyond_loopback(host: &str, found: &[SocketAddr]) -> Option<SocketAddr> {
+    if host.split('.').any(|label| label.eq_ignore_ascii_case("localhost")) {
+        return None;
+    }
+    let is_usable = |address: &SocketAddr| {
+        let ip = address.ip().to_canonical();
+        let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        !(ip.is_loopback() || ip.is_unspecified() || is_link_local)
+            && UdpSocket::bind((ip, 0)).is_ok()
+    };
+    found.iter().copied().filter(is_usable).min_by_key(SocketAddr::is_ipv6)
 }
 
 async fn lookup_with(

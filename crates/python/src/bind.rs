@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use headcount::lookup::lookup;
-use headcount::text::{DEFAULT_BIND, with_defaults};
 use headcount::{Node, NodeError, OpenedNode};
 use pyo3::PyResult;
 use tokio::time::timeout;
@@ -29,7 +28,7 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
     let (mut builder, seeds) = (options.builder()?, options.all_seeds()?);
     let (ip, ports, seed_addresses) = match &options.bind {
         None => default_choice(options, &seeds).await,
-        Some(bind) => match port_range(bind).await? {
+        Some(bind) => match port_range(bind, &builder).await? {
             Some((ip, ports)) => {
                 let local = on_this_host(&seeds).await.into_iter();
                 let local = local.filter(|it| {
@@ -115,7 +114,10 @@ async fn default_choice(
 }
 
 /// Reads `host:first-last`. `None` for any other form.
-async fn port_range(bind: &str) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)>> {
+async fn port_range(
+    bind: &str,
+    builder: &headcount::Builder,
+) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)>> {
     let parts =
         bind.rsplit_once(':').and_then(|(host, ports)| Some((host, ports.split_once('-')?)));
     let Some((host, (first, last))) = parts else { return Ok(None) };
@@ -124,8 +126,7 @@ async fn port_range(bind: &str) -> PyResult<Option<(IpAddr, RangeInclusive<u16>)
     let (Ok(first @ 1..), Ok(last)) = (first.parse::<u16>(), last.parse()) else {
         return Err(wrong());
     };
-    let address = with_defaults(&format!("{host}:0"), DEFAULT_BIND).map_err(|_| wrong())?;
-    let address = lookup(&address).await.ok().and_then(|found| found.first().copied());
+    let address = builder.clone().bind(format!("{host}:0")).bind_address().await.ok();
     let address = address.filter(|_| first <= last).ok_or_else(wrong)?;
     Ok(Some((address.ip(), first..=last)))
 }

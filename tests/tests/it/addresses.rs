@@ -341,3 +341,35 @@ fn a_silent_ipv6_seed_without_brackets_gets_a_hint_to_add_them() {
         });
     });
 }
+
+#[test]
+fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
+    check("a_name_with_a_loopback_address_gives_its_other_address_or_a_problem", |net| {
+        let ([host], folder) = (net.hosts([("web", OLD)]), tempfile::tempdir().unwrap());
+        host.shell(&format!(
+            "cd /run; printf '127.0.1.1 web only\\n127.0.0.1 localhost\\n10.99.0.9 web\\n{OLD} web localhost\\n' >hosts
+             mount --bind hosts /etc/hosts"
+        ));
+        let key = String::from_utf8(host.headcount(&["keygen"]).stdout).unwrap();
+        let start = |flags: &str, keys: &str| {
+            std::fs::write(folder.path().join("keys"), keys).unwrap();
+            let mut command = host.command(program());
+            command.args(["agent", "--http", "off", "--key-file"]).arg(folder.path().join("keys"));
+            command.arg("--socket").arg(folder.path().join("socket")).args(flags.split(' '));
+            Agent::spawn("web", command)
+        };
+        for (flags, keys, ip) in [
+            ("--bind web", &*key, OLD),
+            ("--advertise web", &key, OLD),
+            ("--bind web", "plain", "127.0.1.1"),
+            ("--bind localhost", &key, "127.0.0.1"),
+            ("--bind only --advertise web", &key, "127.0.1.1"),
+        ] {
+            assert_eq!(start(flags, keys).members()[0].2, format!("{ip}:7946"), "{flags}");
+        }
+        let agent = start("--bind only --seed 10.99.0.1", &key);
+        eventually("the cause is named", || {
+            request(&agent.api(), "GET", "/v1/health", "").1.contains("loopback address 127.0.1.1")
+        });
+    });
+}

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::discovery::interfaces;
 use crate::discovery::seeds::resolve;
 use crate::error::NodeError;
-use crate::lookup::lookup;
+use crate::lookup::{beyond_loopback, lookup};
 use crate::problem::{Problem, ProblemKind};
 use crate::text::{self, Address, Advertised, Network};
 
@@ -96,7 +96,15 @@ pub(crate) async fn of_host(host: &str, bound: SocketAddr) -> Result<SocketAddr,
     let found = lookup(&text::join(host, bound.port())).await;
     let found = found.map_err(|error| format!("does not resolve: {error}; {fix}"))?;
     let same_family = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
-    let address = same_family.or(found.first()).copied();
+    let mut address = same_family.or(found.first()).copied();
+    if address.is_some_and(|it| it.ip().is_loopback()) && !bound.ip().is_loopback() {
+        let listens_at = |it: &SocketAddr| {
+            it.ip() == bound.ip()
+                || (bound.ip().is_unspecified() && (bound.is_ipv6() || it.is_ipv4()))
+        };
+        address = beyond_loopback(host, &Vec::from_iter(found.into_iter().filter(listens_at)))
+            .or(address);
+    }
     let address = address.filter(|it| !it.ip().is_unspecified() && !it.ip().is_multicast());
     address.ok_or_else(|| format!("is not the address of one host; {fix}"))
 }

@@ -117,6 +117,10 @@ impl JoinAttempts {
         self.only_seed = seed;
     }
 
+    pub(crate) fn set_bound(&mut self, bound: SocketAddr) {
+        self.problems.loopback = bound.ip().is_loopback().then_some(bound);
+    }
+
     /// The operator has chosen this node's port, so its seeds may use the same port.
     pub(crate) fn set_chosen_port(&mut self, port: u16) {
         self.problems.own_port = Some(port);

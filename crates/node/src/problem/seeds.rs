@@ -2,7 +2,7 @@
 
 use super::ProblemKind;
 use std::collections::BTreeMap;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 
 use headcount_swim::SeedError;
 use headcount_wire::RefuseCode;
@@ -34,6 +34,8 @@ pub(crate) struct SeedProblems {
     pub(crate) failing: BTreeMap<SocketAddr, (SeedError, Option<Cause>)>,
     /// The port that this node advertises, unless the system has picked it.
     pub(crate) own_port: Option<u16>,
+    /// The loopback address to which this node is bound, if any.
+    pub(crate) loopback: Option<SocketAddr>,
     /// Names that do not resolve.
     pub(crate) unresolved: Vec<Problem>,
     /// All seeds are this node itself.
@@ -56,7 +58,13 @@ impl SeedProblems {
         let are_all_down = failing.iter().all(|it| {
             matches!(it.known_kind(), Some(ProblemKind::SeedRefused | ProblemKind::SeedSilent))
         });
-        if let Some(last) = failing.pop_if(|_| are_all_down) {
+        if let Some(last) = failing.pop_if(|_| {
+            are_all_down
+                && !self
+                    .failing
+                    .iter()
+                    .any(|(seed, (error, _))| self.confined_to(*seed, error).is_some())
+        }) {
             let remedy = format!("{}; {RUN_ALONE}", last.remedy.as_deref().unwrap_or_default());
             failing.push(last.with_remedy(remedy).without_secrets());
         }
@@ -68,6 +76,13 @@ impl SeedProblems {
         of_join.filter(|_| is_joining).chain(self.unresolved.iter().cloned()).collect()
     }
 
+    /// This node's loopback address, if that explains the error.
+    fn confined_to(&self, seed: SocketAddr, error: &SeedError) -> Option<SocketAddr> {
+        let is_on_this_host =
+            || seed.ip().to_canonical().is_loopback() || UdpSocket::bind((seed.ip(), 0)).is_ok();
+        self.loopback.filter(|_| matches!(error, SeedError::Unreachable(_)) && !is_on_this_host())
+    }
+
     /// The problem of one seed. The original text of a seed is not available, so any seed on the default port may lack
     /// its port.
     pub(crate) fn of_seed(
@@ -77,6 +92,13 @@ impl SeedProblems {
         cause: Option<Cause>,
     ) -> Problem {
         let problem = failing_seed(seed, error, cause);
+        if let Some(bound) = self.confined_to(seed, error) {
+            let message = format!(
+                "this node is bound to the loopback address {bound}, from which it reaches no other host"
+            );
+            let remedy = "give --bind an IP address that other hosts reach; /etc/hosts often maps a host's own name to loopback";
+            return Problem::public(ProblemKind::SeedSilent, message, remedy).about(seed);
+        }
         let may_lack_port = *error == SeedError::Refused && seed.port() == DEFAULT_PORT;
         let Some(port) = self.own_port.filter(|port| may_lack_port && *port != DEFAULT_PORT) else {
             return problem;

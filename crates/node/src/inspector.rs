@@ -34,7 +34,7 @@ use crate::view::details::{BanDocument, Details};
 pub use crate::view::doubt::DoubtView;
 pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
-use crate::view::{HealthView, RemoteDocument, View};
+use crate::view::{HealthView, QuorumView, RemoteDocument, View};
 
 /// An inspector has no clock. Ages count back from this time, which is later than any of them is long.
 const NOW: Time = Time::from_micros(1 << 60);
@@ -71,6 +71,8 @@ pub struct Inspection {
     pub period_s: Option<f64>,
     /// Also `None` if the node runs 0.1.8 or older.
     pub doubt: Option<DoubtView>,
+    /// `None` if the node runs 0.1.8 or older.
+    pub quorum: Option<QuorumView>,
     /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
     pub history: Option<HistoryDocument>,
 }
@@ -332,12 +334,13 @@ impl Inspector {
                 vitals,
                 period_s: None,
                 doubt: None,
+                quorum: None,
                 history: None,
             });
         };
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, vitals, period_s, doubt, history, .. } =
+        let Details { mut view, health, bans, vitals, period_s, doubt, quorum, history, .. } =
             serde_json::from_value(details).map_err(invalid)?;
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -362,6 +365,7 @@ impl Inspector {
             vitals,
             period_s,
             doubt,
+            quorum,
             history,
         })
     }

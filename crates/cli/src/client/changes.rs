@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use headcount::inspector::Inspection;
 use headcount::member::Instance;
-use headcount::view::{MemberView, View};
+use headcount::view::{HealthView, MemberView, QuorumView, View};
+use headcount::{Event, ProblemKind};
 use serde_json::{Value, json};
 
 use crate::client::node::NodeClient;
@@ -18,16 +19,18 @@ pub(crate) struct Polled {
     pub(crate) view: View,
     /// The process of each member. A generation does not tell a restart from a refuted failure.
     instances: BTreeMap<String, Instance>,
+    health: Option<HealthView>,
+    quorum: Option<QuorumView>,
 }
 
 impl Polled {
     /// # Errors
     /// The node does not answer.
     pub(crate) async fn of(node: &NodeClient) -> Result<Polled, Failure> {
-        let Inspection { view, records, .. } = node.inspect().await?;
+        let Inspection { view, records, health, quorum, .. } = node.inspect().await?;
         let instances =
             records.iter().map(|member| (member.name().to_string(), member.life().instance));
-        Ok(Polled { view, instances: instances.collect() })
+        Ok(Polled { view, instances: instances.collect(), health, quorum })
     }
 
     /// The events since an earlier view, as the documents of `GET /v1/events`.
@@ -52,7 +55,51 @@ impl Polled {
         }
         let cut_off = partition(after).filter(|_| partition(before).is_none());
         events.extend(cut_off.map(|problem| document("cut_off", problem.message.clone(), None)));
+        for mut event in
+            [self.contact_since(earlier), self.health_since(earlier), self.quorum_since(earlier)]
+                .into_iter()
+                .flatten()
+        {
+            event["at_ms"] = at_ms.into();
+            event["member"] = Value::Null;
+            events.push(event);
+        }
         events
+    }
+
+    fn contact_since(&self, earlier: &Polled) -> Option<Value> {
+        let is_isolated = |polled: &Polled| {
+            polled.view.problems.iter().any(|problem| problem.is(ProblemKind::Isolated))
+        };
+        let event = match (is_isolated(earlier), is_isolated(self)) {
+            (false, true) => Event::Isolated,
+            (true, false) if self.view.live > 1 => Event::Reconnected,
+            _ => return None,
+        };
+        Some(json!({"event": event.name(), "text": event.to_string()}))
+    }
+
+    fn health_since(&self, earlier: &Polled) -> Option<Value> {
+        let from = &earlier.health.as_ref()?.level;
+        let HealthView { level, present, missing, .. } =
+            self.health.as_ref().filter(|health| health.level != *from)?;
+        let text = format!(
+            "cluster health went from {from} to {level}: {present} of {} members are up",
+            present.saturating_add(*missing)
+        );
+        Some(
+            json!({"event": "health_changed", "text": text, "from": from, "level": level, "present": present, "missing": missing}),
+        )
+    }
+
+    fn quorum_since(&self, earlier: &Polled) -> Option<Value> {
+        let from = &earlier.quorum.as_ref()?.verdict;
+        let QuorumView { verdict, heard, of, .. } =
+            self.quorum.as_ref().filter(|quorum| quorum.verdict != *from)?;
+        let text = format!("quorum: {verdict}, {heard} of {of} heard");
+        Some(
+            json!({"event": "quorum_changed", "text": text, "verdict": verdict, "heard": heard, "of": of}),
+        )
     }
 }
 
@@ -93,6 +140,40 @@ mod tests {
     use super::*;
     use crate::show::summary::tests::{member, problem, view};
 
+    /// The events that only an agent reports. The command itself prints `snapshot`.
+    const NOT_POLLED: &str = "snapshot gap name_taken recovery_ended reachability_changed forgotten missing healed degrading \
+        steady datagrams_lost datagrams_pass agreed diverged displaced name_wanted returned evicted still_heard clock_differs \
+        large_datagrams_lost not_reached will_used backing_off parameters_changed seed census departed nearly_full";
+
+    #[tokio::test]
+    async fn each_event_is_reported_or_listed_as_absent() {
+        let node = headcount::Node::builder("c").bind("127.0.0.1:0").start().await.unwrap();
+        let polled = |members| Polled {
+            view: View { live: 2, ..view(members) },
+            instances: BTreeMap::new(),
+            health: Some(HealthView::of(&node)),
+            quorum: Some(QuorumView::of(&node)),
+        };
+        let mut states = ["alive", "alive", "alive", "alive", "suspect", "failed", "left"]
+            .map(|status| polled(vec![member("a", status)]));
+        states[0].view.members[0].unreachable = true;
+        states[1].view.members[0].serving = "draining".to_owned();
+        states[2].instances.insert("a".to_owned(), node.own().unwrap().life().instance);
+        let mut alone = polled(Vec::new());
+        alone.view.problems =
+            ["isolated", "cut_off"].map(|kind| problem(kind, None, ["", ""])).into();
+        alone.health.as_mut().unwrap().level = "other".to_owned();
+        alone.quorum.as_mut().unwrap().verdict = "other".to_owned();
+        let all = || states.iter().chain([&alone]);
+        let events = Vec::from_iter(
+            all().flat_map(|before| all().flat_map(|after| after.events_since(before, 0))),
+        );
+        for name in Event::NAMES {
+            let is_reported = events.iter().any(|event| event["event"] == *name);
+            assert_ne!(is_reported, NOT_POLLED.split(' ').any(|it| it == *name), "{name}");
+        }
+    }
+
     #[test]
     fn each_change_of_a_member_has_its_event() {
         let kind = |before: Option<&str>, after: &MemberView| {
@@ -126,8 +207,12 @@ mod tests {
             problems,
             ..view(vec![MemberView { unreachable: true, ..member("a", "alive") }])
         };
-        let [before, after] =
-            [before, after].map(|view| Polled { view, instances: BTreeMap::new() });
+        let [before, after] = [before, after].map(|view| Polled {
+            view,
+            instances: BTreeMap::new(),
+            health: None,
+            quorum: None,
+        });
         let events = after.events_since(&before, 0);
         assert_eq!(
             Vec::from_iter(events.iter().map(|it| &it["event"])),

@@ -550,6 +550,15 @@ impl<T: Transport> Driver<T> {
                     self.silent_peers.refused(*address);
                 }
                 self.join_attempts.end(*address, result);
+                // Such a node keeps exchanging tables with its seeds, but that does not let it in.
+                if result.is_ok()
+                    && matches!(
+                        self.engine.standing(),
+                        Standing::Evicted | Standing::Displaced { .. }
+                    )
+                {
+                    return;
+                }
             }
             Event::Census(census) => {
                 for waiting in self.census_replies.drain(..) {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::HistoryDocument;
 use super::vitals::VitalsView;
-use super::{HealthView, View};
+use super::{HealthView, QuorumView, View};
 use crate::node::Node;
 use crate::problem::{Problem, ProblemKind};
 use crate::shared::remote_view;
@@ -34,6 +34,8 @@ pub(crate) struct Details {
     pub(crate) period_s: Option<f64>,
     #[serde(default)]
     pub(crate) doubt: Option<DoubtView>,
+    #[serde(default)]
+    pub(crate) quorum: Option<QuorumView>,
     /// Only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<HistoryDocument>,
@@ -65,6 +67,7 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
         vitals: VitalsView::all(node),
         period_s,
         doubt: DoubtView::of(node),
+        quorum: Some(QuorumView::of(node)),
         history,
     };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));

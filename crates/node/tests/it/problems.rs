@@ -278,3 +278,15 @@ async fn a_member_adopts_the_detection_time_and_says_which_of_its_settings_that_
     node.set_parameters(Detector::Observers, 5 * SECOND).await.unwrap();
     assert_eq!(kinds(&node).await, NONE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_evicted_node_reports_no_join() {
+    let mut cluster = Cluster::new(1);
+    let (first, second) = (cluster.add("a", |it| it).await, cluster.add("b", |it| it).await);
+    cluster.agreement().await;
+    first.evict("b", Duration::from_secs(600), "").await.unwrap();
+    assert!(kinds(&second).await.contains(&"evicted".to_owned()));
+    let mut events = second.events();
+    sleep(Duration::from_secs(60)).await;
+    assert!(std::iter::from_fn(|| events.try_next()).all(|event| event.name() != "seed"));
+}

@@ -142,5 +142,24 @@ mod tests {
         std::fs::create_dir(&folder).unwrap();
         write().await;
         assert_eq!(problems.list(), []);
+        assert!(folder.path().join("history").exists(), "it is rewritten after the failure");
+    }
+
+    #[tokio::test]
+    async fn dropped_lines_cause_a_rewrite_which_is_retried_only_at_the_next_sync() {
+        let (folder, problems) = (tempfile::tempdir().unwrap(), ReportedProblems::default());
+        let opened = OpenedHistory::open(Some(folder.path().join("history")), "c").await.unwrap();
+        let mut writer = Writer::new(opened.file.unwrap(), problems.reporter());
+        // Appending would still succeed.
+        std::fs::remove_dir_all(&folder).unwrap();
+        writer.push_line(&" ".repeat(PENDING_BYTES_MAX + 1));
+        writer.start_write(&opened.shared);
+        writer.written().await;
+        assert_eq!(problems.list().len(), 1);
+        writer.start_write(&opened.shared);
+        assert!(writer.writing.is_none());
+        std::fs::create_dir(&folder).unwrap();
+        writer.finish(&opened.shared).await;
+        assert!(folder.path().join("history").exists());
     }
 }

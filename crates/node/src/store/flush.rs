@@ -201,4 +201,32 @@ mod tests {
         assert!(!store.flush(Duration::from_secs(600)).await);
         assert_eq!(start.elapsed().as_secs(), 30);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_are_handed_to_no_session_and_to_an_unreachable_peer_last() {
+        let mut cluster = Cluster::new(0);
+        // The tag of `c` names no member, so `c` is no session.
+        for (name, agent) in [("a", ""), ("b", ""), ("c", "other"), ("own", "a"), ("foreign", "b")]
+        {
+            cluster
+                .add(name, |it| if agent.is_empty() { it } else { it.tag("session", agent) })
+                .await;
+        }
+        cluster.agreement().await;
+        let peers = || {
+            Vec::from_iter(
+                cluster
+                    .node("a")
+                    .store()
+                    .nearest_peers()
+                    .iter()
+                    .map(|peer| peer.name().to_string()),
+            )
+        };
+        let before = peers();
+        assert!(before == ["b", "c"] || before == ["c", "b"], "{before:?}");
+        cluster.cut(["a"], [&before[0]]);
+        sleep(Duration::from_secs(60)).await;
+        assert!(peers().iter().eq(before.iter().rev()));
+    }
 }

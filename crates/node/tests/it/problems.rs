@@ -290,3 +290,29 @@ async fn an_evicted_node_reports_no_join() {
     sleep(Duration::from_secs(60)).await;
     assert!(std::iter::from_fn(|| events.try_next()).all(|event| event.name() != "seed"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_report_of_a_bad_link_ends_with_the_process_that_made_it() {
+    for ending in ["crash", "restart", "leave", "eviction"] {
+        let mut cluster = Cluster::new(1);
+        let witness = cluster.add("witness", |it| it).await;
+        for name in ["reporter", "reported", "other"] {
+            cluster.add(name, |it| it).await;
+        }
+        cluster.agreement().await;
+        cluster.cut(["reporter"], ["reported"]);
+        let is_partial =
+            || !witness.members().get("reported").unwrap().unreachable_from().is_empty();
+        cluster.until(is_partial).await;
+        match ending {
+            "leave" => _ = cluster.node("reporter").leave(Duration::from_secs(1)).await,
+            "eviction" => witness.evict("reporter", Duration::from_secs(60), "").await.unwrap(),
+            _ => cluster.kill("reporter").await,
+        }
+        if ending == "restart" {
+            cluster.add("reporter", |it| it).await;
+        }
+        sleep(Duration::from_secs(10)).await;
+        assert!(!is_partial(), "{ending}");
+    }
+}

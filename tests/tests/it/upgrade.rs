@@ -436,7 +436,7 @@ fn plain_agent(older: &Path, flags: &[&str]) -> Agent {
 }
 
 #[test]
-fn a_detection_time_that_an_older_member_would_ignore_is_refused() {
+fn a_detection_time_that_an_older_member_ignores_is_reported() {
     let Some(older) = older("0.1.3") else { return };
     let start = |name: &str, program: &Path, seed: Option<&Agent>| {
         let mut command = Command::new(program);
@@ -447,19 +447,18 @@ fn a_detection_time_that_an_older_member_would_ignore_is_refused() {
             "--cluster",
             &cluster_name(),
             "--missing-ttl",
-            "10s",
+            if name == "short" { "10s" } else { "1h" },
         ]);
         command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
         command.args(seed.iter().flat_map(|seed| ["--seed", &seed.gossip]));
         Agent::spawn(name, command)
     };
     let first = start("a", program(), None);
-    let (_second, old) = (start("b", program(), Some(&first)), start("old", &older, Some(&first)));
+    let [_long, short] = ["long", "short"].map(|name| start(name, &older, Some(&first)));
     eventually("all have joined", || first.members().len() == 3);
-    let set =
-        |time| first.send("PUT", "/v1/parameters", &json!({ "detection_time": time }).to_string());
-    assert_eq!(set("10s").0, 200);
-    assert!(set("15s").1.contains("old runs such a release"));
-    old.signal("TERM");
-    eventually("the others can adopt it", || set("15s").0 == 200);
+    assert_eq!(first.send("PUT", "/v1/parameters", r#"{"detection_time": "15s"}"#).0, 200);
+    let problems = || first.get("/v1/health")["problems"].to_string();
+    eventually("it is reported", || problems().contains("has no effect at short;"));
+    short.signal("TERM");
+    eventually("the problem ends", || !problems().contains("parameters_differ"));
 }

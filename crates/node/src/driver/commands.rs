@@ -29,9 +29,6 @@ impl<T: Transport> Driver<T> {
                 let _ = reply.send(parameters.map_err(headcount_swim::Error::from));
             }
             // The callers may have stopped waiting.
-            Command::RaisesLifetimes(time, reply) => {
-                _ = reply.send(self.settings.raises_lifetimes(time))
-            }
             Command::Evict { name, duration, reason, reply } => {
                 let seconds = duration.as_secs();
                 tracing::info!(

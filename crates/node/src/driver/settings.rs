@@ -1,7 +1,5 @@
 //! Reports the settings that have no effect in this node's cluster, and members that may run with other parameters.
 
-use std::time::Duration;
-
 use headcount_swim::{Config, Detector, Engine};
 
 use crate::builder::Builder;
@@ -27,13 +25,6 @@ impl SettingsWatch {
             ignored: problems.reporter(),
             conflict: problems.reporter(),
         }
-    }
-
-    /// Whether this node must raise a configured lifetime to adopt the detection time.
-    pub(crate) fn raises_lifetimes(&self, detection_time: Duration) -> bool {
-        let Config { missing_ttl, limits, cluster, .. } = *self.own;
-        let period = Config::new(cluster).with_detection_time(detection_time).period;
-        missing_ttl < detection_time || limits.tombstone_ttl.min(limits.grave_ttl) < period
     }
 
     /// Until a node is ready, it does not know the parameters of its cluster.
@@ -153,6 +144,8 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use headcount_wire::ClusterId;
 
     use super::*;

@@ -1,22 +1,32 @@
-//! Changes the parameters of the cluster, unless an older member would ignore them.
+//! Changes the parameters of the cluster, and reports older members that ignore the change.
+//!
+//! Releases before 0.1.8 silently keep their parameters if the new ones exceed their `missing_ttl` or `tombstone_ttl`.
+//! Only the window of their view shows that: it is ten periods long, or as long as their uptime if that is shorter.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headcount_state::Name;
 use headcount_swim::Detector;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use headcount_wire::{Request, ViewMessage};
+use serde_json::Value;
+use tokio::time::sleep;
 
-use super::Node;
+use super::{Node, WeakNode};
 use crate::error::NodeError;
+use crate::problem::{Problem, ProblemKind, ProblemReporter};
+use crate::rpc::client::Delivery;
 use crate::shared::command::Command;
 use crate::stats::Parameters;
 
-/// Earlier releases silently ignore parameters that exceed their lifetimes, instead of raising those lifetimes.
-const FIRST_RAISING_RELEASE: [u32; 3] = [0, 1, 8];
+const WINDOW_PERIODS: u32 = 10;
 
-/// The limits on asking members for their releases.
-const ASKED_AT_ONCE: usize = 16;
-const ANSWER_DEADLINE: Duration = Duration::from_secs(3);
+/// Each answer has a whole member table, so at most this many members are asked.
+const ASKED_MAX: usize = 256;
+
+/// The pause between two rounds of questions. A member has two rounds to adopt the change.
+const ROUND_INTERVAL: Duration = Duration::from_secs(8);
+const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Changes the failure detector and the detection time of the whole cluster.
@@ -30,76 +40,85 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
-    /// [`NodeError::Setting`] if it exceeds this node's [`missing_ttl`](crate::Builder::missing_ttl), and a live member
-    /// may run a release that would ignore it.
     /// [`NodeError::Stopped`] if the node has stopped.
     pub async fn set_parameters(
         &self,
         detector: Detector,
         detection_time: Duration,
     ) -> Result<Parameters, NodeError> {
-        if self.execute(|reply| Command::RaisesLifetimes(detection_time, reply)).await?
-            && let Some(member) = self.older_member().await
-        {
-            let problem = format!(
-                "is too long for --missing-ttl or --tombstone-ttl, so releases before 0.1.8 would ignore it, and {member}; \
-         upgrade or evict that member, or raise those settings on all members"
-            );
-            return Err(NodeError::setting(
-                "detection_time",
-                format!("{detection_time:?}"),
-                problem,
+        let earlier_period = self.parameters().period;
+        let parameters = self
+            .execute(|reply| Command::SetParameters { detector, detection_time, reply })
+            .await??;
+        if parameters.period != earlier_period {
+            let members = self.members();
+            let hosts = members.live().filter(|member| {
+                !members.is_session(member) && member.name().as_str() != self.name()
+            });
+            let names = hosts.take(ASKED_MAX).map(|member| member.name().clone()).collect();
+            self.spawn(follow_adoption(
+                self.downgrade(),
+                parameters.period,
+                names,
+                self.problem_reporter(),
             ));
         }
-        Ok(self
-            .execute(|reply| Command::SetParameters { detector, detection_time, reply })
-            .await??)
+        Ok(parameters)
     }
 
-    /// Describes a live member that may run a release before [`FIRST_RAISING_RELEASE`].
-    async fn older_member(&self) -> Option<String> {
-        let members = self.members();
-        let hosts = members
-            .live()
-            .filter(|member| !member.is_session() && member.name().as_str() != self.name());
-        let (mut names, mut asked) =
-            (Vec::from_iter(hosts.map(|member| member.name().clone())), JoinSet::new());
-        loop {
-            while asked.len() < ASKED_AT_ONCE
-                && let Some(name) = names.pop()
-            {
-                let node = self.clone();
-                let ask = async move {
-                    match timeout(ANSWER_DEADLINE, node.view_of(name.as_str())).await {
-                        Ok(Ok(view)) => is_older(view.release.as_deref())
-                            .then(|| format!("{name} runs such a release")),
-                        _ => Some(format!("{name} does not answer which release it runs")),
-                    }
+    /// What a member tells an inspector besides its table. `None` if it does not answer.
+    async fn details_of(&self, name: &Name) -> Option<Value> {
+        let delivery = Delivery {
+            deadline: Some(ANSWER_DEADLINE),
+            wants_details: true,
+            ..Delivery::default()
+        };
+        let reply = self.requester().ask(name.as_str(), Request::View, delivery).await.ok()?;
+        let details = ViewMessage::decode(&reply).ok()?.details.unwrap_or_default();
+        Some(serde_json::from_str(&details).unwrap_or_default())
+    }
+}
+
+/// Runs until each of these members has adopted the period or is gone, or until the period changes again.
+async fn follow_adoption(
+    node: WeakNode,
+    period: Duration,
+    mut names: Vec<Name>,
+    reporter: ProblemReporter,
+) {
+    let expected_s = (period * WINDOW_PERIODS).as_secs_f64();
+    let mut windows_s: BTreeMap<Name, f64> = BTreeMap::new();
+    while !names.is_empty() {
+        sleep(ROUND_INTERVAL).await;
+        let mut behind = Vec::new();
+        for name in std::mem::take(&mut names) {
+            let is_current =
+                |node: &Node| node.shared().is_running() && node.parameters().period == period;
+            let Some(node) = node.upgrade().filter(is_current) else { return };
+            if node.members().get(name.as_str()).is_none_or(|member| !member.is_live()) {
+                continue;
+            }
+            if let Some(details) = node.details_of(&name).await {
+                // A release that sends `period_s` reports unusable parameters itself.
+                let window_s =
+                    details["view"]["window_s"].as_f64().filter(|_| details["period_s"].is_null());
+                let Some(window_s) = window_s.filter(|seconds| (seconds - expected_s).abs() > 0.01)
+                else {
+                    continue;
                 };
-                asked.spawn_on(ask, self.runtime());
+                // A window that still grows is the uptime.
+                if windows_s.insert(name.clone(), window_s) == Some(window_s) {
+                    behind.push(name.clone());
+                }
             }
-            if let Ok(Some(older)) = asked.join_next().await? {
-                return Some(older);
-            }
+            names.push(name);
         }
-    }
-}
-
-fn is_older(release: Option<&str>) -> bool {
-    let numbers = release
-        .unwrap_or_default()
-        .split(['.', '-'])
-        .map_while(|number| number.parse::<u32>().ok());
-    numbers.lt(FIRST_RAISING_RELEASE)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn releases_are_compared_by_their_numbers() {
-        assert!([None, Some("0.1.7")].into_iter().all(is_older));
-        assert!(!["0.1.8", "0.1.10", "0.2.0-rc.1"].map(Some).into_iter().any(is_older));
+        reporter.set(behind.first().map(|first| {
+            let more = if behind.len() > 1 { format!(" and {} more", behind.len() - 1) } else { String::new() };
+            let message = format!("the last `set` has no effect at {first}{more}");
+            let remedy = "before 0.1.8, a member ignores values above its --missing-ttl or --tombstone-ttl; upgrade it, or \
+                          restart it with longer ones";
+            Problem::public(ProblemKind::ParametersDiffer, message, remedy)
+        }));
     }
 }

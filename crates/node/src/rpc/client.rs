@@ -50,6 +50,8 @@ pub(crate) struct Delivery {
     pub(crate) deadline: Option<Duration>,
     /// Set for a request of the store, whose timeout is extended while this meter shows progress.
     pub(crate) transfer: Option<Meter>,
+    /// A request for a view also asks for what an inspector gets.
+    pub(crate) wants_details: bool,
 }
 
 /// The RPC client. Holding it does not keep the node running.
@@ -205,7 +207,7 @@ impl Requester {
         }
         let slot = Arc::new(slot);
         // Encode after admission, so that queued calls hold no copy of their bodies.
-        let bytes = self.encode(&member, depth, &request);
+        let bytes = self.encode(&member, depth, &request, delivery.wants_details);
         if bytes.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
             return Err(too_long());
         }
@@ -236,17 +238,17 @@ impl Requester {
         }
     }
 
-    fn encode(&self, member: &Member, depth: u8, request: &Request) -> Bytes {
+    fn encode(&self, member: &Member, depth: u8, request: &Request, wants_details: bool) -> Bytes {
         let mut header = RequestHeader::default();
         (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
-        header.depth = depth;
+        (header.depth, header.is_inspection) = (depth, wants_details);
         request.encode(self.cluster, &header).into()
     }
 
     fn keep_alive(&self, member: &Member, class: Class) -> KeepAlive {
         let ping = Request::Call { service: PING_SERVICE.to_owned(), body: Bytes::new() };
         KeepAlive {
-            ping: self.encode(member, 0, &ping),
+            ping: self.encode(member, 0, &ping, false),
             member: member.id(),
             slots: self.slots[class].clone(),
             dials: self.dials.downgrade(),

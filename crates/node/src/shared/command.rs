@@ -32,8 +32,6 @@ pub(crate) enum Command {
         detection_time: Duration,
         reply: oneshot::Sender<Result<Parameters, headcount_swim::Error>>,
     },
-    /// Ask whether this detection time exceeds a configured lifetime of this node.
-    RaisesLifetimes(Duration, oneshot::Sender<bool>),
     /// Keep a member out for a while.
     Evict {
         name: Name,

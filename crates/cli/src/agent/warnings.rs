@@ -29,12 +29,7 @@ pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Dura
 /// The findings of all members, each with its group and its member.
 fn published(node: &Node) -> impl Iterator<Item = (String, String, Findings)> + use<> {
     node.store().prefix(FINDINGS_PREFIX).into_iter().filter_map(|(member, key, value)| {
-        let findings: Findings = serde_json::from_slice(&value).ok()?;
-        findings
-            .warnings
-            .iter()
-            .chain(&findings.failure)
-            .for_each(|text| headcount::text::spare(text));
+        let findings = serde_json::from_slice(&value).ok()?;
         Some((printable(&key[FINDINGS_PREFIX.len()..]), member.to_string(), findings))
     })
 }

@@ -31,10 +31,11 @@ const SPARED_MAX: usize = 1 << 15;
 /// redacted far from any member table.
 static SPARED: Mutex<BTreeSet<Box<str>>> = Mutex::new(BTreeSet::new());
 
-/// Declares that a text is no misplaced secret, whatever its form: a member's name, or what a user's hook has printed.
+/// Declares that a text has no misplaced key: it is a member's name, or what a user's hook has printed. A ticket is never
+/// spared, because nothing else has its form.
 #[doc(hidden)]
 pub fn spare(text: &str) {
-    for word in secrets(text) {
+    for word in secrets(text).filter(|word| !text[word.start..].starts_with(TICKET_PREFIX)) {
         let mut spared = spared();
         if spared.len() >= SPARED_MAX {
             spared.clear();

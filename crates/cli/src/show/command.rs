@@ -29,6 +29,9 @@ pub(crate) fn in_backticks(text: &str) -> Vec<Range<usize>> {
         }
         let (start, rest) = (at + 1, &text[at + 1..]);
         let length = unquoted(rest, "`").next().filter(|end| !rest[..*end].ends_with([' ', '(']));
+        // The apostrophe of such a name could hide the start of a real command.
+        let length = length
+            .filter(|end| rest.starts_with("headcount ") || !rest[..*end].contains(" `headcount "));
         commands.extend(length.map(|length| start..start + length));
     }
     commands
@@ -42,7 +45,7 @@ mod tests {
     use crate::client::suggestions::Flags;
     use crate::show::terminal::Terminal;
 
-    const NAMES: [&str; 10] = [
+    const NAMES: [&str; 11] = [
         "n1",
         "-x",
         "a -- b",
@@ -51,6 +54,7 @@ mod tests {
         "a  b",
         "a' --b",
         "`a",
+        "`it's",
         "`headcount set",
         "a\\",
     ];

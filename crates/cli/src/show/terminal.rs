@@ -126,7 +126,7 @@ fn with_widths(text: &str) -> impl Iterator<Item = (char, usize)> {
 }
 
 /// The number of columns of a line that may have colours.
-pub(super) fn columns(line: &str) -> usize {
+pub(crate) fn columns(line: &str) -> usize {
     with_widths(line).map(|(_, width)| width).sum()
 }
 

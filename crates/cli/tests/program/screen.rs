@@ -102,7 +102,10 @@ fn every_line_fits_the_terminal_with_and_without_colours() {
             let (coloured, _) = Terminal::run(&args, columns, rows, ("LANG", "C")).finish();
             for text in [shown, plain(&coloured)] {
                 assert!(!text.is_empty(), "{command:?}");
-                let widest = text.lines().map(|line| line.chars().count()).max();
+                // A command on a line of its own is left to the terminal, so that it can be pasted.
+                let is_prose =
+                    |line: &&str| !line.trim_start_matches([' ', '`']).starts_with("headcount ");
+                let widest = text.lines().filter(is_prose).map(|line| line.chars().count()).max();
                 assert!(widest <= Some(columns.into()), "{command:?} takes {widest:?}: {text}");
             }
             let has_colours = ["members", "health", "explain", "quorum"].contains(&command[0]);
@@ -199,10 +202,10 @@ fn help_the_demo_and_simulations_fit_80_columns_and_lose_no_word() {
 }
 
 #[test]
-fn twelve_scenarios_come_first_and_all_others_have_a_topic() {
+fn fifteen_scenarios_come_first_and_all_others_have_a_topic() {
     let (list, _) = Terminal::run(&["sim", "list"], 80, 24, ("NO_COLOR", "1")).finish();
     let is_title = |line: &&str| line.contains(" nodes, ") && line.trim_end().ends_with(')');
-    assert_eq!(list.lines().filter(is_title).count(), 12, "{list}");
+    assert_eq!(list.lines().filter(is_title).count(), 15, "{list}");
     assert!(!list.contains("Other scenarios"), "add a topic in sim/list.rs: {list}");
 }
 

@@ -15,7 +15,7 @@ use crate::filter::Filter;
 use crate::output;
 use crate::show::command::with_flags;
 use crate::show::summary;
-use crate::show::terminal::Terminal;
+use crate::show::terminal::{Terminal, columns};
 use crate::show::verdict::{Verdict, is_sure};
 use table::Selection;
 
@@ -143,10 +143,18 @@ fn frame(picture: &str, terminal: &Terminal) -> String {
         return format!("{picture}\n\n");
     };
     let mut lines: Vec<&str> = picture.lines().collect();
-    if lines.len() > height {
-        // The last line says what to do next.
-        let last = lines.pop();
-        lines.truncate(height.saturating_sub(2));
+    // The terminal continues a long command in further rows.
+    let rows = |lines: &[&str]| {
+        lines.iter().map(|line| columns(line).div_ceil(terminal.width).max(1)).sum::<usize>()
+    };
+    if rows(&lines) > height {
+        // The last lines say what to do next.
+        let next = lines.iter().rposition(|line| line.starts_with("next:"));
+        let last = lines.split_off(next.unwrap_or(lines.len() - 1));
+        lines.truncate(height);
+        while !lines.is_empty() && rows(&lines) + 1 + rows(&last) > height {
+            lines.pop();
+        }
         lines.extend(["  …"].into_iter().chain(last));
     }
     // Each line is erased as it is written, so that nothing flickers.
@@ -163,6 +171,11 @@ mod tests {
         assert_eq!(frame("a\nb", &terminal), "\x1b[Ha\x1b[K\nb\x1b[K\x1b[J");
         let long = frame("a\nb\nc\nd", &terminal);
         assert_eq!(long, "\x1b[Ha\x1b[K\n  …\x1b[K\nd\x1b[K\x1b[J");
+        let next = format!("next: {}", "x".repeat(80));
+        assert_eq!(
+            frame(&format!("a\nb\n{next}"), &terminal),
+            format!("\x1b[H  …\x1b[K\n{next}\x1b[K\x1b[J")
+        );
         assert_eq!(frame("a\nb", &Terminal::PLAIN), "a\nb\n\n");
     }
 }

@@ -28,7 +28,7 @@ crates/node/src
     problem
     listing quorum random transport
     error
-    clock doubt lookup sort stats task text
+    clock doubt files lookup sort stats task text
 
 crates/node/src/rpc
     client

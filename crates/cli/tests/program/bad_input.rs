@@ -72,7 +72,7 @@ fn a_setting_out_of_range_is_refused_with_its_range() {
     let twice = ["--voter", "a", "--voter", "b", "--voter", "a"];
     assert_refused(
         &[&agent[..], &twice].concat(),
-        &["error: voter: ", "\"a\" twice", "each name once"],
+        &["error: --voter: ", "\"a\" twice", "each name once"],
     );
     assert_refused(
         &[&agent[..], &["--expected-size", "0"]].concat(),
@@ -125,7 +125,7 @@ fn a_history_file_that_cannot_be_written_is_refused() {
     let args = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--history"];
     assert_refused(
         &[&args[..], &["/no/such/folder/history"]].concat(),
-        &["error: history: ", "/no/such"],
+        &["error: --history: ", "/no/such"],
     );
 }
 

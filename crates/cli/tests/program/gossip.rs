@@ -28,9 +28,9 @@ fn agents_with_different_gossip_modes_reach_equal_version_vectors() {
 
 #[test]
 fn a_fanout_out_of_range_is_refused() {
-    assert_refused(&["local", "--fanout", "0"], &["error: fanout: ", "1 to 64"]);
+    assert_refused(&["local", "--fanout", "0"], &["error: --fanout: ", "1 to 64"]);
     let agent = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--fanout", "65"];
-    assert_refused(&agent, &["error: fanout: ", "1 to 64"]);
+    assert_refused(&agent, &["error: --fanout: ", "1 to 64"]);
 }
 
 #[test]

@@ -16,11 +16,11 @@ fn another_file_at_the_path_of_the_state_file_is_refused_and_kept() {
     let agent = [&AGENT[..], &["--state", &path]].concat();
     for text in ["hc1_AAAA\n", "4711\n", r#"{"version": 1, "services": []}"#] {
         fs::write(&path, text).expect("a file");
-        assert_refused(&agent, &["error: state: ", "not a state file"]);
+        assert_refused(&agent, &["error: --state: ", "not a state file"]);
         assert_eq!(fs::read_to_string(&path).expect("a file"), text);
     }
     fs::File::create(&path).and_then(|file| file.set_len(1 << 32)).expect("a sparse file");
-    assert_refused(&agent, &["error: state: ", "not a state file"]);
+    assert_refused(&agent, &["error: --state: ", "not a state file"]);
     for damaged in ["", "\0\0\0", r#"{"version":1,"cluster":"headcount","name":"a","gener"#] {
         fs::write(&path, damaged).expect("a file");
         Agent::start("a", &["--state", &path, "--cluster", "headcount"]);

@@ -13,7 +13,7 @@
 //!
 //! After heavy loss, five acks may be luck. The mark then ends only if at most one ping between them was lost, or after a
 //! second good measurement. A link that was cut needs no such proof, because it may heal onto a lossy network. That
-//! includes a lossy link whose first measurement got no ack.
+//! includes a lossy link whose first measurement got no ack. Nor is proof needed while the other links are lossy too.
 //!
 //! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
 //! count as lost (`unreachable-after-stalls-without-udp`).

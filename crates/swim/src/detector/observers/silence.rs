@@ -35,7 +35,7 @@ const RECHECKS_AFTER_ACK: usize = 2;
 /// The most such pings in one period. After an outage of the whole network, all members send them at once.
 const RECHECKS_MAX: usize = 256;
 
-/// For this many periods after such an answer, the other unreachable members are due in every period.
+/// For this many periods after a long silent member has answered, the other such members are due in every period.
 const HASTY_PERIODS: u32 = 2;
 
 /// A reported member is pinged by at most about this many members in two detection times.
@@ -108,7 +108,7 @@ impl FailureDetector {
         }
     }
 
-    /// Otherwise each ping that is lost after a heal would cost a detection time.
+    /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a detection time.
     fn hasten_after_heal(&mut self, cx: &Context<'_>) {
         if self.watch.healed < Some(cx.now - self.timing.period * HASTY_PERIODS)
             || self.spares_network(cx)

@@ -277,10 +277,15 @@ impl Records {
         self.due.iter().map(|(_, id)| (*id, self.get(*id)))
     }
 
-    /// No inquiry takes its next step before `until`.
+    /// Postpones the next step of each inquiry to `until`. See also [`Verification::try_postpone`].
     pub(super) fn postpone_inquiries(&mut self, until: Time) {
         let early = self.due.iter().take_while(|(due, _)| *due < until).map(|(_, id)| *id);
         for id in early.collect::<Vec<MemberId>>() {
+            if let Some(Inquiry::Verifying(open)) = self.inquiry_mut(id)
+                && !open.try_postpone()
+            {
+                continue;
+            }
             if let Some(inquiry) = self.close(id) {
                 self.open(id, inquiry, until);
             }

@@ -55,11 +55,18 @@ pub(super) struct Verification {
     /// Acks of the member. Only they count: a member that cannot receive still sends.
     acks: u32,
     length: Length,
+    /// A stall of this node has postponed the verdict.
+    is_postponed: bool,
 }
 
 impl Verification {
     pub(super) fn is_for(&self, reason: Reason) -> bool {
         self.claim.evidence.is_some_and(|evidence| evidence.reason == reason)
+    }
+
+    /// A stall postpones only the verdict, and only once, or a node that keeps stalling would accept no death.
+    pub(super) fn try_postpone(&mut self) -> bool {
+        self.pings >= self.pings_max() && !std::mem::replace(&mut self.is_postponed, true)
     }
 
     fn pings_max(&self) -> u32 {
@@ -92,6 +99,7 @@ impl Verification {
             return None;
         }
         self.pings += 1;
+        self.is_postponed = false;
         let interval = if self.is_for(Reason::Link) { period / 2 } else { period };
         Some(if self.pings == 1 || self.length != Length::Full { answer_time } else { interval })
     }
@@ -139,7 +147,8 @@ impl FailureDetector {
             return;
         }
         let length = self.doubt(cx, update).unwrap_or(Length::Full);
-        let open = Verification { claim: update.clone(), pings: 0, acks: 0, length };
+        let open =
+            Verification { claim: update.clone(), pings: 0, acks: 0, length, is_postponed: false };
         self.records.open(subject, Inquiry::Verifying(open), cx.now);
         cx.stats.verifications += 1;
         if cx.table.get(subject).is_some_and(|record| record.claim.status() == Status::Alive) {
@@ -229,7 +238,7 @@ mod tests {
     fn a_verification_takes_three_periods_unless_it_is_brief_or_the_port_refuses() {
         let waits_ms = |length, refuses| {
             let claim = Update::claim(claim(1, Status::Failed));
-            let mut open = Verification { claim, pings: 0, acks: 0, length };
+            let mut open = Verification { claim, pings: 0, acks: 0, length, is_postponed: false };
             let (period, answer_time) = (Duration::from_secs(1), Duration::from_millis(200));
             let waits = std::iter::from_fn(|| open.next_ping(period, answer_time, refuses));
             waits.map(|wait| wait.as_millis()).collect::<Vec<_>>()

@@ -46,6 +46,17 @@ fn a_brief_stall_postpones_a_verification() {
 }
 
 #[test]
+fn a_node_that_keeps_stalling_finishes_a_verification() {
+    let mut cluster = Cluster::new(9);
+    verify(&mut cluster, 0, Reason::Silent);
+    for _ in 0..8 {
+        stall(&mut cluster, SEC);
+        cluster.run_until(cluster.now + SEC / 10);
+    }
+    assert!(cluster.claims.iter().any(|(_, status, _)| *status == Status::Failed));
+}
+
+#[test]
 fn a_long_stall_restarts_a_verification() {
     let mut cluster = Cluster::new(9);
     verify(&mut cluster, 0, Reason::Silent);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use headcount_sim::{EventKind, Scenario, Simulation};
-use headcount_state::{MemberId, Time};
+use headcount_state::{MemberId, Reason, Time};
 
 type Group = Vec<usize>;
 
@@ -184,7 +184,23 @@ fn most_links_get_work_within_two_periods_of_a_heal() {
     }
 }
 
+#[test]
+fn a_lost_vouch_does_not_expel_a_small_site() {
+    let faults = "{ kind = 'loss', at = '20s', rate = 0.7, from = ['n0-n3'], to = ['n4-n5'] },
+                  { kind = 'loss', at = '20s', rate = 0.7, from = ['n4-n5'], to = ['n0-n3'] }";
+    for seed in 1..=6 {
+        let mut run = Run::new(6, faults, seed);
+        run.avoided_at(400);
+        assert!(
+            run.simulation.events().all(|event| event.reason != Some(Reason::Link)),
+            "{}",
+            run.replay
+        );
+    }
+}
+
 /// The share of three minutes in which healthy nodes give work to the first `lossy` members.
+#[cfg(feature = "release-tests")]
 fn share_of_work((lossy, size): (usize, usize), (rate, direction): (f64, &str), seed: u64) -> f64 {
     let nodes = names(&Vec::from_iter(1..=lossy));
     let fault = format!(
@@ -199,7 +215,7 @@ fn share_of_work((lossy, size): (usize, usize), (rate, direction): (f64, &str), 
     1.0 - avoided as f64 / (lossy * (size - lossy) * 180) as f64
 }
 
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 #[test]
 fn lossy_members_get_little_work_and_harm_no_healthy_member() {
     let mut shares = Vec::new();

@@ -134,5 +134,5 @@ fn a_node_that_reaches_few_members_votes_neither_for_nor_against_a_silent_one() 
         Body::Opinion { nonce: 77, finding, .. } => Some(finding),
         _ => None,
     });
-    assert_eq!(votes.collect::<Vec<_>>(), [Finding::Abstain]);
+    assert_eq!(votes.collect::<Vec<_>>(), [Finding::Abstain; 12]);
 }

@@ -24,8 +24,8 @@ use std::time::Duration;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
-use super::link_test::copies;
-use super::query::{QuerySender, answer};
+use super::link_test::send_repeated;
+use super::query::{QuerySender, opinion};
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::FailureDetector;
 use crate::detector::record::LinkFault;
@@ -243,9 +243,8 @@ impl FailureDetector {
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
             let is_lossy = self.records.get(sender.id).is_lossy || own_loss > 0.5;
-            for _ in 0..copies(cx, sender.id, is_lossy && finding == Finding::Vouch) {
-                answer(cx, sender, finding, last_ack_age, false);
-            }
+            let vote = opinion(sender, finding, last_ack_age, false);
+            send_repeated(cx, vote, is_lossy && sender.may_gossip);
         }
         self.vote(cx, subject, cx.table.own_id(), finding);
         if !is_valid {

@@ -45,7 +45,7 @@ pub(crate) struct QuerySender {
     /// Acks to pings sent before this time do not count for it.
     since: Time,
     /// The answer may carry gossip: the query came from the recorded address, or that address is verified.
-    may_gossip: bool,
+    pub(super) may_gossip: bool,
     by_tunnel: bool,
 }
 
@@ -258,8 +258,17 @@ pub(crate) fn answer(
     last_ack_age: Duration,
     refused: bool,
 ) {
+    cx.send(opinion(to, finding, last_ack_age, refused));
+}
+
+pub(super) fn opinion(
+    to: &QuerySender,
+    finding: Finding,
+    last_ack_age: Duration,
+    refused: bool,
+) -> Outgoing {
     let body = Body::Opinion { nonce: to.nonce, finding, word: last_ack_age, refused };
     let tunnel = if to.by_tunnel { Tunnel::Always } else { Tunnel::IfNeeded };
     let opinion = Outgoing::new(to.address, Some(to.id), body).with_tunnel(tunnel);
-    cx.send(opinion.without_gossip_if(!to.may_gossip));
+    opinion.without_gossip_if(!to.may_gossip)
 }

@@ -177,7 +177,15 @@ fn no_cut_among_up_to_four_members_removes_a_connected_member() {
 #[cfg(feature = "system-tests")]
 #[test]
 fn no_cut_among_five_members_removes_a_connected_member() {
-    assert_every_cut_is_right(5, "");
+    let step = if cfg!(feature = "release-tests") { 1 } else { 7 };
+    (0..1 << 10).step_by(step).for_each(|mask| Case::two_way(5, mask).assert_right("", &[]));
+}
+
+/// In the chain n0, n1, n3, n4, n2, gossip alone brings a suspicion too late in about one run of a hundred.
+#[test]
+fn the_members_of_a_chain_refute_in_time() {
+    let seeds = if cfg!(feature = "release-tests") { 200..600 } else { 223..224 };
+    seeds.for_each(|seed| Case { seed, ..Case::two_way(5, 222) }.assert_right("", &[]));
 }
 
 #[cfg(feature = "release-tests")]

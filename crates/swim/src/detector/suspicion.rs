@@ -212,7 +212,7 @@ impl FailureDetector {
     /// Runs a suspicion while the record says suspect, and none otherwise.
     pub(super) fn follow_suspicion(
         &mut self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         claim: Claim,
         accuser: Option<MemberId>,
     ) {
@@ -226,6 +226,7 @@ impl FailureDetector {
         self.suspicions.start(cx.now, claim.id, claim.version, accuser, timeout);
         if cx.has_observers() {
             self.back_up(cx, claim);
+            self.forward_suspicion(cx, claim.id, accuser);
         }
     }
 

@@ -75,6 +75,9 @@
 //! - A suspicion lasts at least D/4.
 //!   - Why: The member can refute it.
 //!   - Test: `a_suspicion_can_be_refuted_for_a_while_however_old_the_last_ack_is`.
+//! - An observer that reaches a suspect, but not the accuser, forwards the suspicion to the suspect.
+//!   - Why: Gossip may spend all its copies on cut links.
+//!   - Test: `the_members_of_a_chain_refute_in_time`.
 //! - The other observers reach a verdict slightly later.
 //!   - Why: The first one may die.
 //!   - Test: `members_that_die_one_after_another_are_no_partition`.
@@ -161,12 +164,12 @@
 //! - The member fails if more than four fifths of all that were asked, and at least two, vote bad.
 //!   - Why: A member with a path is alive, and the missing votes may be those of its neighbors.
 //!   - Test: `bridge`, `a_member_stays_if_a_fifth_of_the_others_reach_it_and_fails_if_fewer_do`.
-//! - A tester whose link is lossy, but not dead, counts only if it votes bad or vouches.
+//! - A tester whose link is lossy, but not dead, does not count if it abstains.
 //!   - Why: Lossy members would protect each other.
 //!   - Test: `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
-//! - Queries and vouches are repeated on a lossy link.
+//! - Queries and votes are repeated on a lossy link, and a missing vote still counts for the member.
 //!   - Why: The tester may be healthy, and the member's only neighbor.
-//!   - Test: `a_small_site_behind_a_lossy_link_stays`.
+//!   - Test: `a_small_site_behind_a_lossy_link_stays`, `a_lost_vouch_does_not_expel_a_small_site`.
 //! - After heavy loss, a mark ends only with five acks almost in a row, or with two good measurements.
 //!   - Why: Five acks may be luck.
 //!   - Test: `lossy_members_get_little_work_and_harm_no_healthy_member` of the simulator.

@@ -2,6 +2,8 @@
 //!
 //! If only a few members reach both sides, most members have none of them as an observer. Nobody would vouch for such a
 //! member, and the other side would suspect it again after each refutation.
+//!
+//! Without any common neighbor, only a refutation saves the member, so its observers forward the suspicion to it.
 
 use headcount_state::{MemberId, Time};
 use headcount_wire::Finding;
@@ -10,6 +12,7 @@ use super::investigation::Stage;
 use crate::detector::FailureDetector;
 use crate::detector::record::MemberRecord;
 use crate::shared::context::Context;
+use crate::shared::outbox::{GOSSIP, Outgoing};
 
 /// The random members that are asked about an unreachable member, in search of a common neighbor.
 const CANDIDATES: usize = 8;
@@ -43,6 +46,24 @@ impl FailureDetector {
                 neighbor.missed = Some(now)
             }
             _ => {}
+        }
+    }
+
+    /// Tells a subject of a suspicion whose accuser could not ask this node. Gossip may spend all its copies on cut links.
+    pub(in crate::detector) fn forward_suspicion(
+        &self,
+        cx: &mut Context<'_>,
+        subject: MemberId,
+        accuser: Option<MemberId>,
+    ) {
+        if accuser.is_some_and(|id| self.is_unreachable(id))
+            && self.watch.subjects.contains(&subject)
+            && !self.is_unreachable(subject)
+            && !self.spares_network(cx)
+            && let Some(address) = cx.table.peer_address(subject)
+        {
+            // Every datagram to a suspect carries its suspicion.
+            cx.send(Outgoing::new(address, Some(subject), GOSSIP).without_gossip_if(true));
         }
     }
 

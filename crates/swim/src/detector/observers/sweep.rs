@@ -78,7 +78,7 @@ impl FailureDetector {
         }
     }
 
-    /// Whether sweeps and the search for a common neighbor must wait: this node is congested, or a partition has just healed.
+    /// Whether sweeps and the rules of `neighbor.rs` must wait: this node is congested, or a partition has just healed.
     pub(super) fn spares_network(&self, cx: &Context<'_>) -> bool {
         cx.has_congestion()
             || self.sweep.grew.is_some_and(|at| cx.now < at + self.timing.period * MERGE_PERIODS)

@@ -83,10 +83,10 @@ impl KeySettings {
         Ok(Some(ticket))
     }
 
-    /// Whether the node will refuse unencrypted traffic. A pipe can be read only once, and is assumed to have keys.
+    /// Whether the node is sure to refuse unencrypted traffic. A pipe can be read only once, and may say `plain`.
     pub(crate) async fn refuse_plain(&self, cluster: &str) -> bool {
         if self.file.as_ref().is_some_and(|path| !path.is_file()) {
-            return true;
+            return false;
         }
         // The start reports any error.
         matches!(self.list(self.ticket(cluster).unwrap_or_default()).await, Ok(Some(list)) if !list.plain)

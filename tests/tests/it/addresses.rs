@@ -367,6 +367,13 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
         ] {
             assert_eq!(start(flags, keys).members()[0].2, format!("{ip}:7946"), "{flags}");
         }
+        let mut piped = host.command("bash");
+        piped.args([
+            "-c",
+            r#"exec "$0" agent --http off --bind web --socket "$1" --key-file <(echo plain)"#,
+        ]);
+        piped.arg(program()).arg(folder.path().join("socket"));
+        assert_eq!(Agent::spawn("web", piped).members()[0].2, "127.0.1.1:7946");
         let agent = start("--bind only --seed 10.99.0.1", &key);
         eventually("the cause is named", || {
             request(&agent.api(), "GET", "/v1/health", "").1.contains("loopback address 127.0.1.1")

@@ -98,9 +98,11 @@ impl HistoryFile {
         {
             return Ok(None);
         }
-        // With the resolved path, a rewrite keeps a symbolic link intact.
-        let resolved_path =
-            files::resolve(path).and_then(std::path::absolute).map_err(cannot("resolved"))?;
+        // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked file even if a link
+        // has changed since.
+        let resolved_path = fs::canonicalize(path)
+            .or_else(|_| files::resolve(path).and_then(std::path::absolute))
+            .map_err(cannot("resolved"))?;
         let contents = file.as_ref().map(FileContents::read).transpose().map_err(cannot("read"))?;
         let contents = contents.unwrap_or_default();
         if let Some(other) = contents.cluster.as_ref().filter(|other| *other != cluster) {
@@ -367,6 +369,19 @@ mod tests {
             Draft::new(&folder.path().join("x".repeat(300)), Draft::PRIVATE).expect("a draft");
         assert!(file.replace_and_keep_copy(draft).is_err());
         assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1);
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_rewrite_does_not_follow_a_changed_link_to_another_folder() {
+        let [links, first, second] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let current = links.path().join("current");
+        std::os::unix::fs::symlink(&first, &current).unwrap();
+        let (mut file, history) = open(&written(&current).0);
+        fs::remove_file(&current).unwrap();
+        std::os::unix::fs::symlink(&second, &current).unwrap();
+        file.rewrite(&history).unwrap();
+        assert_eq!(fs::read_dir(&second).unwrap().count(), 0);
     }
 
     fn copies(folder: &Path) -> Vec<PathBuf> {

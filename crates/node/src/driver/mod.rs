@@ -432,6 +432,10 @@ impl<T: Transport> Driver<T> {
         }
         let may_have_changed = self.publisher.has_pending_events() || instant >= self.next_report;
         self.silent_peers.update(&self.engine, now, may_have_changed);
+        let gone_peers = &self.answers.shared.gone_peers;
+        if may_have_changed && **gone_peers.load() != *self.silent_peers.gone() {
+            gone_peers.store(self.silent_peers.gone().clone().into());
+        }
         self.search_seeds(instant, now);
         self.event_log.flush_due(instant);
         if instant >= self.next_report {
@@ -548,6 +552,7 @@ impl<T: Transport> Driver<T> {
                     matches!(result, Err(SeedError::Refused)) && self.engine.trusts_refusals();
                 if has_ended || matches!(result, Err(SeedError::Myself)) {
                     self.silent_peers.refused(*address);
+                    self.answers.shared.saved_peers.alter(address, |_, _| false);
                 }
                 self.join_attempts.end(*address, result);
                 // Such a node keeps exchanging tables with its seeds, but that does not let it in.

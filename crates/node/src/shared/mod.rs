@@ -9,6 +9,7 @@ pub(crate) mod pause;
 pub(crate) mod remote_view;
 pub(crate) mod restarts;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -61,8 +62,10 @@ pub(crate) struct Shared {
     pub(crate) is_excluded: AtomicBool,
     /// See [`Doubt::Alone`]. It is 0 while this node hears a peer.
     pub(crate) silent_peers: AtomicUsize,
-    /// The number of peers in the state file at the start.
-    pub(crate) saved_peers: AtomicUsize,
+    /// The peers that this node has stopped expecting during the current silence.
+    pub(crate) gone_peers: ArcSwap<BTreeSet<Name>>,
+    /// The peers in the state file at the start, and whether each may still run: it has refused no connection.
+    pub(crate) saved_peers: DashMap<SocketAddr, bool>,
     pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
     /// Notified when the directory shows that a member has failed.
@@ -159,7 +162,8 @@ impl Shared {
             awaits_restored: AtomicBool::new(true),
             is_excluded: AtomicBool::new(false),
             silent_peers: AtomicUsize::new(0),
-            saved_peers: AtomicUsize::new(0),
+            gone_peers: ArcSwap::default(),
+            saved_peers: DashMap::with_shard_amount(2),
             wall,
             unix_origin_ms: AtomicU64::new(0),
             parts: ArcSwap::default(),

@@ -3,6 +3,7 @@
 //! [`Store::complete`] takes ten seconds in a new cluster, where no peer can confirm that it has all data. Here it is
 //! also enough that the nearest peers have nothing that this node lacks.
 
+use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,6 +21,8 @@ pub(super) struct FirstSync {
     /// Compares this node with its peers, once for all callers. After its end, no caller waits any more.
     comparisons: OnceLock<JoinHandle<()>>,
     has_matched_peers: AtomicBool,
+    /// The store counts as complete only because its peers were silent. It catches up when a peer answers.
+    pub(super) is_provisional: AtomicBool,
 }
 
 impl Store {
@@ -30,10 +33,18 @@ impl Store {
     /// Whether this node has received the data of its peers since its start, or expects no peer.
     #[doc(hidden)]
     pub fn is_synchronized(&self) -> bool {
-        let (shared, has_caught_up) = (&self.inner.shared, self.lock().has_caught_up());
+        let shared = &self.inner.shared;
+        let has_caught_up = {
+            let store = self.lock();
+            store.has_caught_up() && !self.is_provisional()
+        };
         has_caught_up
             || self.inner.first_sync.has_matched_peers.load(Ordering::Acquire)
             || (shared.doubt().is_none() && !shared.knows_other_host())
+    }
+
+    pub(super) fn is_provisional(&self) -> bool {
+        self.inner.first_sync.is_provisional.load(Ordering::Acquire)
     }
 
     /// Waits until [`Store::is_synchronized`], for at most ten seconds. A node that has not found its peers waits only
@@ -62,9 +73,12 @@ impl Store {
     /// Nodes that restart together would confirm each other's empty stores, although a slower peer has the data.
     fn awaits_saved_peer(&self) -> bool {
         let (shared, members) = (&self.inner.shared, self.inner.shared.members());
-        let hosts = members.others().filter(|member| !members.is_session(member));
+        let hosts = Vec::from_iter(members.others().filter(|member| !members.is_session(member)));
+        let is_back = |address: &SocketAddr| hosts.iter().any(|host| host.address() == *address);
         self.inner.clock.uptime() < Store::FIRST_SYNC_TIMEOUT
-            && hosts.count() < shared.saved_peers.load(Ordering::Acquire)
+            // Peers may come back at other addresses.
+            && hosts.len() < shared.saved_peers.len()
+            && shared.saved_peers.iter().any(|peer| *peer.value() && !is_back(peer.key()))
     }
 
     async fn compare_until_synchronized(self) {

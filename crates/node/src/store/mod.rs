@@ -318,6 +318,7 @@ impl Store {
     pub(crate) fn catch_up(&self) {
         let now = self.inner.clock.now();
         self.change_and_send(|store| store.set_incomplete(now));
+        self.inner.first_sync.is_provisional.store(false, Ordering::Release);
     }
 
     /// How many of the store's messages were dropped because a queue to or from the driver was full.

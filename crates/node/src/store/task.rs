@@ -73,6 +73,9 @@ impl StoreTask {
                 () = sleep_until(due) => {}
             }
             self.follow_instance();
+            if self.store.is_provisional() && self.shared.knows_other_host() {
+                self.store.catch_up();
+            }
             let now = self.store.change(|store| {
                 let now = self.store.set_time(store);
                 store.tick(now);
@@ -94,8 +97,9 @@ impl StoreTask {
             let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());
             let progress = self.store.downloads().progress();
             let is_fetching = progress.is_some() || !self.requests.is_empty();
+            let may_lack_keys = !has_caught_up || self.store.is_provisional();
             pause =
-                if lag.is_some() || !has_caught_up || is_fetching { CHECK_INTERVAL } else { IDLE };
+                if lag.is_some() || may_lack_keys || is_fetching { CHECK_INTERVAL } else { IDLE };
             lagging.set(behind::problem(&self.name, lag, progress, catching_up));
         }
     }
@@ -111,6 +115,7 @@ impl StoreTask {
         if ready_since.elapsed() >= ALONE_AFTER
             && !self.shared.directory.iter().any(|it| is_peer(&it))
         {
+            self.store.inner.first_sync.is_provisional.store(may_be_cut_off, Ordering::Release);
             self.store.change(headcount_store::Store::set_complete);
         }
     }

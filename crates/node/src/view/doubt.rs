@@ -13,6 +13,8 @@ pub struct DoubtView {
     pub reason: String,
     /// The number of peers that a node expects while it is alone, and otherwise 0.
     pub silent_peers: usize,
+    /// The names of the peers that the node has stopped expecting since it last heard any peer.
+    pub gone_peers: Vec<String>,
 }
 
 impl DoubtView {
@@ -20,6 +22,7 @@ impl DoubtView {
     pub fn of(node: &Node) -> Option<DoubtView> {
         let doubt = node.doubt()?;
         let silent_peers = if let Doubt::Alone { silent_peers } = doubt { silent_peers } else { 0 };
-        Some(DoubtView { reason: doubt.as_str().to_owned(), silent_peers })
+        let gone_peers = node.shared().gone_peers.load().iter().map(ToString::to_string).collect();
+        Some(DoubtView { reason: doubt.as_str().to_owned(), silent_peers, gone_peers })
     }
 }

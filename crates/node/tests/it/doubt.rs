@@ -58,7 +58,8 @@ impl Scene {
 
     async fn step(&mut self, step: &str) {
         let Scene { cluster, folder, detector } = self;
-        let plain = |builder: Builder| builder.detector(*detector);
+        // The step `hours` outlasts this time.
+        let plain = |builder: Builder| builder.detector(*detector).missing_ttl(2 * 3_600 * SECOND);
         let with_file = |builder: Builder| plain(builder).state_file(folder.path().join("state"));
         match step {
             // A builder of the cluster has all running nodes as its seeds.
@@ -82,7 +83,6 @@ impl Scene {
             "heal" => cluster.heal(),
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
-            "day" => sleep(24 * 3_600 * SECOND).await,
             "evict" => cluster.node("b").evict("a", 3_600 * SECOND, "test").await.expect("a ban"),
             "forget" => _ = cluster.node("a").forget(&PEERS).await.expect("it runs"),
             _ => match step.split_once('-').expect("a step") {
@@ -125,8 +125,8 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait kill-b kill-c wait", sole),
         ("peers wait freeze-b wait leave-c wait", sole),
         ("peers wait leave-b freeze-c wait", alone),
-        ("peers wait leave-b freeze-c wait day", alone),
-        ("peers wait leave-b freeze-c wait day forget", sole),
+        ("peers wait leave-b freeze-c wait hours", alone),
+        ("peers wait leave-b freeze-c wait hours forget", sole),
         // The refusals may come from a firewall.
         ("peers wait cut wait kill-b kill-c heal wait", alone),
         ("peers wait evict wait", excluded),
@@ -166,6 +166,20 @@ async fn an_agent_with_sessions_is_in_doubt_only_when_cut_off_and_before_it_fail
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_agent_with_many_sessions_has_no_doubt_if_only_tcp_reaches_its_peer() {
+    let scene =
+        Scene::after(&format!("peers leave-c {} wait", "session ".repeat(30)), Detector::Observers)
+            .await;
+    let own_host = || scene.cluster.nodes().map(Node::name).filter(|name| *name != "b");
+    scene.cluster.lose(1.0, own_host(), ["b"]);
+    scene.cluster.lose(1.0, ["b"], own_host());
+    for _ in 0..300 {
+        assert_eq!(scene.node().doubt(), None);
+        sleep(SECOND / 10).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_wait_for_the_first_synchronization_is_as_short_as_each_state_allows() {
     for (steps, seconds, has_entry) in [
         ("", 0, false),
@@ -196,6 +210,24 @@ async fn nodes_that_restart_together_wait_for_the_saved_peer_with_the_data() {
     assert!(timeout(4 * SECOND, store.first_sync()).await.is_err());
     scene.cluster.thaw("c");
     store.first_sync().await;
+    assert!(store.map("flags", None).get("dark").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_restart_together_do_not_wait_for_a_saved_peer_that_has_ended() {
+    let mut scene =
+        Scene::after("peers wait kill-c wait kill-a kill-b start", Detector::Observers).await;
+    scene.cluster.add("b", |builder| builder).await;
+    timeout(SECOND, scene.node().store().first_sync()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_was_complete_behind_a_cut_is_synchronized_only_with_the_data_of_its_peers() {
+    let mut scene = Scene::after("peers wait cut kill-a start wait", Detector::Observers).await;
+    let store = scene.node().store().clone();
+    timeout(SECOND, store.complete()).await.unwrap().unwrap();
+    scene.step("heal").await;
+    scene.cluster.until(|| store.is_synchronized()).await;
     assert!(store.map("flags", None).get("dark").is_some());
 }
 

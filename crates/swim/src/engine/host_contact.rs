@@ -6,17 +6,19 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use headcount_state::{MemberId, Reason, Status, Time};
+use headcount_state::{MemberId, Name, Reason, Status, Time};
+use headcount_wire::Body;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use crate::engine::Engine;
 use crate::engine::upkeep::ISOLATED_PERIODS;
 use crate::member::agent_of;
-use crate::reconnect::ping_address;
 use crate::shared::hosts::{is_session, other_hosts};
+use crate::shared::outbox::{Outgoing, Tunnel};
 
-/// A silence counts after this many rounds of pings. So the hosts also get a period to answer after a stall of this node.
-const SILENT_ROUNDS: u32 = 2;
+/// A silence counts after this many rounds of pings. So the hosts get a period to answer over UDP, and another over TCP.
+const SILENT_ROUNDS: u32 = 3;
 
 const PINGS_PER_ROUND: usize = 3;
 
@@ -56,8 +58,13 @@ impl Engine {
         if has_sessions {
             let hosts =
                 Vec::from_iter(other_hosts(table).filter_map(|id| Some((id, table.address(id)?))));
+            let tunnel =
+                if self.host_contact.rounds > 1 { Tunnel::Always } else { Tunnel::IfNeeded };
             for (id, address) in hosts.sample(&mut self.shared.rng, PINGS_PER_ROUND) {
-                ping_address(&mut self.shared.at(now), Some(*id), *address);
+                let ping = Body::Ping { nonce: self.shared.rng.random(), target: None };
+                self.shared
+                    .at(now)
+                    .send(Outgoing::new(*address, Some(*id), ping).with_tunnel(tunnel));
             }
         }
     }
@@ -73,14 +80,14 @@ impl Engine {
 
     /// The other hosts that are live, or have failed since this node last heard any host.
     #[doc(hidden)]
-    pub fn hosts_of_last_contact(&self) -> Vec<(MemberId, SocketAddr)> {
+    pub fn hosts_of_last_contact(&self) -> Vec<(Name, SocketAddr)> {
         let table = &self.shared.table;
         let failed =
             self.shared.lost.latest().take_while(|(_, at)| Some(*at) > self.host_contact.heard);
         let hosts =
             other_hosts(table).chain(failed.map(|(id, _)| id)).filter_map(|id| table.get(id));
         let hosts = hosts.filter(|record| !is_session(table, record.attributes));
-        hosts.map(|record| (record.id(), record.attributes.address)).collect()
+        hosts.map(|record| (record.attributes.name.clone(), record.attributes.address)).collect()
     }
 
     /// Whether a refused connection shows that a process has ended. For an isolated node, it may come from a firewall. The

@@ -280,11 +280,7 @@ fn is_missing(cx: &Context<'_>, seed: &Seed) -> bool {
 }
 
 /// Pings the process at an address, with this node's own record. Returns the ping's nonce.
-pub(crate) fn ping_address(
-    cx: &mut Context<'_>,
-    peer: Option<MemberId>,
-    address: SocketAddr,
-) -> u32 {
+fn ping_address(cx: &mut Context<'_>, peer: Option<MemberId>, address: SocketAddr) -> u32 {
     let nonce: u32 = cx.rng.random();
     let ping = Body::Ping { nonce, target: None };
     let own = own_record(cx.table).map(|record| record.id());

@@ -1,8 +1,8 @@
 //! Keeps the peers of an agent that is alone, but not isolated.
 //!
-//! An isolated agent declares no peer failed. An agent that hears its own sessions does, and a restarted agent knows
-//! its silent peers without their tags, or not at all. For up to ten minutes, the watcher then puts the peers of its last
-//! view back into each view. So changes of the agent and its sessions still take effect.
+//! With the default detector, an isolated agent declares no peer failed. An agent that hears its own sessions does, and a
+//! restarted agent knows its silent peers without their tags, or not at all. For up to ten minutes, the watcher then puts
+//! the peers of its last view back into each view. So changes of the agent and its sessions still take effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,8 +20,23 @@ use crate::show::state::State;
 const RETURN_TIME: Duration = Duration::from_secs(10);
 
 /// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as likely to be dead.
-pub(super) fn is_alone(doubt: Option<&DoubtView>) -> bool {
+pub(super) fn is_alone(view: &View, doubt: Option<&DoubtView>) -> bool {
     doubt.is_some_and(|doubt| doubt.silent_peers > 1)
+        && !view.members.iter().any(|member| has_failed_without_reason(member, view))
+}
+
+fn has_ended(member: &MemberView, view: &View) -> bool {
+    State::of(member) == State::Left
+        || is_refused(member)
+        || has_failed_without_reason(member, view)
+}
+
+/// The detectors `swim` and `lifeguard` do not tell a crash from a silence. Keeping their failed peers would keep killed ones.
+fn has_failed_without_reason(member: &MemberView, view: &View) -> bool {
+    let own_verdict = member.accusation.as_ref().filter(|it| it.by.as_ref() == Some(&view.node));
+    is_peer(member, view)
+        && State::of(member) == State::Down
+        && own_verdict.is_some_and(|it| it.reason.is_none())
 }
 
 /// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the view lacks. It does if the
@@ -58,6 +73,10 @@ impl KeptPeers {
         if is_alone {
             self.silence = Some((self.silence.map_or(now, |(first, _)| first), now));
         }
+        let ended = view.members.iter().filter(|member| has_ended(member, view));
+        for member in ended {
+            self.peers.remove(&member.name);
+        }
         let kept = self.silent_names(view, now);
         if !is_alone {
             self.peers.retain(|name, _| kept.contains(name));
@@ -76,6 +95,14 @@ impl KeptPeers {
         kept
     }
 
+    /// Stops keeping these peers and their sessions.
+    pub(super) fn release(&mut self, gone: &[String]) {
+        self.peers.retain(|name, peer| {
+            !gone.contains(name)
+                && peer.tags.get(SESSION_TAG).is_none_or(|agent| !gone.contains(agent))
+        });
+    }
+
     /// The peers that are missing only because of the silence.
     fn silent_names(&self, view: &View, now: Instant) -> Vec<String> {
         let Some((_, latest)) = self.silence.filter(|(first, _)| now < *first + HOLD_MAX) else {
@@ -83,7 +110,6 @@ impl KeptPeers {
         };
         let is_kept = |name: &&String| match position(view, name).map(|index| &view.members[index])
         {
-            Ok(member) if State::of(member) == State::Left || is_refused(member) => false,
             Ok(member) if State::of(member).is_live() && !member.unreachable => member.recovering,
             _ => now < latest + RETURN_TIME,
         };
@@ -168,6 +194,7 @@ mod tests {
             (605, true, ["failed", "unknown", "alive"], "n4"),
             (700, false, ["alive", "alive", "alive"], "n2 n3 n4"),
             (705, true, ["failed", "left", "alive"], "n2 n4"),
+            (1_005, true, ["failed", "unknown", "alive"], "n2 n4"),
         ]);
     }
 

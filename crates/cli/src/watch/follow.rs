@@ -108,8 +108,9 @@ async fn read_views(
             trust.check(view, begun).map(|()| read)
         });
         let interval = match read {
-            Ok(Reading { mut view, is_alone, agent_info }) => {
+            Ok(Reading { mut view, is_alone, gone_peers, agent_info }) => {
                 waiting.clear("the agent answers, and its view can be trusted");
+                kept_peers.release(&gone_peers);
                 let kept = kept_peers.apply(&mut view, is_alone, &selector, begun);
                 if !selector.fails_open {
                     report_kept(&mut keeping, &kept);
@@ -144,6 +145,7 @@ struct Reading {
     view: View,
     /// Never true for a watcher that is meant to report failures.
     is_alone: bool,
+    gone_peers: Vec<String>,
     /// Only for a watcher that fails open.
     agent_info: Option<AgentInfo>,
 }
@@ -160,9 +162,10 @@ async fn read_view(
         false => views.read(agent, needed).await?,
     };
     let is_alone =
-        alone::is_alone(doubt.as_ref()) && !selects_down && !selector.unreachable_as_failed;
+        alone::is_alone(&view, doubt.as_ref()) && !selects_down && !selector.unreachable_as_failed;
+    let gone_peers = doubt.map(|doubt| doubt.gone_peers).unwrap_or_default();
     if !selector.fails_open {
-        return Ok(Reading { view, is_alone, agent_info: None });
+        return Ok(Reading { view, is_alone, gone_peers, agent_info: None });
     }
     let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
     let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
@@ -172,6 +175,7 @@ async fn read_view(
     Ok(Reading {
         view,
         is_alone,
+        gone_peers,
         agent_info: Some(AgentInfo { detection_time, proven_dead, is_alone }),
     })
 }

@@ -1,6 +1,6 @@
 //! What handlers are told while their agent is isolated.
 
-use headcount_tests::{Agent, eventually, signal_all};
+use headcount_tests::{Agent, eventually, headcount, signal_all};
 use serde_json::json;
 
 use super::{Folder, set_tags};
@@ -116,4 +116,38 @@ fn the_only_peer_goes_when_it_falls_silent() {
     folder.wait_for("open", ":81");
     b.signal("STOP");
     eventually("b goes", || !folder.read("open").contains(":81"));
+}
+
+#[test]
+fn killed_backends_go_with_a_detector_that_proves_no_crash() {
+    let (folder, swim) = (Folder::new(), ["--detector", "swim", "--tag"]);
+    let a = folder.agent(&[&swim[..], &["http=:70"]].concat());
+    let peers = [("b", "http=:81"), ("c", "http=:82")]
+        .map(|(name, tag)| Agent::start(name, &[&swim[..], &[tag, "--seed", &a.gossip]].concat()));
+    let _watcher = folder.watch(&format!("{PROXY} closed --fail-open=false"), "");
+    let listed = || [":81", ":82"].map(|port| folder.read("closed").contains(port));
+    eventually("both are listed", || listed() == [true; 2]);
+    peers.into_iter().for_each(Agent::kill);
+    eventually("both go", || listed() == [false; 2]);
+}
+
+#[test]
+fn a_kept_backend_goes_when_an_operator_forgets_it() {
+    let folder = Folder::new();
+    let state = folder.path("state").display().to_string();
+    let flags = ["--state", &state, "--tag", "http=:70"];
+    let mut a = folder.agent(&flags);
+    let [b, c] = backends(&a);
+    let d = Agent::start("d", &["--seed", &a.gossip, "--tag", "http=:83"]);
+    let _watcher = folder.watch(&format!("{PROXY} closed --fail-open=false"), "");
+    let listed = || [":81", ":82", ":83"].map(|port| folder.read("closed").contains(port));
+    eventually("all are listed", || listed() == [true; 3]);
+    assert!(signal_all("STOP", &[&b, &c, &d].map(|agent| agent.process.id())));
+    a.signal("TERM");
+    a.wait();
+    let a = folder.agent(&flags);
+    eventually("the peers are missing", || failed(&a) == 3);
+    folder.wait_for("watch.log", "keeping 3 members");
+    assert_eq!(headcount(&["forget", "d", "--yes", "--agent", &a.http]).code, Some(0));
+    eventually("only d goes", || listed() == [true, true, false]);
 }

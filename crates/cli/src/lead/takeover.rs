@@ -23,8 +23,12 @@ const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 /// The subcommands that hold the lock, in the order in which they are killed. A hook normally ends with its guard.
 const HOLDERS: [&str; 2] = ["lead-guard", "lead-hook"];
 
-const WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so TWO PRIMARIES are possible; stop this \
-                       service, and kill the old `headcount lead-guard`";
+const PRIMARY_WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so TWO PRIMARIES are possible; stop \
+                               this service, and kill the old `headcount lead-guard`";
+
+/// Without a record, the service is a follower, or the rightful primary of a paused group.
+const WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so no hook runs here; kill the old \
+                       `headcount lead-guard`";
 
 /// What changes for as long as a guard runs.
 #[derive(Clone, Copy, PartialEq)]
@@ -85,7 +89,8 @@ impl Takeover<'_> {
             }
             let seen = Progress::of(path);
             let written = seen.written;
-            if last_seen.replace(seen).is_some_and(|last| last != seen) {
+            let is_running = last_seen.replace(seen).is_some_and(|last| last != seen);
+            if is_running {
                 watch.note_progress();
                 // The guard runs again, or another waiting guard has taken over.
                 (holders, warner) = (HOLDERS.into_iter(), JoinSet::new());
@@ -94,14 +99,15 @@ impl Takeover<'_> {
                 match holders.next() {
                     Some(subcommand) => kill_holders(path, group, subcommand, seen),
                     None if warner.is_empty() => {
-                        say(group, WARNING);
-                        warner.spawn(seats.clone().keep_warning(WARNING));
+                        let warning = if written.is_some() { PRIMARY_WARNING } else { WARNING };
+                        say(group, warning);
+                        warner.spawn(seats.clone().keep_warning(warning));
                     }
                     None => {}
                 }
             }
-            // A stop must not leave a primary to a guard that may stall.
-            let is_undecided = written.is_some() && warner.is_empty();
+            // A stop must not leave a primary to a guard that may have stalled.
+            let is_undecided = written.is_some() && !is_running && warner.is_empty();
             tokio::select! {
                 () = sleep(LOCK_INTERVAL) => {}
                 _ = &mut stop, if !is_undecided && time_since_boot() >= may_stop_at => {

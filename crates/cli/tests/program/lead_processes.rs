@@ -6,6 +6,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, SystemTime};
 
 use headcount_tests::{Agent, Running, assert_refused, eventually, signal, spawn};
 
@@ -237,4 +239,23 @@ fn a_stop_during_a_takeover_fails_while_the_service_may_be_a_primary() {
         assert!(signal("TERM", candidate.id()));
         assert_eq!(candidate.wait(), Some(code), "{record:?}");
     }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_stop_does_not_wait_for_an_earlier_guard_that_runs() {
+    let voter = Voter::start();
+    let [path, ..] = headcount_tests::lead_files(&voter.agent.http);
+    let mut lock = std::fs::File::create(path).expect("a file");
+    lock.lock().and_then(|()| lock.write_all(b"1 1 1 1 1 1")).expect("the record of a primary");
+    let (_running, ended) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        while ended.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
+            lock.set_modified(SystemTime::now()).expect("the guard shows that it runs");
+        }
+    });
+    let mut candidate = voter.candidate();
+    candidate.says("waits for the watchdog");
+    assert!(signal("TERM", candidate.id()));
+    assert_eq!(candidate.wait(), Some(0));
 }

@@ -133,9 +133,9 @@ impl Network {
         }
     }
 
-    /// Begins or ends the partition of a fault. Without a fault, it replaces or ends all partitions.
+    /// Begins or ends the partition of a fault, and ends that of a caller. Without a fault, it replaces or ends all.
     pub(crate) fn set_sides(&mut self, sides: Option<Sides>, fault: Option<usize>) {
-        self.partitions.retain(|other, _| fault.is_some() && *other != fault);
+        self.partitions.retain(|other, _| fault.is_some() && other.is_some() && *other != fault);
         self.partitions.extend(sides.map(|sides| (fault, sides)));
         self.sides = self.partitions.values().cloned().reduce(Sides::and);
     }
@@ -355,6 +355,12 @@ mod tests {
         network.set_sides(None, None);
         assert!(passes(&mut network, 0, 2));
         assert_eq!(network.affected_by(4), 3);
+        network.set_sides(Some(Sides::new(&[vec![0]])), None);
+        network.set_sides(None, Some(4));
+        assert!(
+            passes(&mut network, 0, 2),
+            "a fault also ends the partition that a caller has set"
+        );
     }
 
     #[test]

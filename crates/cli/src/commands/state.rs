@@ -137,9 +137,11 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Maps(args) => maps(&args).await,
         Command::Watch(args) => watch(&args).await,
         Command::Get(GetArgs { agent, scope, key, member }) => {
+            let is_own_key = member.is_none() && scope.map.is_none();
+            let agent = if is_own_key { agent } else { agent.store_reader() };
             let member = member.map(|member| format!("member={}", escape(&member)));
             let path = scope.path(Some(&key)) + &member.unwrap_or_default();
-            let value = send(&agent.store_reader(), Method::GET, &path, Bytes::new()).await?;
+            let value = send(&agent, Method::GET, &path, Bytes::new()).await?;
             std::io::stdout().write_all(&value).map_err(Failure::from)
         }
         Command::Set(SetArgs { agent, scope, key, value, duration }) => {

@@ -88,3 +88,36 @@ fn in_a_longer_outage_the_agent_answers_from_its_own_copy_and_state_warns() {
     assert!(listed.stderr.contains("data (joining)"), "{}", listed.stderr);
     assert_eq!(agent.request("PUT", "/v1/maps/flags/dark", "If-None-Match: *\r\n").0, 204);
 }
+
+/// Needs many file descriptors.
+#[cfg(feature = "system-tests")]
+#[test]
+fn waiting_requests_are_limited_and_an_own_key_needs_no_warning() {
+    use std::io::Write;
+    use std::net::TcpStream;
+
+    let (b, _seed) = joining("b", &[]);
+    let mut clients = Vec::new();
+    for (method, limit, status) in [("GET", 256, "404"), ("PUT", 128, "503")] {
+        let request = format!(
+            "{method} /v1/maps/flags/dark HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\n\r\n"
+        );
+        for _ in 0..limit + 2 {
+            let mut client = TcpStream::connect(&b.http).unwrap();
+            client.write_all(request.as_bytes()).unwrap();
+            client.set_nonblocking(true).unwrap();
+            clients.push(client);
+        }
+        let has_status = |client: &&TcpStream| {
+            let mut head = [0; 12];
+            client.peek(&mut head).is_ok() && head.ends_with(status.as_bytes())
+        };
+        eventually(&format!("two get {status}"), || clients.iter().filter(has_status).count() == 2);
+    }
+    let read = headcount(&["state", "get", "absent", "--agent", &b.http]);
+    assert!(
+        read.stderr.contains("has no key") && !read.stderr.contains("warning"),
+        "{}",
+        read.stderr
+    );
+}

@@ -1,4 +1,4 @@
-//! The header that tells a client why an answer may be incomplete.
+//! Answers that may be incomplete: the wait for missing keys, and the header that gives the reason.
 
 use std::sync::Arc;
 
@@ -6,12 +6,50 @@ use axum::extract::State;
 use axum::http::{HeaderValue, Uri};
 use axum::response::Response;
 use headcount::Doubt;
+use tokio::sync::Semaphore;
 
 use super::App;
+use super::error::Refusal;
 use crate::api::DOUBT_HEADER;
 
 /// The paths of the key-value store begin with these.
 const STORE_PATHS: [&str; 2] = ["/v1/state", "/v1/map"];
+
+/// Together fewer than a listener's connections, so that waiting requests keep no renewal of a session or a lease out.
+const READERS_MAX: usize = 256;
+const WRITERS_MAX: usize = 128;
+
+/// The places of the requests that wait for the store's first synchronization.
+pub(super) struct StoreWaiters {
+    readers: Semaphore,
+    writers: Semaphore,
+}
+
+impl Default for StoreWaiters {
+    fn default() -> StoreWaiters {
+        StoreWaiters { readers: Semaphore::new(READERS_MAX), writers: Semaphore::new(WRITERS_MAX) }
+    }
+}
+
+impl App {
+    /// Waits for the store's first synchronization, unless too many readers do so already.
+    pub(super) async fn first_sync(&self) {
+        if let Ok(_place) = self.store_waiters.readers.try_acquire() {
+            self.node.store().first_sync().await;
+        }
+    }
+
+    /// A conditional write that cannot wait is refused, because it could replace the cluster's value.
+    pub(super) async fn first_sync_for_write(&self) -> Result<(), Refusal> {
+        let _place = self.store_waiters.writers.try_acquire().map_err(|_| {
+            Refusal::unavailable(format!(
+                "{WRITERS_MAX} writes wait for the cluster's data already; try again in ten seconds"
+            ))
+        })?;
+        self.node.store().first_sync().await;
+        Ok(())
+    }
+}
 
 pub(super) async fn add_header(
     State(app): State<Arc<App>>,

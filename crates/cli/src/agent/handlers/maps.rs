@@ -89,7 +89,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
 /// The shared maps that have entries
 #[utoipa::path(get, path = "/v1/maps", responses((status = 200, body = Vec<MapSummary>)))]
 async fn maps(State(app): State<Arc<App>>) -> Json<Vec<MapSummary>> {
-    app.node.store().first_sync().await;
+    app.first_sync().await;
     let maps = app.node.store().maps().into_iter().map(|map| MapSummary {
         map: map.name().to_owned(),
         lifetime_s: map.lifetime().map(|lifetime| lifetime.as_secs()),
@@ -111,7 +111,7 @@ async fn entries(
     Query(ListQuery { lifetime, prefix }): Query<ListQuery>,
 ) -> Result<Json<Vec<KeyValue>>, Refusal> {
     let map = app.node.store().map(map, parse_lifetime(lifetime)?);
-    app.node.store().first_sync().await;
+    app.first_sync().await;
     let entries = map.entries().into_iter().filter(|(key, _)| key.starts_with(&prefix));
     Ok(Json(entries.map(|(key, value)| KeyValue::new(None, &key, &value)).collect()))
 }
@@ -139,7 +139,7 @@ async fn get(
 ) -> Result<impl IntoResponse, Refusal> {
     let shared_map = app.node.store().map(&*map, parse_lifetime(lifetime)?);
     if shared_map.get(&key).is_none() {
-        app.node.store().first_sync().await;
+        app.first_sync().await;
     }
     let value = shared_map.get(&key).ok_or_else(|| {
         let fix = "pass ?lifetime= if its writer did, or see GET /v1/maps";
@@ -218,7 +218,7 @@ async fn map_changes(
 ) -> Result<Response, Refusal> {
     let lifetime = parse_lifetime(lifetime)?;
     let shared_map = app.node.store().map(&*map, lifetime);
-    app.node.store().first_sync().await;
+    app.first_sync().await;
     let changes = app.map_changes.of(map, lifetime);
     changes.follow(&app, &headers, Origin::Map(shared_map), prefix)
 }
@@ -255,7 +255,7 @@ async fn write(
     let map = app.node.store().map(map, parse_lifetime(lifetime)?);
     let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
     if is_conditional && map.get(key).is_none() {
-        app.node.store().first_sync().await;
+        app.first_sync_for_write().await?;
     }
     let is_latest = map.try_update(key, written, |present| {
         check(headers, key, present.map(etag))?;

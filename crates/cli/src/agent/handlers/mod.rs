@@ -59,6 +59,7 @@ pub(crate) struct App {
     events: Feed<events::Change>,
     state_changes: state_changes::StateChanges,
     map_changes: maps::MapChanges,
+    store_waiters: doubt::StoreWaiters,
     links: links::Links,
     messaging: messaging::Messaging,
 }
@@ -83,6 +84,7 @@ impl App {
             events: Feed::default(),
             state_changes: state_changes::StateChanges::default(),
             map_changes: maps::MapChanges::default(),
+            store_waiters: doubt::StoreWaiters::default(),
             links: links::Links::default(),
             messaging: messaging::Messaging::default(),
         }

@@ -72,7 +72,7 @@ async fn list(
     State(app): State<Arc<App>>,
     Query(PrefixQuery { prefix }): Query<PrefixQuery>,
 ) -> Json<Vec<KeyValue>> {
-    app.node.store().first_sync().await;
+    app.first_sync().await;
     let all = app.node.store().prefix(&prefix).into_iter();
     Json(all.map(|(member, key, value)| KeyValue::new(Some(&member), &key, &value)).collect())
 }
@@ -96,7 +96,7 @@ async fn get(
 ) -> Result<impl IntoResponse, Refusal> {
     let member = member.as_deref().unwrap_or(app.node.name());
     if member != app.node.name() && app.node.store().get(member, &key).is_none() {
-        app.node.store().first_sync().await;
+        app.first_sync().await;
     }
     let (value, revision) = app.node.store().get_with_revision(member, &key).ok_or_else(|| {
         let message = format!("{member} has no key {key}");

@@ -34,7 +34,7 @@ pub(super) async fn state_changes(
     Query(PrefixQuery { prefix }): Query<PrefixQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    app.node.store().first_sync().await;
+    app.first_sync().await;
     app.state_changes.follow(&app, &headers, Origin::Members(app.node.store().clone()), prefix)
 }
 
